@@ -26,24 +26,24 @@ pub fn wall_now() -> WallTime {
 #[derive(Debug, Default)]
 pub(crate) struct Alarm {
     at: AtomicU64,
-    earlier: Notify,
+    moved_earlier: Notify,
 }
 
 impl Alarm {
     pub(crate) fn set(&self, at: BootTime) {
         if at.0 < self.at.swap(at.0, Ordering::AcqRel) {
-            self.earlier.notify_one();
+            self.moved_earlier.notify_one();
         }
     }
 
-    /// Sleeps until the alarm time, clamped between `least` and `most`. Returns `false` if the alarm was
+    /// Sleeps until the alarm time, but at least `min` and at most `max`. Returns `false` if the alarm was
     /// moved earlier meanwhile.
-    pub(crate) async fn wait(&self, least: Duration, most: Duration) -> bool {
+    pub(crate) async fn wait(&self, min: Duration, max: Duration) -> bool {
         let due = self.at.load(Ordering::Acquire);
-        let wait = Duration::from_micros(due.saturating_sub(boot_now().0)).clamp(least, most);
+        let wait = Duration::from_micros(due.saturating_sub(boot_now().0)).clamp(min, max);
         tokio::select! {
             () = tokio::time::sleep(wait) => true,
-            () = self.earlier.notified() => false,
+            () = self.moved_earlier.notified() => false,
         }
     }
 }

@@ -28,7 +28,9 @@ pub struct Journal<R> {
     path: PathBuf,
     file: File,
     len: u64,
+    // Length of the file after the last compaction.
     compacted_len: u64,
+    // True after a failed append, which may have left part of a batch in the file.
     broken: bool,
     records: PhantomData<fn(R)>,
 }
@@ -50,14 +52,14 @@ impl<R: WireMessage> Journal<R> {
     /// # Errors
     /// [`JournalError`]; an existing file is left as it was.
     pub fn open(path: &Path, writer: &str) -> Result<OpenedJournal<R>, JournalError> {
-        let io = |action| {
+        let io_error = |action| {
             let path = path.to_owned();
             move |source| JournalError::Io { path, action, source }
         };
         let temporary = path.with_extension("new");
         if temporary.exists() {
             // A compaction that did not reach its rename: the old file still holds everything.
-            std::fs::remove_file(&temporary).map_err(io("remove an unfinished compaction"))?;
+            std::fs::remove_file(&temporary).map_err(io_error("remove an unfinished compaction"))?;
         }
         let mut file = OpenOptions::new()
             .read(true)
@@ -65,37 +67,42 @@ impl<R: WireMessage> Journal<R> {
             .create(true)
             .truncate(false)
             .open(path)
-            .map_err(io("open"))?;
-        let len = file.metadata().map_err(io("read the length"))?.len();
+            .map_err(io_error("open"))?;
+        let len = file.metadata().map_err(io_error("read the length"))?.len();
         if len > JOURNAL_LEN_MAX {
             let found = format!("{len} bytes, more than {JOURNAL_LEN_MAX}");
             return Err(JournalError::Format { path: path.to_owned(), found });
         }
         let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(io("read"))?;
-        let (records, good) = format::read(path, &bytes)?;
-        let torn = len - good;
-        if good == 0 {
-            file.set_len(0).map_err(io("truncate"))?;
-            file.seek(SeekFrom::Start(0)).map_err(io("seek"))?;
-            file.write_all(&header(writer)).map_err(io("write"))?;
-            file.sync_all().map_err(io("sync"))?;
-            sync_folder(path).map_err(io("sync the folder"))?;
-            return Ok(OpenedJournal { journal: Self::at(path, file, HEADER_LEN as u64), records, torn });
+        file.read_to_end(&mut bytes).map_err(io_error("read"))?;
+        let (records, valid_len) = format::read(path, &bytes)?;
+        let torn = len - valid_len;
+        // The file is new, or even its header is torn: start it afresh.
+        if valid_len == 0 {
+            file.set_len(0).map_err(io_error("truncate"))?;
+            file.seek(SeekFrom::Start(0)).map_err(io_error("seek"))?;
+            file.write_all(&header(writer)).map_err(io_error("write"))?;
+            file.sync_all().map_err(io_error("sync"))?;
+            sync_folder(path).map_err(io_error("sync the folder"))?;
+            return Ok(OpenedJournal {
+                journal: Self::from_file(path, file, HEADER_LEN as u64),
+                records,
+                torn,
+            });
         }
         if torn > 0 {
-            file.set_len(good).map_err(io("cut off a torn record"))?;
+            file.set_len(valid_len).map_err(io_error("cut off a torn record"))?;
         }
         // A killed process may have written without syncing. The records just read may exist only in the page
         // cache, and other members are about to rely on them.
-        file.sync_all().map_err(io("sync"))?;
+        file.sync_all().map_err(io_error("sync"))?;
         // The same holds for the rename with which a compaction replaced the old file.
-        sync_folder(path).map_err(io("sync the folder"))?;
-        file.seek(SeekFrom::Start(good)).map_err(io("seek"))?;
-        Ok(OpenedJournal { journal: Self::at(path, file, good), records, torn })
+        sync_folder(path).map_err(io_error("sync the folder"))?;
+        file.seek(SeekFrom::Start(valid_len)).map_err(io_error("seek"))?;
+        Ok(OpenedJournal { journal: Self::from_file(path, file, valid_len), records, torn })
     }
 
-    fn at(path: &Path, file: File, len: u64) -> Self {
+    fn from_file(path: &Path, file: File, len: u64) -> Self {
         Self {
             path: path.to_owned(),
             file,
@@ -118,9 +125,10 @@ impl<R: WireMessage> Journal<R> {
             return Err(JournalError::Broken { path: self.path.clone() });
         }
         let batch = self.encode(records)?;
+        // Stays set if the write or the sync fails.
         self.broken = true;
-        self.file.write_all(&batch).map_err(|source| self.io("append", source))?;
-        self.file.sync_data().map_err(|source| self.io("sync", source))?;
+        self.file.write_all(&batch).map_err(|source| self.io_error("append", source))?;
+        self.file.sync_data().map_err(|source| self.io_error("sync", source))?;
         self.broken = false;
         self.len += batch.len() as u64;
         Ok(())
@@ -143,11 +151,11 @@ impl<R: WireMessage> Journal<R> {
         for batch in records.chunks(1_024) {
             bytes.extend(self.encode(batch)?);
         }
-        let mut file = File::create(&temporary).map_err(|source| self.io("create", source))?;
-        file.write_all(&bytes).map_err(|source| self.io("write", source))?;
-        file.sync_all().map_err(|source| self.io("sync", source))?;
-        std::fs::rename(&temporary, &self.path).map_err(|source| self.io("rename", source))?;
-        sync_folder(&self.path).map_err(|source| self.io("sync the folder", source))?;
+        let mut file = File::create(&temporary).map_err(|source| self.io_error("create", source))?;
+        file.write_all(&bytes).map_err(|source| self.io_error("write", source))?;
+        file.sync_all().map_err(|source| self.io_error("sync", source))?;
+        std::fs::rename(&temporary, &self.path).map_err(|source| self.io_error("rename", source))?;
+        sync_folder(&self.path).map_err(|source| self.io_error("sync the folder", source))?;
         self.file = file;
         self.len = bytes.len() as u64;
         self.compacted_len = self.len;
@@ -158,7 +166,7 @@ impl<R: WireMessage> Journal<R> {
         format::batch(records).map_err(|source| JournalError::Record { path: self.path.clone(), source })
     }
 
-    fn io(&self, action: &'static str, source: io::Error) -> JournalError {
+    fn io_error(&self, action: &'static str, source: io::Error) -> JournalError {
         JournalError::Io { path: self.path.clone(), action, source }
     }
 }

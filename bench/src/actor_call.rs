@@ -36,13 +36,13 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=60_000))]
     payload: u32,
     /// Worker threads per process, for all sides; 0 selects tokio's single-threaded runtime. With two or
-    /// more, the caller's tasks switch threads on the way to the network. That costs both actor sides more
-    /// than the work itself, but costs the raw echo, which has fewer tasks, nothing.
+    /// more, the caller's tasks switch threads on the way to the network. On both actor sides, these switches
+    /// take longer than the work itself. The raw echo has fewer tasks and is not slowed.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=64))]
     workers: u32,
 }
 
-/// Measures all sides.
+/// Measures all sides, and checks the results against `bars`, the pass thresholds.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let folder = tempfile::tempdir()?;
     tls::write_certificates(folder.path())?;
@@ -64,6 +64,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report(options, seed, bars, &figures))
 }
 
+/// Latency percentiles of one side in microseconds, one value per round.
 #[derive(Debug, Clone, Default)]
 struct Figures {
     p50: Vec<f64>,
@@ -73,9 +74,9 @@ struct Figures {
 fn report(options: &Options, seed: u64, bars: Bars, figures: &[Figures]) -> Report {
     let setting = format!("{} B payload, worker threads per process: {}", options.payload, options.workers);
     let mut report = Report::new("actor-call", seed, options.calls.into(), &setting, bars);
-    type Pick = fn(&Figures) -> &Vec<f64>;
-    let metrics: [(&'static str, Pick); 2] = [("p50", |f| &f.p50), ("p99", |f| &f.p99)];
-    for (metric, pick) in metrics {
+    type Percentile = fn(&Figures) -> &Vec<f64>;
+    let metrics: [(&'static str, Percentile); 2] = [("p50", |f| &f.p50), ("p99", |f| &f.p99)];
+    for (metric, percentile) in metrics {
         let samples: Vec<Samples> = Side::ALL
             .into_iter()
             .zip(figures)
@@ -83,7 +84,7 @@ fn report(options: &Options, seed: u64, bars: Bars, figures: &[Figures]) -> Repo
                 case: side.case().to_owned(),
                 metric,
                 unit: "µs",
-                values: pick(f).clone(),
+                values: percentile(f).clone(),
             })
             .collect();
         let [raw, tcp, ours] = &samples[..] else { continue };
@@ -106,6 +107,7 @@ impl Pair {
         let mut server = BenchProcess::start(side, options, folder, None)?;
         let port = server.read_line()?;
         let mut client = BenchProcess::start(side, options, folder, Some(port.trim()))?;
+        // The client prints `ready` once it is connected.
         client.read_line()?;
         Ok(Self { _server: server, client })
     }

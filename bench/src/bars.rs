@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn built_in_bars_are_readable_and_none_is_there_twice() {
+    fn built_in_bars_parse_and_are_unique() {
         let bars = Bars::built_in().unwrap();
         for bar in &bars.bar {
             assert_eq!(bars.find(&bar.bench, &bar.case, &bar.metric, &bar.reference), Some(bar));

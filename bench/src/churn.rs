@@ -37,24 +37,26 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let simulate = |seeds: &[u64]| -> Result<Vec<Vec<Outcome>>, ChurnError> {
         seeds.iter().map(|seed| outcomes(*seed, options.hours, options.looks)).collect()
     };
-    let played = std::thread::scope(|scope| {
+    let runs = std::thread::scope(|scope| {
         let threads: Vec<_> = seeds
             .chunks(seeds.len().div_ceil(cores))
             .map(|seeds| scope.spawn(move || simulate(seeds)))
             .collect();
         threads.into_iter().map(ScopedJoinHandle::join).collect::<Result<Vec<_>, _>>()
     });
-    let played =
-        played.map_err(|_| "a simulation failed")?.into_iter().collect::<Result<Vec<_>, ChurnError>>();
-    let played: Vec<Vec<Outcome>> =
-        played.map_err(|failed| -> Box<dyn std::error::Error> { failed })?.concat();
-    let samples = |at: usize, metric, of: Figure| Samples {
-        case: played[0][at].name.to_owned(),
+    // A run can fail in two ways: its thread panics, or it returns an error. The result is indexed by seed,
+    // then by policy.
+    let runs = runs.map_err(|_| "a simulation failed")?.into_iter().collect::<Result<Vec<_>, ChurnError>>();
+    let runs: Vec<Vec<Outcome>> = runs.map_err(|failed| -> Box<dyn std::error::Error> { failed })?.concat();
+    let samples = |policy_index: usize, metric, figure: Figure| Samples {
+        case: runs[0][policy_index].name.to_owned(),
         metric,
         unit: "%",
-        values: played.iter().map(|outcomes| of(&outcomes[at])).collect(),
+        values: runs.iter().map(|outcomes| figure(&outcomes[policy_index])).collect(),
     };
     report.add(&Samples { unit: "moves", ..samples(0, "moves in an hour", |outcome| outcome.moves) });
+    // Each entry: the labels of three rows (samples, confidence interval, its upper end), and the metric
+    // itself.
     let metrics: [(_, _, _, Figure); 2] = [
         (
             "objective above the best",
@@ -69,30 +71,35 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             |outcome| outcome.misses,
         ),
     ];
-    for (metric, likely, highest, of) in metrics {
-        let all: Vec<Samples> = (0..played[0].len()).map(|at| samples(at, metric, of)).collect();
-        let likely_of = |samples: &Samples| {
+    for (metric, interval_label, upper_end_label, figure) in metrics {
+        let by_policy: Vec<Samples> =
+            (0..runs[0].len()).map(|policy_index| samples(policy_index, metric, figure)).collect();
+        // Lower end, mean and upper end of the 95 % confidence interval.
+        let interval_of = |samples: &Samples| {
             let (mean, error) = confidence(&samples.values);
             [mean - error, mean, mean + error]
         };
-        for (at, samples) in all.iter().enumerate() {
-            if at == 0 {
+        for (policy_index, samples) in by_policy.iter().enumerate() {
+            // The first policy is ours, and the reference for all others.
+            if policy_index == 0 {
                 report.add(samples);
             } else {
-                report.compare(samples, &all[0]);
+                report.compare(samples, &by_policy[0]);
             }
-            let values = likely_of(samples).to_vec();
-            report.add(&Samples { metric: likely, values, ..samples.clone() });
+            let values = interval_of(samples).to_vec();
+            report.add(&Samples { metric: interval_label, values, ..samples.clone() });
         }
-        // A ratio below one means that the confidence intervals do not overlap.
-        let others = all[CODECO_VARIANTS..]
+        // Compare the upper end of each of our intervals with the lowest end of any baseline's. A ratio below
+        // one means that the intervals do not overlap.
+        let lowest_baseline = by_policy[CODECO_VARIANTS..]
             .iter()
-            .map(|samples| likely_of(samples)[0])
+            .map(|samples| interval_of(samples)[0])
             .fold(f64::INFINITY, f64::min)
             .max(0.0);
-        for ours in &all[..CODECO_VARIANTS] {
-            let samples = Samples { metric: highest, values: vec![likely_of(ours)[2]], ..ours.clone() };
-            report.against(&samples, "lowest likely of all others", others);
+        for ours in &by_policy[..CODECO_VARIANTS] {
+            let samples =
+                Samples { metric: upper_end_label, values: vec![interval_of(ours)[2]], ..ours.clone() };
+            report.against(&samples, "lowest likely of all others", lowest_baseline);
         }
     }
     Ok(report)

@@ -5,10 +5,10 @@
 //! repository). All policies get the same fleets and pods. Under every policy, empty nodes sleep and wake
 //! instantly.
 //!
-//! A saving counts only if pods are served equally well: no more work may stay unplaced or exceed its node's
-//! capacity. Energy and service quality are both compared pairwise by seed. The bar on badly served work
-//! applies to the worse end of its confidence interval. The bar on energy applies to the mean, and the worse
-//! end must also be below the other policy's energy.
+//! A saving counts only if pods are served equally well. Work is badly served if it stays unplaced or exceeds
+//! its node's capacity. Each of our policies is compared with each baseline, pairwise by seed, and must pass
+//! three bars (thresholds): on the mean energy ratio, on the upper end of its confidence interval, and on the
+//! upper end of the additional badly served work.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ use crate::report::{Report, Samples, confidence};
 /// Pods per job under the Sparrow policy.
 const SPARROW_TASKS: usize = 10;
 /// Number of our own policies, which come first in [`policies`].
-const OURS: usize = 2;
+const OUR_POLICY_COUNT: usize = 2;
 
 /// Options of `energy`.
 #[derive(Debug, clap::Args)]
@@ -51,12 +51,12 @@ pub(crate) struct Options {
     always_on: bool,
 }
 
-/// Returns all compared policies; the first [`OURS`] are ours.
+/// Returns all compared policies; the first [`OUR_POLICY_COUNT`] are ours.
 fn policies(fleet: &Fleet, seed: u64) -> Vec<Box<dyn Policy>> {
     let curves = fleet.curves();
     let models = curves.iter().map(Curve::model).collect();
     let ours = |watts: Watts| -> Box<dyn Policy> {
-        Box::new(if fleet.is_always_on { watts.awake() } else { watts })
+        Box::new(if fleet.is_always_on { watts.always_on() } else { watts })
     };
     vec![
         ours(Watts::moving(curves.clone())),
@@ -92,9 +92,9 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let bytes = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     let results =
         parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{}: {error}", path.display()))?;
-    let empty = if options.always_on { "always on" } else { "asleep when empty" };
+    let sleep_mode = if options.always_on { "always on" } else { "asleep when empty" };
     let setting = format!(
-        "{} servers, {} boards, {empty}, {} days, {} moves an hour",
+        "{} servers, {} boards, {sleep_mode}, {} days, {} moves an hour",
         options.servers, options.boards, options.days, options.moves
     );
     let mut report = Report::new("energy", seed, u64::from(options.days), &setting, bars);
@@ -103,11 +103,11 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         let mut fleet = fleet(&results, options.servers, options.boards, seed);
         fleet.is_always_on = options.always_on;
         let days = days(&fleet, options.days, seed);
-        for (at, mut policy) in policies(&fleet, seed).into_iter().enumerate() {
-            if by_policy.len() <= at {
+        for (index, mut policy) in policies(&fleet, seed).into_iter().enumerate() {
+            if by_policy.len() <= index {
                 by_policy.push((policy.name(), Vec::new()));
             }
-            by_policy[at].1.push(run_policy(&fleet, &days, policy.as_mut(), options.moves));
+            by_policy[index].1.push(run_policy(&fleet, &days, policy.as_mut(), options.moves));
         }
     }
     for (metric, unit, figure) in METRICS {
@@ -116,28 +116,33 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             Samples { case: (*policy).to_owned(), metric, unit, values }
         });
         let samples: Vec<Samples> = samples.collect();
-        for (at, each) in samples.iter().enumerate() {
-            // Compare with Peaks, the first baseline, because it is designed to save energy.
-            if at < OURS && metric == METRICS[0].0 {
-                report.compare(each, &samples[OURS]);
+        for (index, policy_samples) in samples.iter().enumerate() {
+            // Compare our energy with that of Peaks, the first baseline, because it is designed to save
+            // energy.
+            if index < OUR_POLICY_COUNT && metric == METRICS[0].0 {
+                report.compare(policy_samples, &samples[OUR_POLICY_COUNT]);
             } else {
-                report.add(each);
+                report.add(policy_samples);
             }
         }
     }
-    for (ours, totals) in &by_policy[..OURS] {
-        for (other, others) in &by_policy[OURS..] {
-            let paired = |of: fn(&Totals, &Totals) -> f64| {
-                let pairs = totals.iter().zip(others);
-                confidence(&pairs.map(|(ours, other)| 100.0 * of(ours, other)).collect::<Vec<f64>>())
+    for (ours, totals) in &by_policy[..OUR_POLICY_COUNT] {
+        for (other, other_totals) in &by_policy[OUR_POLICY_COUNT..] {
+            // Mean and 95 % margin, in percent, of a figure that compares the two policies on the same seed.
+            let paired = |figure_of_pair: fn(&Totals, &Totals) -> f64| {
+                let pairs = totals.iter().zip(other_totals);
+                confidence(
+                    &pairs.map(|(ours, other)| 100.0 * figure_of_pair(ours, other)).collect::<Vec<f64>>(),
+                )
             };
             let case = format!("{ours}, against {other}");
             let row = |metric, value| Samples { case: case.clone(), metric, unit: "%", values: vec![value] };
-            let (drawn, margin) = paired(|ours, other| ours.energy / other.energy);
-            report.against(&row("energy, mean", drawn), "allowed: 85 %", 85.0);
-            report.add(&row("energy, lower end of 95 %", drawn - margin));
-            report.against(&row("energy, upper end of 95 %", drawn + margin), "the other's", 100.0);
+            let (energy_percent, margin) = paired(|ours, other| ours.energy / other.energy);
+            report.against(&row("energy, mean", energy_percent), "allowed: 85 %", 85.0);
+            report.add(&row("energy, lower end of 95 %", energy_percent - margin));
+            report.against(&row("energy, upper end of 95 %", energy_percent + margin), "the other's", 100.0);
             let (worse, margin) = paired(|ours, other| ours.badly_served() - other.badly_served());
+            // The factor converts percent to millionths.
             let worse = row("more work badly served, upper end of 95 %", (worse + margin) * 1e4);
             report.against(&Samples { unit: "millionths", ..worse }, "allowed: 100 millionths", 100.0);
         }

@@ -67,7 +67,7 @@ fn report(options: &Options, seed: u64, bars: Bars, figures: Figures) -> Report 
     report.against(&lost, "allowed: 3 s", 3_000.0);
     report.against(&lost, "waiting out the lease", wait_out);
     report.against(&row("work is ready elsewhere", figures.ready), "waiting out the lease", wait_out);
-    report.add(&row("known to ready", figures.between));
+    report.add(&row("known to ready", figures.lost_to_ready));
     report
 }
 
@@ -77,75 +77,81 @@ fn lease(options: &Options) -> LeaseConfig {
     LeaseConfig { duration, drift_ppm: 10_000, margin: Micros(duration.0 / 5) }
 }
 
-/// One trial, times in milliseconds since the kill.
+/// The result of one trial. Times are in milliseconds since the kill.
 struct Trial {
+    // Number of replicas that ran on the killed node.
     moved: usize,
-    lost: f64,
-    ready: f64,
+    lost_after_ms: f64,
+    ready_after_ms: f64,
 }
 
+/// The results of all trials, one value per trial. Times are in milliseconds.
 #[derive(Default)]
 struct Figures {
     moved: Vec<f64>,
     lost: Vec<f64>,
     ready: Vec<f64>,
-    between: Vec<f64>,
+    lost_to_ready: Vec<f64>,
 }
 
 impl Figures {
     fn add(&mut self, trial: &Trial) {
         self.moved.push(trial.moved as f64);
-        self.lost.push(trial.lost);
-        self.ready.push(trial.ready);
-        self.between.push((trial.ready - trial.lost).max(0.0));
+        self.lost.push(trial.lost_after_ms);
+        self.ready.push(trial.ready_after_ms);
+        self.lost_to_ready.push((trial.ready_after_ms - trial.lost_after_ms).max(0.0));
     }
 }
 
 struct Failover(Testbed);
 
 impl Failover {
+    /// Applies the application, waits for `pause`, kills the node with the most replicas, and times the
+    /// recovery.
     fn trial(&mut self, options: &Options, pause: Duration) -> Result<Trial, Error> {
         self.0.apply(&app(options.replicas))?;
         let wanted = options.replicas as usize;
         let placed = self.0.until("the replicas are ready", || {
             let replicas: Vec<ReplicaView> = self.0.get(&["replicas"])?;
-            let all = replicas.len() == wanted && replicas.iter().all(|replica| replica.ready);
-            Ok(all.then_some(replicas))
+            let all_ready = replicas.len() == wanted && replicas.iter().all(|replica| replica.ready);
+            Ok(all_ready.then_some(replicas))
         })?;
-        let on = |name: &str| placed.iter().filter(|replica| runs_on(replica, name)).count();
+        let replicas_on = |name: &str| placed.iter().filter(|replica| runs_on(replica, name)).count();
         // Never kill the lead: that would measure an election too.
         let clusters: Vec<ClusterView> = self.0.get(&["clusters"])?;
-        let lead = clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("nobody leads the cluster")?;
+        let lead = clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("the cluster has no lead")?;
         let agents =
             self.0.fleet.agents().iter().enumerate().filter(|(_, agent)| agent.name != lead.as_str());
-        let (moved, victim) = agents.map(|(at, agent)| (on(&agent.name), at)).max().unwrap_or_default();
+        let (moved, victim) =
+            agents.map(|(index, agent)| (replicas_on(&agent.name), index)).max().unwrap_or_default();
         if moved == 0 {
             return Err("all replicas were placed on the lead's node: more replicas are needed".into());
         }
         let name = self.0.fleet.agents()[victim].name.clone();
         std::thread::sleep(pause);
+        // The monotonic clock times our polls; the wall clock is compared with event timestamps.
         let (killed, killed_at) = (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH)?);
         self.0.fleet.kill(Some(victim));
         let ready = self.0.until("the replicas are ready elsewhere", || {
             let replicas: Vec<ReplicaView> = self.0.get(&["replicas"])?;
-            let well = |replica: &&ReplicaView| replica.ready && !runs_on(replica, &name);
-            Ok((replicas.iter().filter(well).count() == wanted).then(|| killed.elapsed()))
+            let is_ready_elsewhere = |replica: &&ReplicaView| replica.ready && !runs_on(replica, &name);
+            Ok((replicas.iter().filter(is_ready_elsewhere).count() == wanted).then(|| killed.elapsed()))
         })?;
         // Query events only now, because the query waits a while for the dead node to answer.
-        let lost_at = self.0.until("the loss is told", || {
+        let lost_at = self.0.until("the loss is reported", || {
             let events: Vec<EventView> = self.0.get(&["events"])?;
             let times = events.iter().filter(|e| e.reason == "NodeLost" && e.object.name.ends_with(&name));
             let times = times.map(|event| Duration::from_millis(event.at.0));
-            Ok(times.filter(|at| *at >= killed_at).min())
+            Ok(times.filter(|index| *index >= killed_at).min())
         })?;
-        self.clear(victim)?;
+        self.reset(victim)?;
         let milliseconds = |span: Duration| span.as_secs_f64() * 1_000.0;
         let lost = milliseconds(lost_at.saturating_sub(killed_at));
-        Ok(Trial { moved, lost, ready: milliseconds(ready) })
+        Ok(Trial { moved, lost_after_ms: lost, ready_after_ms: milliseconds(ready) })
     }
 
     /// Restores the fleet to its state before the trial.
-    fn clear(&mut self, victim: usize) -> Result<(), Error> {
+    fn reset(&mut self, victim: usize) -> Result<(), Error> {
         self.0.fleet.start_agent(victim)?;
         self.0.fleet.wait_agent(victim)?;
         self.0.codeco(&["delete", "app", APP])?;
@@ -162,6 +168,7 @@ fn runs_on(replica: &ReplicaView, name: &str) -> bool {
 
 /// An application whose replicas need a lease.
 fn app(replicas: u32) -> serde_json::Value {
+    // Idles until SIGTERM. The shell waits for a background `sleep`, so that its trap runs at once.
     let script = "trap 'kill \"$pause\" 2>/dev/null; exit 0' TERM; \
                   while :; do sleep 5 & pause=$!; wait \"$pause\"; done";
     let container = serde_json::json!({

@@ -19,8 +19,8 @@ pub(crate) fn commit() -> String {
 pub(crate) fn describe() -> String {
     let system = rustix::system::uname();
     let cores = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
-    let processors = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = processors.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
+    let cpu_info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let model = cpu_info.lines().find_map(|line| line.strip_prefix("model name")?.split(": ").nth(1));
     format!(
         "{} {}, {}, {cores} cores",
         system.sysname().to_string_lossy(),

@@ -101,12 +101,12 @@ enum Bench {
 const CODECO: &str = "codeco";
 
 fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|word| word == CODECO) {
+    if std::env::args_os().nth(1).is_some_and(|argument| argument == CODECO) {
         return codeco_console::main_after(&[CODECO]);
     }
     let arguments = Arguments::parse();
     match run(&arguments) {
-        Ok(Some(report)) => match report.print(arguments.output) {
+        Ok(Some(report)) => match report.render(arguments.output) {
             Ok(text) => {
                 println!("{text}");
                 if arguments.check && !report.passes() {
@@ -127,6 +127,7 @@ fn fail(error: &dyn std::error::Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
+/// Runs the chosen benchmark. Returns `None` for the child process of `actor-call`, which has no report.
 fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Error>> {
     let bars = Bars::built_in()?;
     match &arguments.bench {

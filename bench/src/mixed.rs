@@ -12,8 +12,9 @@ use codeco_workloads::reassignment::{Limits, solve};
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// Problems with a planted optimum: their number per kind, their node count, and the nodes' load.
-const PLANTED: u64 = 40;
+/// Problems built around a known («planted») solution of cost zero: their number per kind, their node count,
+/// and the nodes' load in percent.
+const PLANTED_PROBLEMS: u64 = 40;
 const PLANTED_NODES: usize = 8;
 const PLANTED_LOAD: u32 = 90;
 
@@ -35,6 +36,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
     let setting = format!("one core, {} ms for each problem", options.budget);
     let mut report = Report::new("mixed", seed, optima().count() as u64, &setting, bars);
+    // Returns the cost of the best placement found, as computed by the checker.
     let search = |case: &Case, seed: u64| -> Result<u64, Box<dyn std::error::Error>> {
         let deadline = Instant::now() + Duration::from_millis(options.budget);
         let limits = Limits { deadline, threads: 1, seed };
@@ -43,25 +45,27 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     };
     let seeds = seed..seed + options.seeds;
     let (mut means, mut worst) = (Vec::new(), Vec::new());
+    // For each kind of planted problem, the percentage of missed optima per seed.
     let mut missed = vec![Vec::new(); 2];
     for seed in seeds {
         let mut gaps = Vec::new();
-        for (number, best) in optima() {
+        for (number, optimum) in optima() {
             #[allow(clippy::cast_precision_loss)]
-            gaps.push((search(&case(number), seed)? as f64 / best as f64 - 1.0) * 100.0);
+            gaps.push((search(&case(number), seed)? as f64 / optimum as f64 - 1.0) * 100.0);
         }
         #[allow(clippy::cast_precision_loss)]
         means.push(gaps.iter().sum::<f64>() / gaps.len() as f64);
         worst.push(gaps.iter().copied().fold(0.0, f64::max));
         for (missed, kind) in missed.iter_mut().zip([PlantedSolution::Packing, PlantedSolution::Communities])
         {
-            let mut found = 0.0;
-            for number in 0..PLANTED {
+            let mut misses = 0.0;
+            for number in 0..PLANTED_PROBLEMS {
                 let case = planted(kind, PLANTED_NODES, PLANTED_LOAD, number);
-                found += f64::from(u8::from(search(&case, seed)? > 0));
+                // The planted solution costs zero, so any higher cost is a miss.
+                misses += f64::from(u8::from(search(&case, seed)? > 0));
             }
             #[allow(clippy::cast_precision_loss)]
-            missed.push(found / PLANTED as f64 * 100.0);
+            missed.push(misses / PLANTED_PROBLEMS as f64 * 100.0);
         }
     }
     let samples = |case: &str, metric, values| Samples { case: case.into(), metric, unit: "%", values };

@@ -4,7 +4,8 @@
 //! The traces are Alibaba's `cluster-trace-gpu-v2023`, read from the folder in `CODECO_DATA` (not in this
 //! repository). They are replayed as in Weng et al., «Beware of Fragmentation», USENIX ATC 2023: pods arrive
 //! in random order until they request more GPUs than exist, and never finish. Each policy gets the same pods.
-//! FGD knows the mix of pods in advance; our policy does not.
+//! That paper's policy, fragmentation gradient descent (FGD), knows the mix of pods in advance; ours does
+//! not.
 
 use std::path::PathBuf;
 
@@ -58,14 +59,14 @@ fn policies(trace: &Trace, seed: u64) -> Vec<Box<dyn Policy>> {
 type Metric = (&'static str, &'static str, usize, fn(&TraceStats) -> f64);
 
 /// Unplaced GPUs, in per cent of those requested.
-fn unplaced(figures: &TraceStats) -> f64 {
+fn unplaced_percent(figures: &TraceStats) -> f64 {
     100.0 * figures.unplaced as f64 / figures.asked.max(1) as f64
 }
 
 const METRICS: [Metric; 7] = [
-    ("GPUs not placed, 90 % asked", "% of asked", 1, unplaced),
-    ("GPUs not placed, 100 % asked", "% of asked", 2, unplaced),
-    ("GPUs not placed, 130 % asked", "% of asked", 3, unplaced),
+    ("GPUs not placed, 90 % asked", "% of asked", 1, unplaced_percent),
+    ("GPUs not placed, 100 % asked", "% of asked", 2, unplaced_percent),
+    ("GPUs not placed, 130 % asked", "% of asked", 3, unplaced_percent),
     ("nodes in use, 50 % asked", "nodes", 0, |figures| f64::from(figures.nodes)),
     ("nodes in use, 90 % asked", "nodes", 1, |figures| f64::from(figures.nodes)),
     ("fragments, 50 % asked", "GPUs", 0, |figures| figures.fragment / 1e3),
@@ -85,24 +86,25 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let pods = traces.first().map_or(0, |(_, trace)| trace.pods.len() as u64);
     let mut report = Report::new("placement-trace", seed, pods, "pods one by one, none ends", bars);
     for (name, trace) in &traces {
+        // Each policy's name and its results, by round and then by load level.
         let mut by_policy: Vec<(&'static str, Vec<Vec<TraceStats>>)> = Vec::new();
         for seed in seed..seed + options.rounds {
             let pods = arrivals(trace, LOADS[LOADS.len() - 1], seed);
-            for (at, mut policy) in policies(trace, seed).into_iter().enumerate() {
-                if by_policy.len() <= at {
+            for (index, mut policy) in policies(trace, seed).into_iter().enumerate() {
+                if by_policy.len() <= index {
                     by_policy.push((policy.name(), Vec::new()));
                 }
-                by_policy[at].1.push(run_trace(trace, &pods, policy.as_mut(), &LOADS));
+                by_policy[index].1.push(run_trace(trace, &pods, policy.as_mut(), &LOADS));
             }
         }
-        for (metric, unit, load, figure) in METRICS {
+        for (metric, unit, load_index, figure) in METRICS {
             let samples = by_policy.iter().map(|(policy, rounds)| {
-                let values = rounds.iter().filter_map(|round| round.get(load)).map(figure).collect();
+                let values = rounds.iter().filter_map(|round| round.get(load_index)).map(figure).collect();
                 Samples { case: format!("{name}, {policy}"), metric, unit, values }
             });
             let samples: Vec<Samples> = samples.collect();
             let Some((ours, others)) = samples.split_first() else { continue };
-            let best = lowest(others);
+            let best = best_per_round(others);
             // A ratio to zero is undefined.
             if best.values.iter().all(|value| *value > 0.0) {
                 report.compare(ours, &best);
@@ -116,7 +118,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
 }
 
 /// Returns the lowest value among the other policies for each round.
-fn lowest(others: &[Samples]) -> Samples {
+fn best_per_round(others: &[Samples]) -> Samples {
     let rounds = others.first().map_or(0, |other| other.values.len());
     let lowest = |round: usize| others.iter().map(|other| other.values[round]).fold(f64::INFINITY, f64::min);
     let (metric, unit) = others.first().map_or(("", ""), |other| (other.metric, other.unit));
@@ -131,6 +133,6 @@ mod tests {
     fn each_round_is_compared_with_the_best_of_that_round() {
         let samples =
             |values: &[f64]| Samples { case: String::new(), metric: "", unit: "", values: values.to_vec() };
-        assert_eq!(lowest(&[samples(&[1.0, 5.0]), samples(&[2.0, 4.0])]).values, [1.0, 4.0]);
+        assert_eq!(best_per_round(&[samples(&[1.0, 5.0]), samples(&[2.0, 4.0])]).values, [1.0, 4.0]);
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! kwok simulates the nodes and marks pods ready as soon as they are bound. In each round both schedulers get
 //! the same number of identical pods, one scheduler after the other, in alternating order. kube-scheduler's
-//! request rate limit is lifted, as in its own large-cluster benchmarks, and its pods get no more events than
-//! usual.
+//! request rate limit is lifted, as in its own large-cluster benchmarks. It writes only its usual events.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,18 +23,18 @@ use crate::testbed::Error;
 use crate::usage::{Usage, usage};
 
 /// Maximum concurrent pod creation requests.
-const AT_ONCE: usize = 32;
+const CONCURRENT_CREATES_MAX: usize = 32;
 /// Nodes created per kubectl call.
-const BATCH: usize = 500;
+const NODES_PER_BATCH: usize = 500;
 /// Above this many nodes, heartbeats would be most of the API server's load.
 const LARGE_CLUSTER_NODES: u32 = 1_000;
-/// In a large cluster, the lease duration is the node count divided by this. Leases are renewed four times
-/// per duration.
+/// In a large cluster, the duration of a Kubernetes node lease in seconds is the node count divided by this.
+/// Leases are renewed four times per duration, so the total rate of renewals stays constant.
 const LEASES_PER_SECOND: u32 = 10;
 /// Time limit of a round.
 const DEADLINE: Duration = Duration::from_secs(300);
 /// Pause between measurements, so that late work is not charged to the next scheduler.
-const REST: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// Options of `pods`.
 #[derive(Debug, clap::Args)]
@@ -57,7 +56,7 @@ struct Side {
     /// The `schedulerName` in its pods.
     scheduler: &'static str,
     /// Its user agent in the API server's audit log.
-    agent: &'static str,
+    user_agent: &'static str,
     pid: u32,
     /// Samples by metric and burst size.
     figures: BTreeMap<(&'static str, usize), Vec<f64>>,
@@ -94,95 +93,101 @@ fn pod(name: &str, scheduler: &str) -> Result<Pod, serde_json::Error> {
 }
 
 /// Counts the audit log's requests from the given user agent.
-fn requests(log: &Path, agent: &str) -> Result<usize, Error> {
+fn count_requests(log: &Path, user_agent: &str) -> Result<usize, Error> {
     let text = std::fs::read_to_string(log)?;
-    let (own, begun) = (format!("\"userAgent\":\"{agent}"), "\"stage\":\"ResponseStarted\"");
-    // A watch is logged twice.
-    Ok(text.lines().filter(|line| line.contains(&own) && !line.contains(begun)).count())
+    let (agent_field, watch_start) =
+        (format!("\"userAgent\":\"{user_agent}"), "\"stage\":\"ResponseStarted\"");
+    // A watch is logged at its start and at its end; count it once.
+    Ok(text.lines().filter(|line| line.contains(&agent_field) && !line.contains(watch_start)).count())
 }
 
 /// Submits pods, and waits until all are ready.
 async fn submit(client: &Client, scheduler: &str, count: usize) -> Result<Vec<PodTimes>, Error> {
     let pods: Api<Pod> = Api::default_namespaced(client.clone());
-    let own = watcher::Config::default().labels("app=bench");
-    let mut events = std::pin::pin!(watcher(pods.clone(), own));
+    let bench_pods = watcher::Config::default().labels("app=bench");
+    let mut events = std::pin::pin!(watcher(pods.clone(), bench_pods));
     // Establish the watch before creating pods.
     while !matches!(events.next().await, Some(Ok(Event::InitDone))) {}
-    let mut lives: BTreeMap<String, PodTimes> = BTreeMap::new();
-    let submitting = futures::stream::iter(0..count).map(|at| {
+    let mut times_by_pod: BTreeMap<String, PodTimes> = BTreeMap::new();
+    let submitting = futures::stream::iter(0..count).map(|index| {
         let pods = pods.clone();
         async move {
-            let name = format!("bench-{at}");
+            let name = format!("bench-{index}");
             let began = Instant::now();
             pods.create(&PostParams::default(), &pod(&name, scheduler)?).await?;
             Ok::<_, Error>((name, began))
         }
     });
-    let mut submitting = std::pin::pin!(submitting.buffer_unordered(AT_ONCE));
+    let mut submitting = std::pin::pin!(submitting.buffer_unordered(CONCURRENT_CREATES_MAX));
     let mut ready = 0;
     while ready < count {
         tokio::select! {
             biased;
             event = events.next() => if let Some(Ok(Event::Apply(pod))) = event {
                 let now = Instant::now();
-                let life = lives.entry(pod.metadata.name.unwrap_or_default()).or_default();
+                let times = times_by_pod.entry(pod.metadata.name.unwrap_or_default()).or_default();
                 if pod.spec.is_some_and(|spec| spec.node_name.is_some()) {
-                    life.bound.get_or_insert(now);
+                    times.bound.get_or_insert(now);
                 }
                 let conditions = pod.status.and_then(|status| status.conditions).unwrap_or_default();
-                let is_ready = conditions.iter().any(|one| one.type_ == "Ready" && one.status == "True");
-                if is_ready && life.ready.is_none() {
-                    life.ready = Some(now);
+                let is_ready = conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True");
+                if is_ready && times.ready.is_none() {
+                    times.ready = Some(now);
                     ready += 1;
                 }
             },
             Some(submitted) = submitting.next() => {
                 let (name, began) = submitted?;
-                lives.entry(name).or_default().submitted = Some(began);
+                times_by_pod.entry(name).or_default().submitted = Some(began);
             }
         }
     }
     // The response to a create request may arrive after the pod is ready.
     while let Some(submitted) = submitting.next().await {
         let (name, began) = submitted?;
-        lives.entry(name).or_default().submitted = Some(began);
+        times_by_pod.entry(name).or_default().submitted = Some(began);
     }
-    Ok(lives.into_values().collect())
+    Ok(times_by_pod.into_values().collect())
 }
 
-async fn clear(client: &Client) -> Result<(), Error> {
+/// Deletes the benchmark's pods and waits until they are gone.
+async fn delete_pods(client: &Client) -> Result<(), Error> {
     let pods: Api<Pod> = Api::default_namespaced(client.clone());
-    let ours = ListParams::default().labels("app=bench");
-    pods.delete_collection(&DeleteParams::default().grace_period(0), &ours).await?;
-    while !pods.list(&ours).await?.items.is_empty() {
+    let bench_pods = ListParams::default().labels("app=bench");
+    pods.delete_collection(&DeleteParams::default().grace_period(0), &bench_pods).await?;
+    while !pods.list(&bench_pods).await?.items.is_empty() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     Ok(())
 }
 
 impl Side {
+    /// Submits one burst of `count` pods and records a sample of each metric. `log` is the audit log.
     async fn measure(&mut self, client: &Client, log: &Path, count: usize) -> Result<(), Error> {
-        let (before, asked) = (usage(self.pid)?, requests(log, self.agent)?);
-        let lives = tokio::time::timeout(DEADLINE, submit(client, self.scheduler, count)).await;
-        let lives = lives.map_err(|_| format!("{} left pods without a node", self.scheduler))??;
-        clear(client).await?;
-        let (Usage { seconds, memory }, asked) = (usage(self.pid)?, requests(log, self.agent)? - asked);
-        let first = lives.iter().filter_map(|life| life.submitted).min().ok_or("no pod was submitted")?;
+        let (before, request_count) = (usage(self.pid)?, count_requests(log, self.user_agent)?);
+        let all_times = tokio::time::timeout(DEADLINE, submit(client, self.scheduler, count)).await;
+        let all_times = all_times.map_err(|_| format!("{} left pods without a node", self.scheduler))??;
+        delete_pods(client).await?;
+        let (Usage { seconds, memory }, request_count) =
+            (usage(self.pid)?, count_requests(log, self.user_agent)? - request_count);
+        let first_submitted =
+            all_times.iter().filter_map(|times| times.submitted).min().ok_or("no pod was submitted")?;
         let millis = |from: Instant, to: Instant| to.saturating_duration_since(from).as_secs_f64() * 1e3;
-        let last =
-            |when: fn(&PodTimes) -> Option<Instant>| lives.iter().filter_map(when).max().unwrap_or(first);
+        let latest = |timestamp: fn(&PodTimes) -> Option<Instant>| {
+            all_times.iter().filter_map(timestamp).max().unwrap_or(first_submitted)
+        };
         let mut waits: Vec<f64> =
-            lives.iter().filter_map(|life| Some(millis(life.submitted?, life.bound?))).collect();
+            all_times.iter().filter_map(|times| Some(millis(times.submitted?, times.bound?))).collect();
         waits.sort_by(f64::total_cmp);
-        let worst = waits[(waits.len() * 99).div_ceil(100).max(1) - 1];
+        let p99_wait = waits[(waits.len() * 99).div_ceil(100).max(1) - 1];
         #[allow(clippy::cast_precision_loss)]
-        let (pods, asked) = (count as f64, asked as f64);
+        let (pods, request_count) = (count as f64, request_count as f64);
         let figures = [
-            ("all bound", millis(first, last(|life| life.bound))),
-            ("all ready", millis(first, last(|life| life.ready))),
-            ("one bound, p99", worst),
-            ("requests", asked / pods),
+            ("all bound", millis(first_submitted, latest(|times| times.bound))),
+            ("all ready", millis(first_submitted, latest(|times| times.ready))),
+            ("one bound, p99", p99_wait),
+            ("requests", request_count / pods),
             ("processor", (seconds - before.seconds) * 1e3 / pods),
             ("memory", memory),
         ];
@@ -204,7 +209,7 @@ const METRICS: [(&str, &str); 6] = [
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::find_or_build(&mut |what| eprintln!("{what}"))?;
+    let tools = Tools::find_or_build(&mut |progress| eprintln!("{progress}"))?;
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(&tools, folder.path(), "pods")?;
     if options.nodes > LARGE_CLUSTER_NODES {
@@ -217,11 +222,11 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         memory: "128Gi".into(),
     };
     let nodes: Vec<KwokNode> = (0..options.nodes).map(node).collect();
-    for batch in nodes.chunks(BATCH) {
+    for batch in nodes.chunks(NODES_PER_BATCH) {
         eprintln!("adding {} nodes", batch.len());
         cluster.add_nodes(batch)?;
     }
-    cluster.start_part(KubernetesComponent::Scheduler)?;
+    cluster.start_component(KubernetesComponent::Scheduler)?;
     let kubeconfig = cluster.kubeconfig().display().to_string();
     let ours = Command::new(std::env::current_exe()?)
         .args([crate::CODECO, "scheduler", "--authority", "place", "--kubeconfig", &kubeconfig])
@@ -229,10 +234,10 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         .stdout(Stdio::null())
         .spawn()?;
     let ours = SchedulerProcess(ours);
-    let side = |scheduler, agent, pid| Side { scheduler, agent, pid, figures: BTreeMap::new() };
-    let theirs = cluster.pid(KubernetesComponent::Scheduler).ok_or("kube-scheduler does not run")?;
+    let side = |scheduler, user_agent, pid| Side { scheduler, user_agent, pid, figures: BTreeMap::new() };
+    let their_pid = cluster.pid(KubernetesComponent::Scheduler).ok_or("kube-scheduler does not run")?;
     let mut sides =
-        [side("codeco", "codeco/", ours.0.id()), side("default-scheduler", "kube-scheduler/", theirs)];
+        [side("codeco", "codeco/", ours.0.id()), side("default-scheduler", "kube-scheduler/", their_pid)];
     let runtime = tokio::runtime::Runtime::new()?;
     let log = cluster.audit_log();
     runtime.block_on(async {
@@ -240,7 +245,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         for side in &sides {
             // Warm-up: afterwards both schedulers have seen the whole cluster.
             submit(&client, side.scheduler, 10).await?;
-            clear(&client).await?;
+            delete_pods(&client).await?;
         }
         for count in &options.counts {
             for round in 0..options.rounds {
@@ -253,6 +258,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         }
         Ok::<_, Error>(())
     })?;
+    // Put our side first.
     sides.sort_by_key(|side| side.scheduler != "codeco");
     let setting = format!("{} nodes", options.nodes);
     let mut report = Report::new("pods", seed, u64::from(options.nodes), &setting, bars);
@@ -262,8 +268,8 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
                 let values = side.figures.get(&(metric, *count)).cloned().unwrap_or_default();
                 Samples { case, metric, unit, values }
             };
-            let own = samples(&sides[0], format!("{count} pods"));
-            report.compare(&own, &samples(&sides[1], "kube-scheduler".into()));
+            let our_samples = samples(&sides[0], format!("{count} pods"));
+            report.compare(&our_samples, &samples(&sides[1], "kube-scheduler".into()));
         }
     }
     Ok(report)

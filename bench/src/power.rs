@@ -31,34 +31,43 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let bytes = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
     let text = String::from_utf8_lossy(&bytes);
     let mut lines = text.lines().map(cells);
-    let head = lines.next().ok_or("the file is empty")?;
+    let header = lines.next().ok_or("the file is empty")?;
     let column =
-        |name: &str| head.iter().position(|cell| cell == name).ok_or(format!("there is no column {name}"));
+        |name: &str| header.iter().position(|cell| cell == name).ok_or(format!("there is no column {name}"));
     let columns = [
         column("ssj_ops @ 100%")?,
         column("avg. watts @ 100%")?,
         column("avg. watts @ active idle")?,
         column("Result (Overall ssj_ops/watt)")?,
     ];
-    let (mut off, mut idle_shares) = (Vec::new(), Vec::new());
-    for line in lines {
+    let (mut errors_percent, mut idle_shares) = (Vec::new(), Vec::new());
+    for row in lines {
         let read =
-            |at: usize| line.get(at)?.replace(',', "").parse::<f64>().ok().filter(|value| *value > 0.0);
-        let [Some(work), Some(full), Some(idle), Some(per_watt)] = columns.map(read) else { continue };
+            |index: usize| row.get(index)?.replace(',', "").parse::<f64>().ok().filter(|value| *value > 0.0);
+        let [Some(full_throughput), Some(full), Some(idle), Some(per_watt)] = columns.map(read) else {
+            continue;
+        };
         let count = LOADS.len() as f64;
-        let mean = LOADS.iter().sum::<f64>() * work / per_watt / count;
-        let line =
+        // The overall result is the sum of throughputs divided by the sum of powers, which gives the mean
+        // power.
+        let measured_mean = LOADS.iter().sum::<f64>() * full_throughput / per_watt / count;
+        let modelled_watts =
             LOADS.iter().map(|load| power_at(milliwatts(idle), milliwatts(full), *load).as_f64() / 1e3);
-        off.push(100.0 * (line.sum::<f64>() / count - mean).abs() / mean);
+        errors_percent
+            .push(100.0 * (modelled_watts.sum::<f64>() / count - measured_mean).abs() / measured_mean);
         idle_shares.push(idle / full);
     }
-    off.sort_by(f64::total_cmp);
-    let part =
-        |share: f64| off.get((off.len() as f64 * share) as usize).copied().ok_or("no result could be read");
+    errors_percent.sort_by(f64::total_cmp);
+    let quantile = |share: f64| {
+        errors_percent
+            .get((errors_percent.len() as f64 * share) as usize)
+            .copied()
+            .ok_or("no result could be read")
+    };
     let samples = |metric, unit, values| Samples { case: "published servers".into(), metric, unit, values };
-    let mut report = Report::new("power", seed, off.len() as u64, "SPECpower_ssj2008", bars);
-    report.add(&samples("mean power off the line, median", "%", vec![part(0.5)?]));
-    report.add(&samples("mean power off the line, 95 of 100", "%", vec![part(0.95)?]));
+    let mut report = Report::new("power", seed, errors_percent.len() as u64, "SPECpower_ssj2008", bars);
+    report.add(&samples("mean power off the line, median", "%", vec![quantile(0.5)?]));
+    report.add(&samples("mean power off the line, 95 of 100", "%", vec![quantile(0.95)?]));
     report.add(&samples("idle of full power", "share", idle_shares));
     Ok(report)
 }

@@ -56,18 +56,18 @@ struct InstanceCosts<'a> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let instances = instances::find(&options.data.join("roadef2012"), &options.instances)?;
+    let instances = instances::load(&options.data.join("roadef2012"), &options.instances)?;
     let judge = Judge::find(options.judge.as_deref(), &options.data)?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = options.threads.unwrap_or(cores).max(1);
-    let judged = if judge.is_some() { "two judges" } else { "one judge" };
-    let setting = format!("{threads} threads, {judged}");
+    let checkers = if judge.is_some() { "two checkers" } else { "one checker" };
+    let setting = format!("{threads} threads, {checkers}");
     let mut report = Report::new("reassignment", seed, 1, &setting, bars);
     let searches = instances.len() * options.seeds as usize;
     let seconds: u64 = options.budget.iter().map(|budget| u64::from(*budget)).sum::<u64>() * searches as u64;
-    let mut progress = Progress { all: seconds, done: 0 };
+    let mut progress = Progress { total: seconds, done: 0 };
     for budget in &options.budget {
-        let mut all = Vec::new();
+        let mut results = Vec::new();
         for instance in &instances {
             let mut costs = Vec::new();
             for seed in (seed..).take(options.seeds as usize) {
@@ -80,12 +80,12 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
                 costs.push(search(instance, limits, judge.as_ref())?);
                 progress.done += u64::from(*budget);
             }
-            all.push(InstanceCosts { instance, costs });
+            results.push(InstanceCosts { instance, costs });
         }
-        for found in &all {
-            found.add_to(&mut report, *budget);
+        for result in &results {
+            result.add_to(&mut report, *budget);
         }
-        sum_up(&all, *budget, &mut report);
+        add_summary(&results, *budget, &mut report);
     }
     progress.end();
     Ok(report)
@@ -96,15 +96,16 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
 fn search(instance: &Instance, limits: Limits, judge: Option<&Judge>) -> Result<f64, Error> {
     let answer = solve(&instance.problem, &instance.before, limits, &AtomicBool::new(false))?;
     let cost = check(&instance.problem, &instance.before, &answer.assignment)?.total();
-    let others = judge.map(|judge| judge.cost(instance, &answer.assignment)).transpose()?;
-    if cost != answer.cost || others.is_some_and(|theirs| theirs != cost) {
+    let external_cost = judge.map(|judge| judge.cost(instance, &answer.assignment)).transpose()?;
+    if cost != answer.cost || external_cost.is_some_and(|theirs| theirs != cost) {
         let claim = format!("{}, seed {}: the search says {}", instance.name, limits.seed, answer.cost);
-        return Err(format!("{claim}, our judge {cost}, the other {others:?}").into());
+        return Err(format!("{claim}, our checker {cost}, the external one {external_cost:?}").into());
     }
     Ok(cost as f64)
 }
 
 impl InstanceCosts<'_> {
+    /// Adds this instance's rows. S41 is the team that won the challenge.
     fn add_to(&self, report: &mut Report, budget: u32) {
         let samples = |metric, unit, values| Samples {
             case: format!("{}, {budget} s", self.instance.name),
@@ -112,42 +113,52 @@ impl InstanceCosts<'_> {
             unit,
             values,
         };
-        let figures = &self.instance.figures;
-        let each = |figure: &dyn Fn(f64) -> f64| self.costs.iter().map(|cost| figure(*cost)).collect();
+        let figures = &self.instance.reference;
+        let map_costs = |figure: &dyn Fn(f64) -> f64| self.costs.iter().map(|cost| figure(*cost)).collect();
         report.against(&samples("cost", "", self.costs.clone()), "S41, 300 s", figures.winner);
-        let above = |cost: f64| 100.0 * (cost - figures.bound) / figures.bound;
-        report.add(&samples("above the bound", "%", each(&above)));
+        let percent_above_bound = |cost: f64| 100.0 * (cost - figures.bound) / figures.bound;
+        report.add(&samples("above the bound", "%", map_costs(&percent_above_bound)));
         // Ratios to a cost near zero are meaningless, so report the share of the winner's improvement that
         // was missed.
-        let left = |cost: f64| 100.0 * (cost - figures.winner) / (figures.initial - figures.winner);
-        report.add(&samples("score to S41, 300 s", "%", each(&left)));
+        let percent_missed = |cost: f64| 100.0 * (cost - figures.winner) / (figures.initial - figures.winner);
+        report.add(&samples("score to S41, 300 s", "%", map_costs(&percent_missed)));
     }
 
-    /// The median cost divided by `to`.
-    fn ratio(&self, to: f64) -> f64 {
-        median(&self.costs) / to
+    /// Returns the median cost divided by `reference`.
+    fn ratio(&self, reference: f64) -> f64 {
+        median(&self.costs) / reference
     }
 }
 
 /// Adds summary rows: the number of instances that match the reference, and the 80th percentile and maximum
 /// cost ratio.
 #[allow(clippy::cast_precision_loss)]
-fn sum_up(all: &[InstanceCosts<'_>], budget: u32, report: &mut Report) {
+fn add_summary(results: &[InstanceCosts<'_>], budget: u32, report: &mut Report) {
     let samples = |metric, unit, value| Samples {
-        case: format!("all {}, {budget} s", all.len()),
+        case: format!("all {}, {budget} s", results.len()),
         metric,
         unit,
         values: vec![value],
     };
-    let mut winner: Vec<f64> = all.iter().map(|found| found.ratio(found.instance.figures.winner)).collect();
-    let best = all.iter().map(|found| found.ratio(found.instance.figures.best));
-    let reached = |ratios: &mut dyn Iterator<Item = f64>| ratios.filter(|ratio| *ratio <= 1.0).count() as f64;
-    report.add(&samples("medians at or below S41, 300 s", "instances", reached(&mut winner.iter().copied())));
-    report.add(&samples("medians at or below the best published", "instances", reached(&mut { best })));
-    winner.sort_by(f64::total_cmp);
-    let four_fifths = winner.get((winner.len() * 4).div_ceil(5).saturating_sub(1));
+    let mut winner_ratios: Vec<f64> =
+        results.iter().map(|result| result.ratio(result.instance.reference.winner)).collect();
+    let best_ratios = results.iter().map(|result| result.ratio(result.instance.reference.best));
+    let count_reached =
+        |ratios: &mut dyn Iterator<Item = f64>| ratios.filter(|ratio| *ratio <= 1.0).count() as f64;
+    report.add(&samples(
+        "medians at or below S41, 300 s",
+        "instances",
+        count_reached(&mut winner_ratios.iter().copied()),
+    ));
+    report.add(&samples(
+        "medians at or below the best published",
+        "instances",
+        count_reached(&mut { best_ratios }),
+    ));
+    winner_ratios.sort_by(f64::total_cmp);
+    let p80 = winner_ratios.get((winner_ratios.len() * 4).div_ceil(5).saturating_sub(1));
     for (metric, ratio) in
-        [("cost, four fifths are below", four_fifths), ("cost, all are below", winner.last())]
+        [("cost, four fifths are below", p80), ("cost, all are below", winner_ratios.last())]
     {
         report.against(&samples(metric, "ratio", ratio.copied().unwrap_or(0.0)), "S41, 300 s", 1.0);
     }
@@ -155,17 +166,17 @@ fn sum_up(all: &[InstanceCosts<'_>], budget: u32, report: &mut Report) {
 
 /// Progress in seconds of search, shown on standard error if that is a terminal.
 struct Progress {
-    all: u64,
+    total: u64,
     done: u64,
 }
 
 impl Progress {
     fn show(&self, name: &str, budget: u32) {
-        let mut error = std::io::stderr();
-        if error.is_terminal() {
-            // A failed progress write is harmless.
-            let _ = write!(error, "\r\x1b[K{name}, {budget} s: {} of {} s", self.done, self.all);
-            let _ = error.flush();
+        let mut stderr = std::io::stderr();
+        if stderr.is_terminal() {
+            // The escape sequence clears the line. A failed progress write is harmless.
+            let _ = write!(stderr, "\r\x1b[K{name}, {budget} s: {} of {} s", self.done, self.total);
+            let _ = stderr.flush();
         }
     }
 

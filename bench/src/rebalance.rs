@@ -50,25 +50,26 @@ pub(crate) struct Options {
 /// # Errors
 /// If a fleet cannot be searched, or an answer breaks a rule.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let setting = format!("one thread's own time, {} nodes", options.nodes);
+    let setting = format!("CPU time of one thread, {} nodes", options.nodes);
     let mut report = Report::new("rebalance", seed, options.replicas as u64, &setting, bars);
     let mut fleets: Vec<Fleet> = (seed..)
         .take(options.fleets as usize)
         .map(|seed| drifted(options.replicas, options.nodes, seed))
         .collect();
-    let mut found = Vec::new();
+    // The search results, by fleet and then by budget.
+    let mut results = Vec::new();
     for (fleet, seed) in fleets.iter().zip(seed..) {
-        let each = options.budget.iter().map(|budget| run_search(fleet, *budget, seed));
-        found.push(each.collect::<Result<Vec<SearchResult>, Error>>()?);
+        let by_budget = options.budget.iter().map(|budget| run_search(fleet, *budget, seed));
+        results.push(by_budget.collect::<Result<Vec<SearchResult>, Error>>()?);
     }
-    for (number, budget) in options.budget.iter().enumerate() {
-        add_search(&mut report, *budget, &found, number);
+    for (budget_index, budget) in options.budget.iter().enumerate() {
+        add_search(&mut report, *budget, &results, budget_index);
     }
-    for (fleet, found) in fleets.iter_mut().zip(found) {
+    for (fleet, results) in fleets.iter_mut().zip(results) {
         // Measure node loss on a fleet that has been rebalanced.
-        fleet.placement = found.into_iter().next_back().map(|last| last.reached).unwrap_or_default();
+        fleet.placement = results.into_iter().next_back().map(|last| last.reached).unwrap_or_default();
     }
-    loss::add(&mut report, &fleets, options, seed)?;
+    loss::add_rows(&mut report, &fleets, options, seed)?;
     Ok(report)
 }
 
@@ -82,24 +83,25 @@ struct SearchResult {
     costs: Costs,
     /// The number of moves, and the time taken to order them.
     moves: usize,
-    ordered: Duration,
+    ordering_time: Duration,
 }
 
+/// Searches for `budget` seconds of CPU time, then orders the moves and executes them.
 fn run_search(fleet: &Fleet, budget: u32, seed: u64) -> Result<SearchResult, Error> {
     let (problem, before) = (&fleet.problem, &fleet.placement);
     let mut search = Search::improving(problem, before, seed)?;
-    let began = now();
+    let began = thread_cpu_time();
     loop {
-        let progress = (now() - began).as_secs_f64() / f64::from(budget);
+        let progress = (thread_cpu_time() - began).as_secs_f64() / f64::from(budget);
         if progress >= 1.0 {
             break;
         }
         search.advance(progress);
     }
     let (best, cost) = search.best();
-    let began = now();
+    let began = thread_cpu_time();
     let moves = moves(problem, before, best, usize::MAX);
-    let ordered = now() - began;
+    let ordering_time = thread_cpu_time() - began;
     let reached = execution::execute_moves(problem, before, &moves)?;
     Ok(SearchResult {
         before: check(problem, before, before)?.total(),
@@ -107,35 +109,42 @@ fn run_search(fleet: &Fleet, budget: u32, seed: u64) -> Result<SearchResult, Err
         costs: check(problem, before, &reached)?,
         reached,
         moves: moves.len(),
-        ordered,
+        ordering_time,
     })
 }
 
+/// Adds the rows of one budget, with one sample per fleet.
 #[allow(clippy::cast_precision_loss)]
-fn add_search(report: &mut Report, budget: u32, found: &[Vec<SearchResult>], number: usize) {
+fn add_search(report: &mut Report, budget: u32, results: &[Vec<SearchResult>], budget_index: usize) {
+    // `value` gets a fleet's result for this budget, and its result for the longest budget.
     let samples = |metric, unit, value: &dyn Fn(&SearchResult, &SearchResult) -> f64| Samples {
         case: format!("{budget} s of search"),
         metric,
         unit,
-        values: found.iter().map(|all| value(&all[number], &all[all.len() - 1])).collect(),
+        values: results
+            .iter()
+            .map(|by_budget| value(&by_budget[budget_index], &by_budget[by_budget.len() - 1]))
+            .collect(),
     };
-    let gain = |of: &SearchResult| (of.before - of.best) as f64;
-    let missed = |of: &SearchResult, last: &SearchResult| 100.0 * (1.0 - gain(of) / gain(last));
+    let gain = |result: &SearchResult| (result.before - result.best) as f64;
+    let missed = |result: &SearchResult, longest: &SearchResult| 100.0 * (1.0 - gain(result) / gain(longest));
     report.against(&samples("gain missed, of the longest search's", "%", &missed), "allowed: 10 %", 10.0);
-    let left =
-        |of: &SearchResult, _: &SearchResult| 100.0 * (of.costs.total() as f64 - of.best as f64) / gain(of);
-    report.add(&samples("gain that no order of moves reaches", "%", &left));
-    report.add(&samples("moves", "", &|of, _| of.moves as f64));
-    let cost = |of: &SearchResult, _: &SearchResult| {
-        100.0 * (of.costs.replicas + of.costs.services + of.costs.distance) as f64 / gain(of)
+    // The executed moves may stop short of the best placement, if no order has room for all of them.
+    let unreached = |result: &SearchResult, _: &SearchResult| {
+        100.0 * (result.costs.total() as f64 - result.best as f64) / gain(result)
     };
-    report.add(&samples("what moves cost, of the gain", "%", &cost));
-    let ordered = |of: &SearchResult, _: &SearchResult| of.ordered.as_secs_f64() * 1e3;
-    report.against(&samples("time to order the moves", "ms", &ordered), "allowed: 1 s", 1e3);
+    report.add(&samples("gain that no order of moves reaches", "%", &unreached));
+    report.add(&samples("moves", "", &|result, _| result.moves as f64));
+    let move_cost = |result: &SearchResult, _: &SearchResult| {
+        100.0 * (result.costs.replicas + result.costs.services + result.costs.distance) as f64 / gain(result)
+    };
+    report.add(&samples("what moves cost, of the gain", "%", &move_cost));
+    let ordering_ms = |result: &SearchResult, _: &SearchResult| result.ordering_time.as_secs_f64() * 1e3;
+    report.against(&samples("time to order the moves", "ms", &ordering_ms), "allowed: 1 s", 1e3);
 }
 
 /// CPU time used by this thread.
-pub(crate) fn now() -> Duration {
+pub(crate) fn thread_cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     // Neither field is negative, and the nanoseconds are less than a second.
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))

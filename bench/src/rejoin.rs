@@ -38,6 +38,7 @@ pub(crate) struct Options {
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let mut rejoin = Rejoin::start(options)?;
+    // One list per entry of `metrics` below.
     let mut figures = [Vec::new(), Vec::new(), Vec::new(), Vec::new()];
     for _ in 0..options.trials {
         let trial = rejoin.trial(Duration::from_secs(options.away))?;
@@ -69,10 +70,12 @@ type ReplicaPlaces = BTreeMap<String, String>;
 struct Rejoin {
     testbed: Testbed,
     agents: usize,
+    // The places before the first trial; they must never change.
     places: ReplicaPlaces,
 }
 
 impl Rejoin {
+    /// Starts the fleet, applies one application at the hub and one at an agent, and waits until both run.
     fn start(options: &Options) -> Result<Self, Error> {
         let (clusters, nodes) = (options.clusters, options.nodes);
         let shape = FleetShape { clusters, nodes, runtime: RuntimeKind::Simulated, agent_args: Vec::new() };
@@ -83,17 +86,19 @@ impl Rejoin {
         testbed.apply(&app("at-agent", agents))?;
         testbed.use_server(None)?;
         let mut rejoin = Self { testbed, agents, places: ReplicaPlaces::new() };
-        rejoin.places = rejoin.testbed.until("everything is there", || {
-            let picture = rejoin.replica_places()?;
-            let all = rejoin.has_all_nodes()? && rejoin.has_all_facts()? && picture.len() == 2 * agents;
-            Ok(all.then_some(picture))
+        rejoin.places = rejoin.testbed.until("all nodes, facts and replicas are listed", || {
+            let places = rejoin.replica_places()?;
+            let is_complete =
+                rejoin.has_all_nodes()? && rejoin.has_all_facts()? && places.len() == 2 * agents;
+            Ok(is_complete.then_some(places))
         })?;
         Ok(rejoin)
     }
 
     /// Returns the times until the new hub was ready, listed all nodes, listed all facts, and listed all
     /// replicas.
-    fn trial(&mut self, away: Duration) -> Result<[Duration; 4], Error> {
+    fn trial(&mut self, downtime: Duration) -> Result<[Duration; 4], Error> {
+        // `None` selects the hub.
         self.testbed.fleet.kill(None);
         for entry in std::fs::read_dir(self.testbed.fleet.hub_state())? {
             let entry = entry?;
@@ -103,24 +108,25 @@ impl Rejoin {
                 _ => std::fs::remove_file(entry.path())?,
             }
         }
-        std::thread::sleep(away);
+        std::thread::sleep(downtime);
         let began = Instant::now();
         self.testbed.fleet.start_hub()?;
         self.testbed.fleet.wait_hub()?;
         let ready = began.elapsed();
         self.testbed.use_server(None)?;
-        let after = |what, check: fn(&Self) -> Result<bool, Error>| {
-            self.testbed.until(what, || Ok(check(self)?.then(|| began.elapsed())))
+        let time_until = |description, check: fn(&Self) -> Result<bool, Error>| {
+            self.testbed.until(description, || Ok(check(self)?.then(|| began.elapsed())))
         };
-        let nodes = after("all nodes are listed", Self::has_all_nodes)?;
-        let facts = after("all facts are listed", Self::has_all_facts)?;
-        let full = after("all replicas are listed", |rejoin| {
-            let picture = rejoin.replica_places()?;
-            if picture.len() < rejoin.places.len() {
+        let nodes = time_until("all nodes are listed", Self::has_all_nodes)?;
+        let facts = time_until("all facts are listed", Self::has_all_facts)?;
+        let full = time_until("all replicas are listed", |rejoin| {
+            let places = rejoin.replica_places()?;
+            if places.len() < rejoin.places.len() {
                 return Ok(false);
             }
-            let touched = |(replica, place): &(&String, &String)| rejoin.places.get(*replica) != Some(place);
-            match picture.iter().find(touched) {
+            let has_changed =
+                |(replica, place): &(&String, &String)| rejoin.places.get(*replica) != Some(place);
+            match places.iter().find(has_changed) {
                 None => Ok(true),
                 Some((replica, place)) => Err(format!("{replica} was touched: it is {place}").into()),
             }
@@ -146,7 +152,7 @@ impl Rejoin {
         let ready = replicas.into_iter().filter(|replica| replica.ready);
         Ok(ready
             .map(|r| {
-                let text = |word: Option<String>| word.unwrap_or_default();
+                let text = |value: Option<String>| value.unwrap_or_default();
                 let place = [text(r.cluster.map(|c| c.to_string())), text(r.node.map(|n| n.to_string()))];
                 (
                     format!("{}/{}-{}", r.app, r.service, r.index),

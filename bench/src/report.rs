@@ -1,5 +1,5 @@
 //! The report of a benchmark: rows in a common schema, printed as a table or JSON and checked against their
-//! bars.
+//! bars (pass thresholds).
 
 use std::fmt::Write as _;
 
@@ -73,6 +73,7 @@ pub(crate) struct Row {
 pub(crate) struct Report {
     bench: &'static str,
     seed: u64,
+    // Amount of work per sample.
     n: u64,
     commit: String,
     machine: String,
@@ -149,13 +150,14 @@ impl Report {
     ///
     /// # Errors
     /// Never in practice: the rows are plain data.
-    pub(crate) fn print(&self, output: Output) -> Result<String, serde_json::Error> {
+    pub(crate) fn render(&self, output: Output) -> Result<String, serde_json::Error> {
         match output {
             Output::Json => serde_json::to_string_pretty(&self.rows),
             Output::Table => Ok(self.table()),
         }
     }
 
+    /// Builds a row without a reference or a bar.
     fn row(&self, samples: &Samples) -> Row {
         Row {
             commit: self.commit.clone(),
@@ -184,18 +186,22 @@ impl Report {
             "{}: {rounds} rounds of {}, commit {}, {}\n",
             self.bench, self.n, self.commit, self.machine
         );
-        let head =
+        let header =
             ["CASE", "METRIC", "MEDIAN", "WORST", "UNIT", "AGAINST", "RATIO", "BAR", ""].map(str::to_owned);
-        let lines: Vec<[String; 9]> = std::iter::once(head).chain(self.rows.iter().map(cells)).collect();
+        let lines: Vec<[String; 9]> = std::iter::once(header).chain(self.rows.iter().map(cells)).collect();
         let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
         let widths: [usize; 9] = std::array::from_fn(width);
         for line in &lines {
             let mut row = String::new();
             for (column, (cell, width)) in line.iter().zip(widths).enumerate() {
-                let number = matches!(column, 2 | 3 | 6 | 7);
+                // `MEDIAN`, `WORST`, `RATIO` and `BAR` are aligned to the right.
+                let is_numeric = matches!(column, 2 | 3 | 6 | 7);
                 // Writing to a String cannot fail.
-                let _ =
-                    if number { write!(row, "{cell:>width$}  ") } else { write!(row, "{cell:<width$}  ") };
+                let _ = if is_numeric {
+                    write!(row, "{cell:>width$}  ")
+                } else {
+                    write!(row, "{cell:<width$}  ")
+                };
             }
             text.push_str(row.trim_end());
             text.push('\n');
@@ -204,6 +210,7 @@ impl Report {
     }
 }
 
+/// Formats a row as the cells of the table.
 fn cells(row: &Row) -> [String; 9] {
     let verdict = match (row.pass, row.stretch) {
         (Some(true), Some(stretch)) if row.ratio <= Some(stretch) => "pass, stretch too",
@@ -249,14 +256,14 @@ pub(crate) fn confidence(values: &[f64]) -> (f64, f64) {
     if values.len() < 2 {
         return (mean, f64::INFINITY);
     }
-    let freedom = count - 1.0;
-    let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / freedom;
-    // Series expansion of the t quantile in 1 / freedom (Abramowitz and Stegun, 26.7.5). The error is 0.1 %
-    // at nine degrees of freedom, and less above.
+    let degrees_of_freedom = count - 1.0;
+    let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / degrees_of_freedom;
+    // Series expansion of the t quantile around the normal quantile `z` (Abramowitz and Stegun, 26.7.5). The
+    // error is 0.1 % at nine degrees of freedom, and less above.
     let z = 1.959_964_f64;
     let first = (z.powi(3) + z) / 4.0;
     let second = (5.0 * z.powi(5) + 16.0 * z.powi(3) + 3.0 * z) / 96.0;
-    let quantile = z + first / freedom + second / freedom.powi(2);
+    let quantile = z + first / degrees_of_freedom + second / degrees_of_freedom.powi(2);
     (mean, quantile * (variance / count).sqrt())
 }
 
@@ -268,6 +275,7 @@ mod tests {
         Samples { case: case.into(), metric: "p50", unit: "µs", values: values.to_vec() }
     }
 
+    /// An empty report with one bar, on the ratio of `ours` to `theirs`.
     fn report(ratio_max: f64) -> Report {
         let bars = format!(
             "[[bar]]\nbench = \"b\"\ncase = \"ours\"\nmetric = \"p50\"\nreference = \"theirs\"\n\
@@ -277,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn confidence_is_that_of_students_t() {
+    fn confidence_interval_follows_students_t() {
         // Mean 3, deviation √2.5, and t = 2.776 with four degrees of freedom.
         let (mean, error) = confidence(&[1.0, 2.0, 3.0, 4.0, 5.0]);
         assert!((mean - 3.0).abs() < 1e-9 && (error - 1.963).abs() < 0.04, "{mean} {error}");
@@ -302,16 +310,16 @@ mod tests {
     }
 
     #[test]
-    fn ratio_above_its_bar_or_a_bar_without_row_does_not_pass() {
+    fn report_fails_if_a_bar_is_unmeasured_or_exceeded() {
         let mut report = report(1.05);
         assert!(!report.passes(), "the bar was left out");
         report.compare(&samples("ours", &[11.0]), &samples("theirs", &[10.0]));
         assert!(!report.passes());
-        assert!(report.print(Output::Table).unwrap().contains("FAIL"));
+        assert!(report.render(Output::Table).unwrap().contains("FAIL"));
     }
 
     #[test]
-    fn figure_against_a_published_one_says_so_and_is_held_to_its_bar() {
+    fn fixed_reference_is_marked_and_checked_against_its_bar() {
         let mut report = report(1.0);
         report.against(&samples("ours", &[1.0, 5.0, 2.0]), "theirs", 4.0);
         let row = &report.rows[0];
@@ -326,7 +334,7 @@ mod tests {
         let mut report = report(2.0);
         report.add(&samples("theirs", &[10.0]));
         report.compare(&samples("ours", &[11.0]), &samples("theirs", &[10.0]));
-        let rows: serde_json::Value = serde_json::from_str(&report.print(Output::Json).unwrap()).unwrap();
+        let rows: serde_json::Value = serde_json::from_str(&report.render(Output::Json).unwrap()).unwrap();
         for field in [
             "commit",
             "profile",

@@ -11,7 +11,7 @@ use crate::report::{Report, Samples};
 /// The simulated scenario.
 const SCENARIO: &str = "churn";
 /// Number of event kinds in the profile, most expensive first.
-const SHARES: usize = 8;
+const PROFILE_ROWS: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -34,43 +34,52 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     for nodes in sizes {
         let mut scenario = scenario.clone();
         // Scale the scenario so that the event rate per node is the same at every size.
-        let played = scenario.fleet.clusters * scenario.fleet.nodes;
-        let times = nodes as f64 / played as f64;
-        scenario.users.apps = (scenario.users.apps * nodes).div_ceil(played);
+        let scenario_nodes = scenario.fleet.clusters * scenario.fleet.nodes;
+        let scale = nodes as f64 / scenario_nodes as f64;
+        scenario.users.apps = (scenario.users.apps * nodes).div_ceil(scenario_nodes);
         scenario.fleet.nodes = scenario.fleet.nodes.min(nodes);
         scenario.fleet.clusters = nodes.div_ceil(scenario.fleet.nodes);
-        scenario.users.requests_per_minute *= times;
-        scenario.faults.per_minute *= times;
+        scenario.users.requests_per_minute *= scale;
+        scenario.faults.per_minute *= scale;
         scenario.faults.last_s = (options.seconds, options.seconds);
-        let played = measure_speed(&scenario, seed)?;
+        let speed = measure_speed(&scenario, seed)?;
         eprintln!("{nodes} nodes: done");
-        add(&mut report, nodes, &played);
+        add_rows(&mut report, nodes, &speed);
     }
     Ok(report)
 }
 
-fn add(report: &mut Report, nodes: usize, pace: &SpeedReport) {
+/// Adds the rows of one fleet size.
+fn add_rows(report: &mut Report, nodes: usize, speed: &SpeedReport) {
     let case = format!("fleet × {nodes}");
     let samples = |metric, unit, value| Samples { case: case.clone(), metric, unit, values: vec![value] };
-    let each = 1_000.0 * pace.churn.took_s / pace.churn.played_s;
+    let ms_per_virtual_second = 1_000.0 * speed.churn.took_s / speed.churn.simulated_s;
     // The bar is 100 times real time at 1,000 nodes, and 10 times at 10,000.
     let allowed = if nodes <= 1_000 { 10.0 } else { 100.0 };
     let name = format!("allowed: {allowed:.0} ms");
-    report.against(&samples("a virtual second takes", "ms", each), &name, allowed);
-    report.add(&samples("times real time", "x", 1_000.0 / each));
+    report.against(&samples("a virtual second takes", "ms", ms_per_virtual_second), &name, allowed);
+    report.add(&samples("times real time", "x", 1_000.0 / ms_per_virtual_second));
     report.add(&samples(
         "the same, from nothing until all run",
         "x",
-        pace.start.played_s / pace.start.took_s,
+        speed.start.simulated_s / speed.start.took_s,
     ));
-    report.add(&samples("a node takes in a virtual second", "us", 1_000.0 * each / nodes as f64));
-    report.add(&samples("events in a virtual second", "events", pace.events as f64 / pace.churn.played_s));
-    report.add(&samples("copies placed", "copies", pace.placements as f64));
+    report.add(&samples(
+        "a node takes in a virtual second",
+        "us",
+        1_000.0 * ms_per_virtual_second / nodes as f64,
+    ));
+    report.add(&samples(
+        "events in a virtual second",
+        "events",
+        speed.events as f64 / speed.churn.simulated_s,
+    ));
+    report.add(&samples("copies placed", "copies", speed.placements as f64));
     if let Some(megabytes) = peak_megabytes() {
         report.add(&samples("memory, peak", "MB", megabytes as f64));
     }
-    let total: f64 = pace.shares.iter().map(|(_, share)| share.seconds).sum();
-    for (kind, share) in pace.shares.iter().take(SHARES) {
+    let total: f64 = speed.costs.iter().map(|(_, share)| share.seconds).sum();
+    for (kind, share) in speed.costs.iter().take(PROFILE_ROWS) {
         report.add(&samples(kind, "% of the time", 100.0 * share.seconds / total));
     }
 }

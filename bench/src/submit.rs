@@ -47,25 +47,29 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     };
     let testbed = Testbed::start(shape, POLLING)?;
     let wanted = (options.apps * options.replicas) as usize;
-    let (mut started, mut seen_ready) = (Vec::new(), Vec::new());
+    let (mut start_seconds, mut ready_seconds) = (Vec::new(), Vec::new());
     for round in 0..options.rounds {
-        let (seconds, known) = submit(&testbed, options, round, wanted)?;
-        started.push(seconds);
-        seen_ready.push(known);
+        let (seconds, until_ready) = submit(&testbed, options, round, wanted)?;
+        start_seconds.push(seconds);
+        ready_seconds.push(until_ready);
     }
     testbed.stop()?;
     let setting = format!("{} nodes, {} applications at once", options.nodes, options.apps);
     let mut report = Report::new("submit", seed, wanted as u64, &setting, bars);
     let row =
         |metric, unit, values| Samples { case: "replicas of applications".into(), metric, unit, values };
-    let each = |seconds: &f64| seconds * 1e6 / wanted as f64;
+    let micros_per_replica = |seconds: &f64| seconds * 1e6 / wanted as f64;
     report.against(
-        &row("time for each until started", "us", started.iter().map(each).collect()),
+        &row("time for each until started", "us", start_seconds.iter().map(micros_per_replica).collect()),
         "allowed: 1500 per s",
         1e6 / TARGET_RATE,
     );
-    report.add(&row("started", "per s", started.iter().map(|seconds| wanted as f64 / seconds).collect()));
-    report.add(&row("all known to be ready", "s", seen_ready));
+    report.add(&row(
+        "started",
+        "per s",
+        start_seconds.iter().map(|seconds| wanted as f64 / seconds).collect(),
+    ));
+    report.add(&row("all known to be ready", "s", ready_seconds));
     Ok(report)
 }
 
@@ -80,15 +84,16 @@ fn submit(testbed: &Testbed, options: &Options, round: u32, wanted: usize) -> Re
         let replicas: Vec<ReplicaView> = testbed.get(&["replicas"])?;
         Ok((replicas.iter().filter(|replica| replica.ready).count() == wanted).then_some(replicas))
     })?;
-    let known = began.elapsed().as_secs_f64();
-    let last = ready.iter().map(|replica| replica.since).max().ok_or("there are no replicas")?;
+    let until_ready = began.elapsed().as_secs_f64();
+    let last_start = ready.iter().map(|replica| replica.since).max().ok_or("there are no replicas")?;
     let apps: Vec<String> = (0..options.apps).map(|number| format!("app/{}", name(number))).collect();
     for app in &apps {
         testbed.codeco(&["delete", app])?;
     }
-    testbed
-        .until("all are gone", || Ok(testbed.get::<ReplicaView>(&["replicas"])?.is_empty().then_some(())))?;
-    Ok((last.0.saturating_sub(began_at.0) as f64 / 1e3, known))
+    testbed.until("all replicas are gone", || {
+        Ok(testbed.get::<ReplicaView>(&["replicas"])?.is_empty().then_some(()))
+    })?;
+    Ok((last_start.0.saturating_sub(began_at.0) as f64 / 1e3, until_ready))
 }
 
 fn app(name: &str, replicas: u32) -> serde_json::Value {

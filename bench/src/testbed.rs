@@ -31,7 +31,9 @@ pub(crate) struct Polling {
 
 /// A running fleet, and the command line context that points to it.
 pub(crate) struct Testbed {
+    // This executable, and the argument that makes it act as `codeco`.
     program: Vec<OsString>,
+    // The command line's configuration file.
     contexts: PathBuf,
     polling: Polling,
     pub(crate) fleet: LocalFleet,
@@ -63,18 +65,19 @@ impl Testbed {
 
     /// Stops the fleet.
     pub(crate) fn stop(mut self) -> Result<(), Error> {
-        let left = self.fleet.stop();
-        if left.is_empty() {
+        let still_running = self.fleet.stop();
+        if still_running.is_empty() {
             Ok(())
         } else {
-            Err(format!("did not stop in time: {}", left.join(", ")).into())
+            Err(format!("did not stop in time: {}", still_running.join(", ")).into())
         }
     }
 
-    /// Points the command line at the hub, or at the given agent. In that case the hub is unreachable, as if
-    /// there were none.
+    /// Points the command line at the given agent, or at the hub if `None`. With an agent, the hub's address
+    /// is made unreachable, as if there were no hub.
     pub(crate) fn use_server(&self, agent: Option<String>) -> Result<(), Error> {
         let access = self.fleet.access()?;
+        // Nothing listens on port 9, so the command line falls back to `members`.
         let server = if agent.is_some() { "https://127.0.0.1:9".to_owned() } else { access.server };
         let members: Vec<String> = agent.into_iter().collect();
         let context = serde_json::json!({
@@ -101,9 +104,13 @@ impl Testbed {
 
     /// Runs a `codeco` command and returns its standard output.
     pub(crate) fn codeco(&self, arguments: &[&str]) -> Result<String, Error> {
-        let (program, first) = self.program.split_first().ok_or("no program")?;
+        let (program, leading_args) = self.program.split_first().ok_or("no program")?;
         let mut command = Command::new(program);
-        command.args(first).args(arguments).env("CODECO_CONFIG", &self.contexts).env_remove("CODECO_CONTEXT");
+        command
+            .args(leading_args)
+            .args(arguments)
+            .env("CODECO_CONFIG", &self.contexts)
+            .env_remove("CODECO_CONTEXT");
         let output = command.stdin(Stdio::null()).output()?;
         if !output.status.success() {
             let printed = String::from_utf8_lossy(&output.stderr);
@@ -113,15 +120,16 @@ impl Testbed {
     }
 
     /// Returns the items that `codeco get` lists.
-    pub(crate) fn get<T: DeserializeOwned>(&self, what: &[&str]) -> Result<Vec<T>, Error> {
-        let list: List<T> = serde_json::from_str(&self.codeco(&[&["get"], what, &["-o", "json"]].concat())?)?;
+    pub(crate) fn get<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<Vec<T>, Error> {
+        let list: List<T> =
+            serde_json::from_str(&self.codeco(&[&["get"], arguments, &["-o", "json"]].concat())?)?;
         Ok(list.items)
     }
 
     /// Polls until the closure returns a value or the deadline passes.
     pub(crate) fn until<T>(
         &self,
-        what: &str,
+        description: &str,
         poll: impl Fn() -> Result<Option<T>, Error>,
     ) -> Result<T, Error> {
         let began = Instant::now();
@@ -131,7 +139,7 @@ impl Testbed {
             }
             std::thread::sleep(self.polling.pause);
         }
-        Err(format!("waited {} s in vain until {what}", self.polling.deadline.as_secs()).into())
+        Err(format!("waited {} s in vain until {description}", self.polling.deadline.as_secs()).into())
     }
 }
 

@@ -19,9 +19,10 @@ pub(crate) fn usage(pid: u32) -> Result<Usage, Error> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The command name may contain spaces and parentheses, so count columns after the last parenthesis.
     let columns: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = |at: usize| columns.get(at).and_then(|word| word.parse::<f64>().ok()).unwrap_or(0.0);
+    let ticks = |index: usize| columns.get(index).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
-    let kibibytes: f64 = resident.and_then(|word| word.parse().ok()).unwrap_or(0.0);
+    let kibibytes: f64 = resident.and_then(|text| text.parse().ok()).unwrap_or(0.0);
+    // Columns 11 and 12 are `utime` and `stime`: the ticks in user mode and in the kernel.
     Ok(Usage { seconds: (ticks(11) + ticks(12)) / TICKS_PER_SECOND, memory: kibibytes / 1_024.0 })
 }

@@ -20,7 +20,7 @@ use crate::usage::{Usage, usage};
 
 const POLLING: Polling = Polling { deadline: Duration::from_secs(300), pause: Duration::from_millis(250) };
 /// Pods created per kubectl call.
-const BATCH: usize = 500;
+const PODS_PER_BATCH: usize = 500;
 
 /// Options of `watching`.
 #[derive(Debug, clap::Args)]
@@ -43,14 +43,15 @@ pub(crate) struct Options {
 }
 
 /// Counts the agents' requests in the audit log.
-fn requests(log: &Path) -> Result<usize, Error> {
+fn count_requests(log: &Path) -> Result<usize, Error> {
     let text = std::fs::read_to_string(log)?;
     let lines = text.lines().filter(|line| line.contains("\"userAgent\":\"codeco/"));
-    // A watch is logged twice.
+    // A watch is logged at its start and at its end; count it once.
     Ok(lines.filter(|line| !line.contains("\"stage\":\"ResponseStarted\"")).count())
 }
 
-fn pod(number: u32, nodes: u32) -> Value {
+/// Returns a foreign pod that is already bound; pods are dealt out to the nodes in turn.
+fn foreign_pod(number: u32, nodes: u32) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -63,6 +64,7 @@ fn pod(number: u32, nodes: u32) -> Value {
     })
 }
 
+/// Creates the nodes and the foreign pods.
 fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
     let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
@@ -71,8 +73,8 @@ fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
         memory: "128Gi".into(),
     };
     cluster.add_nodes(&(1..=options.nodes).map(node).collect::<Vec<_>>())?;
-    let all: Vec<Value> = (0..options.pods).map(|number| pod(number, options.nodes)).collect();
-    for batch in all.chunks(BATCH) {
+    let pods: Vec<Value> = (0..options.pods).map(|number| foreign_pod(number, options.nodes)).collect();
+    for batch in pods.chunks(PODS_PER_BATCH) {
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": batch });
         cluster.kubectl(&["create", "-f", "-"], &list.to_string())?;
     }
@@ -81,7 +83,7 @@ fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::find_or_build(&mut |what| eprintln!("{what}"))?;
+    let tools = Tools::find_or_build(&mut |progress| eprintln!("{progress}"))?;
     let folder = tempfile::tempdir()?;
     let cluster = Cluster::start(&tools, folder.path(), "watching")?;
     fill(&cluster, options)?;
@@ -100,31 +102,34 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     })?;
     let pids: Vec<u32> =
         testbed.fleet.agents().iter().filter_map(codeco_console::local::LocalAgent::pid).collect();
+    // One list per entry of `metrics` below.
     let mut figures = [Vec::new(), Vec::new(), Vec::new()];
-    let mut next = 0;
+    let mut recreated = 0;
     for _ in 0..options.rounds {
         let sample = || pids.iter().map(|pid| usage(*pid)).collect::<Result<Vec<Usage>, Error>>();
-        let (began, before, asked) = (Instant::now(), sample()?, requests(&cluster.audit_log())?);
+        let (began, before, request_count) =
+            (Instant::now(), sample()?, count_requests(&cluster.audit_log())?);
         while began.elapsed() < Duration::from_secs(options.seconds) {
             if options.pods > 0 {
-                let number = next % options.pods;
-                next += 1;
+                let number = recreated % options.pods;
+                recreated += 1;
                 cluster.kubectl(&["delete", "pod", &format!("other-{number}"), "--now"], "")?;
-                cluster.kubectl(&["create", "-f", "-"], &pod(number, options.nodes).to_string())?;
+                cluster.kubectl(&["create", "-f", "-"], &foreign_pod(number, options.nodes).to_string())?;
             }
             std::thread::sleep(Duration::from_secs(1));
         }
         let (seconds, after) = (began.elapsed().as_secs_f64(), sample()?);
         #[allow(clippy::cast_precision_loss)]
-        let (agents, asked) = (pids.len() as f64, (requests(&cluster.audit_log())? - asked) as f64);
-        let sum = |of: fn(&Usage) -> f64, all: &[Usage]| all.iter().map(of).sum::<f64>();
-        let time = sum(|used| used.seconds, &after) - sum(|used| used.seconds, &before);
+        let (agents, request_count) =
+            (pids.len() as f64, (count_requests(&cluster.audit_log())? - request_count) as f64);
+        let sum = |field: fn(&Usage) -> f64, usages: &[Usage]| usages.iter().map(field).sum::<f64>();
+        let cpu_seconds = sum(|used| used.seconds, &after) - sum(|used| used.seconds, &before);
         figures[0].push(sum(|used| used.memory, &after) / agents);
-        figures[1].push(time / agents / seconds * 1_000.0);
-        figures[2].push(asked / agents / seconds * 60.0);
+        figures[1].push(cpu_seconds / agents / seconds * 1_000.0);
+        figures[2].push(request_count / agents / seconds * 60.0);
     }
     testbed.stop()?;
-    let setting = format!("{} pods of others on {} nodes", options.pods, options.nodes);
+    let setting = format!("{} foreign pods on {} nodes", options.pods, options.nodes);
     let mut report = Report::new("watching", seed, u64::from(options.pods), &setting, bars);
     let metrics = [("memory", "MiB"), ("processor", "ms/s"), ("requests to the API server", "per minute")];
     for ((metric, unit), values) in metrics.into_iter().zip(figures) {

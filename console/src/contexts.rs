@@ -34,7 +34,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Returns the role named in the token's text. For display only; the hub decides the actual role.
+    /// Returns the role named in the token (`codeco-api.ROLE.…`). For display only; the hub decides the
+    /// actual role.
     pub(crate) fn role(&self) -> &str {
         self.token.split('.').nth(1).unwrap_or("unknown")
     }
@@ -54,8 +55,8 @@ pub(crate) struct Contexts {
 
 /// Returns the default path of the contexts file.
 pub(crate) fn default_path() -> PathBuf {
-    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let config = set("XDG_CONFIG_HOME").or_else(|| set("HOME").map(|home| home.join(".config")));
+    let env_path = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let config = env_path("XDG_CONFIG_HOME").or_else(|| env_path("HOME").map(|home| home.join(".config")));
     config.unwrap_or_else(|| PathBuf::from(".config")).join("codeco").join("contexts.yaml")
 }
 
@@ -66,8 +67,8 @@ pub(crate) fn default_path() -> PathBuf {
 pub(crate) fn save_and_use(path: &Path, context: Context) -> Result<(), Failure> {
     let mut contexts = Contexts::load(path)?;
     contexts.current = Some(context.name.clone());
-    match contexts.contexts.iter_mut().find(|known| known.name == context.name) {
-        Some(known) => *known = context,
+    match contexts.contexts.iter_mut().find(|saved| saved.name == context.name) {
+        Some(saved) => *saved = context,
         None => contexts.contexts.push(context),
     }
     contexts.save(path)
@@ -82,7 +83,7 @@ impl Contexts {
             Err(error) => return Err(file_failure(&error)),
         };
         Self::parse(&content).map_err(|error| {
-            let message = format!("{} is not a file of contexts: {error}", path.display());
+            let message = format!("{} is not a valid contexts file: {error}", path.display());
             Failure::new(ExitClass::Error, codes::CONTEXTS, message)
                 .next("correct it, or move it away and start `codeco dev`, which writes a new one")
         })
@@ -114,9 +115,9 @@ impl Contexts {
         })?;
         self.contexts.iter().find(|context| context.name == wanted).ok_or_else(|| {
             let names: Vec<&str> = self.contexts.iter().map(|context| context.name.as_str()).collect();
-            let known = if names.is_empty() { "there are none".into() } else { names.join(", ") };
+            let available = if names.is_empty() { "there are none".into() } else { names.join(", ") };
             Failure::not_found(format!("context/{wanted}"))
-                .next(format!("contexts in {}: {known}", path.display()))
+                .next(format!("contexts in {}: {available}", path.display()))
         })
     }
 }
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn context_saved_twice_is_kept_once_beside_others_in_a_private_file_of_a_private_folder() {
+    fn context_is_replaced_by_name_and_saved_privately() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("deep").join("contexts.yaml");
         save_and_use(&path, context("dev", "codeco-api.admin.1")).unwrap();
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn context_file_that_others_may_read_is_refused_with_the_command_that_helps() {
+    fn context_file_readable_by_others_is_refused_with_a_chmod_hint() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("contexts.yaml");
         save_and_use(&path, context("dev", "t")).unwrap();
@@ -163,11 +164,11 @@ mod tests {
     }
 
     #[test]
-    fn context_unknown_or_none_says_which_there_are() {
+    fn context_lookup_failure_lists_the_available_contexts() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("contexts.yaml");
-        let none = Contexts::load(&path).unwrap();
-        assert_eq!(none.pick(None, &path).unwrap_err().class, ExitClass::Usage);
+        let empty = Contexts::load(&path).unwrap();
+        assert_eq!(empty.pick(None, &path).unwrap_err().class, ExitClass::Usage);
         save_and_use(&path, context("dev", "t")).unwrap();
         let failure = Contexts::load(&path).unwrap().pick(Some("deb"), &path).unwrap_err();
         assert_eq!(failure.class, ExitClass::NotFound);

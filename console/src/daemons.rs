@@ -51,16 +51,17 @@ pub(crate) struct SchedulerCommand {
     daemon: DaemonOptions,
 }
 
+/// Builds a general failure. `next` is the suggested next step.
 fn failed(code: ErrorCode, message: String, next: &'static str) -> Failure {
     Failure::new(ExitClass::Error, code, message).next(next)
 }
 
 impl HubCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let next = "correct the option named and start again; `codeco hub --help` lists them";
+        let hint = "correct the option named and start again; `codeco hub --help` lists them";
         let layered =
-            self.options.layered().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), next))?;
-        let config = layered.resolve().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), next))?;
+            self.options.layered().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
+        let config = layered.resolve().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
         if self.options.print_config {
             return print_config(&layered, session);
         }
@@ -78,10 +79,10 @@ impl HubCommand {
 
 impl AgentCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let next = "correct the option named and start again; `codeco agent --help` lists them";
+        let hint = "correct the option named and start again; `codeco agent --help` lists them";
         let layered =
-            self.options.layered().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), next))?;
-        let config = layered.resolve().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), next))?;
+            self.options.layered().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
+        let config = layered.resolve().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
         if self.options.print_config {
             return print_config(&layered, session);
         }
@@ -91,7 +92,11 @@ impl AgentCommand {
             codeco_node_agent::agent::run(config, helpers, stop).await.map_err(|e| e.to_string())
         })
         .map_err(|e| {
-            failed(codes::AGENT_FAILED, e, "nothing new runs; correct the cause and start the agent again")
+            failed(
+                codes::AGENT_FAILED,
+                e,
+                "no new replica was started; correct the cause and start the agent again",
+            )
         })
     }
 }
@@ -99,7 +104,7 @@ impl AgentCommand {
 impl SchedulerCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let Self { kubeconfig, authority, names, daemon } = self;
-        let (report, last) = tokio::sync::watch::channel(ShadowReport::default());
+        let (report, latest_report) = tokio::sync::watch::channel(ShadowReport::default());
         run_daemon(&daemon, |stop| async move {
             let client = codeco_actors::kubernetes::client(&kubeconfig).await;
             let client = client.map_err(|error| format!("kubeconfig {kubeconfig}: {error}"))?;
@@ -110,7 +115,7 @@ impl SchedulerCommand {
             Ok(())
         })
         .map_err(|e| failed(codes::AGENT_FAILED, e, "name a cluster with --kubeconfig FILE"))?;
-        let text = render::shadow(&last.borrow());
+        let text = render::shadow(&latest_report.borrow());
         Ok(session.stdout.write_all(text.as_bytes())?)
     }
 }
@@ -123,19 +128,20 @@ fn print_config<T: serde::Serialize>(options: &T, session: &mut Session<'_>) -> 
 
 /// Builds the command lines that run this executable as guard and as shim.
 fn helpers() -> Result<Helpers, String> {
-    let mut own = crate::own_command().map_err(|e| format!("where this program is cannot be told: {e}"))?;
-    let with = |word: &str| {
-        let mut command = own.clone();
-        command.push(word.into());
+    let mut base_command =
+        crate::own_command().map_err(|e| format!("cannot find the path of this program: {e}"))?;
+    let subcommand = |name: &str| {
+        let mut command = base_command.clone();
+        command.push(name.into());
         command
     };
-    let (guard, shim) = (with("guard"), with("shim"));
-    own.clear();
+    let (guard, shim) = (subcommand("guard"), subcommand("shim"));
+    base_command.clear();
     Ok(Helpers { guard, shim })
 }
 
-/// Runs `codeco guard`, `shim` or `give`. These helpers take raw arguments and must start before any thread
-/// does. Returns `None` for any other command.
+/// Runs one of the agent's helper programs: `codeco guard`, `shim` or `give`. They take raw arguments and
+/// must start before any thread does. Returns `None` for any other command.
 pub(crate) fn run_helper(arguments: &[OsString]) -> Option<ExitCode> {
     let (name, rest) = arguments.split_first()?;
     match name.to_str()? {

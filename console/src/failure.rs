@@ -92,25 +92,29 @@ impl Failure {
         failure
     }
 
+    /// Builds the error for invalid manifests.
     pub(crate) fn manifests(details: Vec<ManifestError>) -> Self {
         let count = details.len();
         let plural = if count == 1 { "" } else { "s" };
         let message = format!("{count} error{plural}, nothing was applied");
+        // An error about a whole document (empty field path) or its `kind` names no field to correct.
         let next =
             match details.iter().any(|error| !matches!(error.field.rsplit('.').next(), Some("" | "kind"))) {
                 true => "correct the fields named and apply again",
-                false => "change the file as said above and apply again",
+                false => "change the file as described above and apply again",
             };
         let mut failure = Self::new(ExitClass::InvalidManifest, codes::INVALID_MANIFEST, message).next(next);
         failure.body.details = details;
         failure
     }
 
+    /// Sets the affected object, such as `app/web`.
     pub(crate) fn about(mut self, object: impl Into<String>) -> Self {
         self.body.object = Some(object.into());
         self
     }
 
+    /// Sets the suggested next step.
     pub(crate) fn next(mut self, next: impl Into<String>) -> Self {
         self.body.next = Some(next.into());
         self

@@ -78,7 +78,8 @@ enum Command {
     },
 }
 
-/// Arguments that precede those of `codeco` when this executable re-invokes itself.
+/// Leading arguments that make this executable act as `codeco` when it re-invokes itself. Empty unless
+/// another binary embeds the command.
 static PREFIX: OnceLock<Vec<OsString>> = OnceLock::new();
 
 /// Returns the command line that runs this executable as `codeco`.
@@ -92,18 +93,19 @@ pub(crate) fn own_command() -> io::Result<Vec<OsString>> {
 /// agent instead.
 #[must_use]
 pub fn program() -> ExitCode {
-    let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
-    if called.file_name().is_some_and(|name| name == "codeco-agent") {
+    let invoked_as = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
+    if invoked_as.file_name().is_some_and(|name| name == "codeco-agent") {
         return codeco_node_agent::program::main();
     }
     main_after(&[])
 }
 
-/// Runs `codeco` with the process's arguments, skipping the first `prefix.len()` of them.
+/// Runs `codeco` with the process's arguments after `prefix`, the subcommand under which another binary
+/// embeds it.
 #[must_use]
 pub fn main_after(prefix: &[&str]) -> ExitCode {
     let set = PREFIX.set(prefix.iter().map(OsString::from).collect());
-    debug_assert!(set.is_ok(), "a process is one program");
+    debug_assert!(set.is_ok(), "main_after must be called only once");
     let arguments: Vec<OsString> = std::env::args_os().skip(1 + prefix.len()).collect();
     if let Some(code) = daemons::run_helper(&arguments) {
         return code;

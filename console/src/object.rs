@@ -19,6 +19,7 @@ pub(crate) enum Kind {
     Model,
 }
 
+/// The spellings of each kind: the singular, then the plural, then aliases.
 const WORDS: [(Kind, &[&str]); 10] = [
     (Kind::App, &["app", "apps", "codecoapp", "codecoapps"]),
     (Kind::Replica, &["replica", "replicas", "rs"]),
@@ -35,11 +36,11 @@ const WORDS: [(Kind, &[&str]); 10] = [
 impl Kind {
     pub(crate) fn parse(word: &str) -> Result<Self, Failure> {
         let lower = word.to_ascii_lowercase();
-        let known = WORDS.iter().find(|(_, words)| words.contains(&lower.as_str()));
-        known.map(|(kind, _)| *kind).ok_or_else(|| {
-            let all: Vec<&str> = WORDS.iter().filter_map(|(_, words)| words.get(1).copied()).collect();
+        let entry = WORDS.iter().find(|(_, words)| words.contains(&lower.as_str()));
+        entry.map(|(kind, _)| *kind).ok_or_else(|| {
+            let plurals: Vec<&str> = WORDS.iter().filter_map(|(_, words)| words.get(1).copied()).collect();
             Failure::usage(format!("there is no kind of object {word:?}"))
-                .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, mo", all.join(", ")))
+                .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, mo", plurals.join(", ")))
         })
     }
 
@@ -61,11 +62,11 @@ pub(crate) fn parse(words: &[String]) -> Result<(Kind, Option<String>), Failure>
     match words {
         [word] => match word.split_once('/') {
             Some((kind, name)) if !name.is_empty() => Ok((Kind::parse(kind)?, Some(name.to_owned()))),
-            Some(_) => Err(Failure::usage(format!("{word:?} names nothing after the /"))),
+            Some(_) => Err(Failure::usage(format!("{word:?} has no name after the /"))),
             None => Ok((Kind::parse(word)?, None)),
         },
         [kind, name] if !kind.contains('/') => Ok((Kind::parse(kind)?, Some(name.clone()))),
-        _ => Err(Failure::usage(format!("{:?} is no object", words.join(" ")))
+        _ => Err(Failure::usage(format!("{:?} is not an object name", words.join(" ")))
             .next("write KIND/NAME or KIND NAME")),
     }
 }
@@ -95,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn object_in_every_spelling_is_understood() {
+    fn every_spelling_of_an_object_is_parsed() {
         for (text, kind, name) in [
             ("apps", Kind::App, None),
             ("app/web", Kind::App, Some("web")),

@@ -82,7 +82,8 @@ pub(crate) enum Output {
 }
 
 impl Output {
-    /// Returns `Some(true)` for YAML, `Some(false)` for JSON, and `None` for tables.
+    /// Returns `None` for a table. For structured output, returns `Some(true)` for YAML and `Some(false)` for
+    /// JSON.
     pub(crate) fn yaml(self) -> Option<bool> {
         match self {
             Self::Table | Self::Wide => None,

@@ -1,4 +1,4 @@
-//! The hub of CODECO: the Deployment's process, ACM, and the HTTP API.
+//! The hub of CODECO: its process, the Kubernetes controller and the learner.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub use codeco_actors::acm::{api, fleet};

@@ -20,10 +20,10 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
 
 fn give(arguments: &[OsString]) -> Result<(), String> {
     let [folder, user] = arguments else { return Err("expected FOLDER USER".to_owned()) };
-    let number = user.to_str().and_then(|user| user.parse::<u32>().ok());
-    let number = number.ok_or_else(|| format!("found user {user:?}, expected a number such as 65532"))?;
+    let user_id = user.to_str().and_then(|user| user.parse::<u32>().ok());
+    let user_id = user_id.ok_or_else(|| format!("found user {user:?}, expected a number such as 65532"))?;
     let folder = Path::new(folder);
-    chown(folder, Some(number), Some(number)).map_err(|error| format!("{}: {error}", folder.display()))
+    chown(folder, Some(user_id), Some(user_id)).map_err(|error| format!("{}: {error}", folder.display()))
 }
 
 #[cfg(test)]
@@ -33,16 +33,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folder_is_given_to_a_user_and_wrong_words_are_named() {
+    fn give_changes_the_owner_and_names_invalid_arguments() {
         let folder = tempfile::tempdir().unwrap();
-        let own = std::fs::metadata(folder.path()).unwrap().uid();
-        let words = |user: &str| [folder.path().into(), OsString::from(user)];
+        let own_uid = std::fs::metadata(folder.path()).unwrap().uid();
+        let arguments = |user: &str| [folder.path().into(), OsString::from(user)];
         // Any user may chown their own file to themselves.
-        give(&words(&own.to_string())).unwrap();
-        assert!(give(&words("nobody")).unwrap_err().contains("nobody"));
+        give(&arguments(&own_uid.to_string())).unwrap();
+        assert!(give(&arguments("nobody")).unwrap_err().contains("nobody"));
         assert!(give(&["/nowhere".into(), "1".into()]).unwrap_err().contains("/nowhere"));
-        if own == 0 {
-            give(&words("65532")).unwrap();
+        if own_uid == 0 {
+            give(&arguments("65532")).unwrap();
             assert_eq!(std::fs::metadata(folder.path()).unwrap().uid(), 65532);
         }
     }

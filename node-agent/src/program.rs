@@ -25,9 +25,9 @@ pub fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     // Guard and shim take raw arguments, and must start before any thread does.
     match arguments.split_first() {
-        Some((word, rest)) if word == "shim" => return guard::shim(rest.to_vec()),
-        Some((word, rest)) if word == "give" => return crate::give::run(rest),
-        Some((word, rest)) if word == "guard" => {
+        Some((subcommand, rest)) if subcommand == "shim" => return guard::shim(rest.to_vec()),
+        Some((subcommand, rest)) if subcommand == "give" => return crate::give::run(rest),
+        Some((subcommand, rest)) if subcommand == "guard" => {
             return match GuardOptions::parse(rest.to_vec()) {
                 Ok(options) => guard::run(options),
                 Err(error) => fail(&error.to_string()),
@@ -47,9 +47,9 @@ fn start(options: &AgentOptions, daemon: &DaemonOptions) -> Result<(), String> {
         print!("{}", toml::to_string_pretty(&layered).map_err(|e| e.to_string())?);
         return Ok(());
     }
-    let own = std::env::current_exe().map_err(|e| format!("where this program is cannot be told: {e}"))?;
-    let with = |word: &str| vec![own.clone().into_os_string(), word.into()];
-    let helpers = Helpers { guard: with("guard"), shim: with("shim") };
+    let executable = std::env::current_exe().map_err(|e| format!("cannot locate this executable: {e}"))?;
+    let helper = |subcommand: &str| vec![executable.clone().into_os_string(), subcommand.into()];
+    let helpers = Helpers { guard: helper("guard"), shim: helper("shim") };
     run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
         run(config, helpers, stop).await.map_err(|e| e.to_string())
     })

@@ -58,35 +58,36 @@ impl Runaway {
         runaway
     }
 
+    /// Returns `true` once the grandchild has released its file lock.
     fn is_gone(&self) -> bool {
         File::open(self.node.folder.path().join("lock")).unwrap().try_lock_shared().is_ok()
     }
 }
 
-const LONG: Micros = Micros::from_secs(600);
+const LONG_LEASE: Micros = Micros::from_secs(600);
 
 #[tokio::test]
-async fn stop_is_proven_only_when_a_runaway_has_ended_too() {
+async fn stop_also_ends_a_runaway() {
     for pod_spec in POD_SPECS {
-        let copy = Runaway::start(pod_spec, LONG).await;
+        let copy = Runaway::start(pod_spec, LONG_LEASE).await;
         copy.runtime.stop(&replica("web"), token(1)).await.unwrap();
         assert!(copy.is_gone(), "{pod_spec}");
     }
 }
 
 #[tokio::test]
-async fn runaway_has_ended_before_the_death_of_its_guard_or_init_is_told() {
-    for (pod_spec, of_guard) in POD_SPECS.into_iter().flat_map(|spec| [(spec, true), (spec, false)]) {
-        let mut copy = Runaway::start(pod_spec, LONG).await;
-        kill_process(if of_guard { copy.node.guards()[0] } else { copy.init }, Signal::KILL).unwrap();
+async fn runaway_ends_before_the_loss_of_guard_or_init_is_reported() {
+    for (pod_spec, kills_guard) in POD_SPECS.into_iter().flat_map(|spec| [(spec, true), (spec, false)]) {
+        let mut copy = Runaway::start(pod_spec, LONG_LEASE).await;
+        kill_process(if kills_guard { copy.node.guards()[0] } else { copy.init }, Signal::KILL).unwrap();
         wait_for_end(&mut copy.events, &replica("web")).await;
-        assert!(copy.is_gone(), "{pod_spec}, guard: {of_guard}");
+        assert!(copy.is_gone(), "{pod_spec}, guard: {kills_guard}");
     }
 }
 
 #[tokio::test]
 async fn runaway_ends_with_the_lease_while_its_guard_hangs() {
-    let hangs = async |pod_spec| {
+    let check = async |pod_spec| {
         let mut copy = Runaway::start(pod_spec, Micros::from_secs(3)).await;
         let guard = copy.node.guards()[0];
         kill_process(guard, Signal::STOP).unwrap();
@@ -94,7 +95,7 @@ async fn runaway_ends_with_the_lease_while_its_guard_hangs() {
         kill_process(guard, Signal::CONT).unwrap();
         assert_eq!(wait_for_end(&mut copy.events, &replica("web")).await, RuntimeEventKind::LeaseExpired);
     };
-    tokio::join!(hangs(POD_SPECS[0]), hangs(POD_SPECS[1]));
+    tokio::join!(check(POD_SPECS[0]), check(POD_SPECS[1]));
 }
 
 #[tokio::test]
@@ -102,7 +103,7 @@ async fn runaway_in_a_namespace_ends_without_guard_and_init() {
     if let Err(why) = probe_namespaces() {
         return assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "no PID namespaces: {why}");
     }
-    let copy = Runaway::start(POD_SPECS[0], LONG).await;
+    let copy = Runaway::start(POD_SPECS[0], LONG_LEASE).await;
     kill_process(copy.node.guards()[0], Signal::STOP).unwrap();
     kill_process(copy.init, Signal::KILL).unwrap();
     until("the kernel ends it", || copy.is_gone()).await;

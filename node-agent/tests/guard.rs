@@ -42,9 +42,9 @@ async fn agent_part() {
 }
 
 #[tokio::test]
-async fn agent_killed_leaves_the_autonomous_replica_and_loses_the_fenced_one_at_lease_end() {
+async fn agent_death_ends_only_the_fence_replica_at_lease_expiry() {
     let node = Node::new();
-    let begun = boot_now();
+    let started = boot_now();
     let mut agent = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "agent_part", "--nocapture"])
         .env(AGENT_FOLDER, node.folder.path())
@@ -59,7 +59,7 @@ async fn agent_killed_leaves_the_autonomous_replica_and_loses_the_fenced_one_at_
     agent.wait().unwrap();
 
     until("the fenced replica is gone", || node.processes_of(&replica("fenced")).is_empty()).await;
-    assert!(boot_now() >= begun + LEASE, "not before the lease has ended");
+    assert!(boot_now() >= started + LEASE, "not before the lease has ended");
     until("the shell and its children run", || node.processes_of(&replica("autonomous")).len() == 3).await;
 
     let (runtime, _events) = node.connect().await;
@@ -86,7 +86,7 @@ async fn agent_killed_leaves_the_autonomous_replica_and_loses_the_fenced_one_at_
 }
 
 #[tokio::test]
-async fn fenced_replica_runs_only_while_the_lease_holds_and_is_not_restarted_after() {
+async fn fence_replica_runs_only_while_the_lease_is_valid() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     let id = replica("web");
@@ -113,7 +113,7 @@ async fn fenced_replica_runs_only_while_the_lease_holds_and_is_not_restarted_aft
 }
 
 #[tokio::test]
-async fn newer_agent_takes_over_and_the_older_one_is_told_to_step_down() {
+async fn newer_agent_takes_the_guard_over() {
     let node = Node::new();
     let (older, mut older_events) = node.connect().await;
     older.start(script("web", FOREVER)).await.unwrap();
@@ -159,7 +159,7 @@ async fn container_that_ended_without_agent_is_reported_by_the_list() {
 }
 
 #[tokio::test]
-async fn guard_killed_takes_its_children_along_and_the_next_one_kills_what_is_left() {
+async fn killed_guard_leaves_no_process_behind() {
     let node = Node::new();
     let (runtime, events) = node.connect().await;
     let id = replica("web");
@@ -178,13 +178,13 @@ async fn guard_killed_takes_its_children_along_and_the_next_one_kills_what_is_le
 
     let (runtime, _events) = node.connect().await;
     assert_ne!(node.guards(), guard);
-    let left: Vec<_> = before.iter().filter(|pid| node.processes().contains(pid)).collect();
-    assert_eq!(left, Vec::<&Pid>::new(), "a guard that answers has cleaned up");
+    let survivors: Vec<_> = before.iter().filter(|pid| node.processes().contains(pid)).collect();
+    assert_eq!(survivors, Vec::<&Pid>::new(), "a guard that answers has cleaned up");
     assert_eq!(runtime.list().await.unwrap(), vec![]);
 }
 
 #[tokio::test]
-async fn guard_killed_under_a_connected_agent_is_replaced_and_the_loss_is_told() {
+async fn killed_guard_is_replaced_and_its_replicas_are_reported_lost() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     let id = replica("web");
@@ -195,14 +195,14 @@ async fn guard_killed_under_a_connected_agent_is_replaced_and_the_loss_is_told()
     kill_process(node.guards()[0], Signal::KILL).unwrap();
     let RuntimeEventKind::Lost { message } = wait_for_end(&mut events, &id).await else { panic!("not lost") };
     assert!(message.contains("guard died"), "{message}");
-    assert_eq!(node.processes(), vec![], "told only once nothing is left");
+    assert_eq!(node.processes(), vec![], "reported only once nothing is left");
     // The lease is handed on to the new guard.
     runtime.start(fenced("web", FOREVER)).await.unwrap();
     wait_for_kind(&mut events, &id, &RuntimeEventKind::Ready).await;
 }
 
 #[tokio::test]
-async fn guard_of_a_folder_that_has_one_ends_with_a_clear_message() {
+async fn second_guard_of_a_folder_exits_with_a_clear_message() {
     let node = Node::new();
     let (_runtime, _events) = node.connect().await;
     let second = Command::new(env!("CARGO_BIN_EXE_codeco-guard"))
@@ -217,8 +217,9 @@ async fn guard_of_a_folder_that_has_one_ends_with_a_clear_message() {
 }
 
 #[tokio::test]
-async fn guard_without_work_and_without_agent_ends_by_itself_and_a_long_path_is_no_hindrance() {
+async fn idle_guard_exits_by_itself() {
     let node = Node::new();
+    // This path is too long for a unix socket address, which must not matter.
     let folder = node.folder.path().join("x".repeat(120));
     let (runtime, events) = ProcessRuntime::connect(options(&folder)).await.unwrap();
     let guards = || {
@@ -234,7 +235,7 @@ async fn guard_without_work_and_without_agent_ends_by_itself_and_a_long_path_is_
 }
 
 #[tokio::test]
-async fn garbage_on_the_socket_is_refused_and_disturbs_nobody() {
+async fn garbage_on_the_guard_socket_is_refused_harmlessly() {
     use std::io::{Read as _, Write as _};
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
@@ -254,7 +255,7 @@ async fn garbage_on_the_socket_is_refused_and_disturbs_nobody() {
 }
 
 #[tokio::test]
-async fn guard_at_work_stays_small() {
+async fn busy_guard_uses_little_memory() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     for service in ["a", "b", "c", "d"] {
@@ -269,7 +270,7 @@ async fn guard_at_work_stays_small() {
         line.split_ascii_whitespace().nth(1).unwrap().parse().unwrap()
     };
     // Count only anonymous memory: code and constants are shared with all processes of the same binary.
-    let own = value("RssAnon:");
-    println!("guard: VmRSS {} KiB, RssAnon {own} KiB", value("VmRSS:"));
-    assert!(own < 3 * 1024, "{own} KiB");
+    let anonymous_kib = value("RssAnon:");
+    println!("guard: VmRSS {} KiB, RssAnon {anonymous_kib} KiB", value("VmRSS:"));
+    assert!(anonymous_kib < 3 * 1024, "{anonymous_kib} KiB");
 }

@@ -34,7 +34,7 @@ async fn wait_for_log(runtime: &dyn Runtime, service: &str, text: &str) {
 }
 
 #[tokio::test]
-async fn replica_started_runs_with_its_environment_writes_its_log_and_stops() {
+async fn replica_runs_with_its_environment_logs_and_stops() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     let mut workload = script("web", "env; echo to-stderr >&2; exec sleep 1000");
@@ -75,7 +75,7 @@ async fn replica_started_runs_with_its_environment_writes_its_log_and_stops() {
 }
 
 #[tokio::test]
-async fn replica_with_children_outside_its_group_is_gone_as_a_whole_when_stopped() {
+async fn stop_kills_children_outside_the_process_group() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     runtime.start(script("tree", "setsid sleep 1000 & (sleep 1000 &) ; sleep 1000 & wait")).await.unwrap();
@@ -106,7 +106,7 @@ async fn container_that_crashes_is_started_again_after_growing_pauses() {
     let listed = runtime.list().await.unwrap();
     assert!(listed[0].restarts >= 3, "{listed:?}");
     runtime.stop(&replica("crash"), token(1)).await.unwrap();
-    assert_eq!(node.processes(), vec![], "neither what runs nor what crashed runs left behind");
+    assert_eq!(node.processes(), vec![], "no process of the current or a crashed run is left");
 }
 
 #[tokio::test]
@@ -123,9 +123,9 @@ async fn container_that_ignores_sigterm_is_killed_after_its_grace_and_not_before
     wait_for_log(&runtime, "stubborn", "armed").await;
     wait_for_log(&runtime, "polite", "armed").await;
 
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
     runtime.stop(&replica("stubborn"), token(1)).await.unwrap();
-    assert!(begun.elapsed() >= Micros::from_millis(400).to_duration(), "it had its grace");
+    assert!(started.elapsed() >= Micros::from_millis(400).to_duration(), "it had its grace");
     wait_for_log(&runtime, "stubborn", "heard").await;
     let killed = RuntimeEventKind::Exited { container: "main".into(), exit: Exit::Signal(9) };
     wait_for_kind(&mut events, &replica("stubborn"), &killed).await;
@@ -135,7 +135,7 @@ async fn container_that_ignores_sigterm_is_killed_after_its_grace_and_not_before
 }
 
 #[tokio::test]
-async fn command_that_cannot_run_fails_with_what_is_wrong() {
+async fn unrunnable_command_reports_its_reason() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     let mut unknown = script("unknown", "");
@@ -143,13 +143,14 @@ async fn command_that_cannot_run_fails_with_what_is_wrong() {
     let mut image_only = script("image-only", "");
     image_only.spec.containers[0].command = Vec::new();
     image_only.spec.containers[0].image = "registry/web:1".into();
-    let mut lost = script("lost", "true");
-    lost.spec.containers[0].working_dir = Some("/no/such/folder".into());
-    let mut second = script("second", FOREVER);
-    second.spec.containers.push(unknown.spec.containers[0].clone());
-    second.spec.containers[1].name = "other".into();
+    let mut bad_directory = script("lost", "true");
+    bad_directory.spec.containers[0].working_dir = Some("/no/such/folder".into());
+    let mut bad_second_container = script("second", FOREVER);
+    bad_second_container.spec.containers.push(unknown.spec.containers[0].clone());
+    bad_second_container.spec.containers[1].name = "other".into();
+    // The node lacks something, so these starts are retried and the replica is only unready.
     for (workload, expected) in
-        [(unknown, "no-such-program was not found"), (lost, "\"/no/such/folder\" is no directory")]
+        [(unknown, "no-such-program was not found"), (bad_directory, "\"/no/such/folder\" is no directory")]
     {
         let id = workload.replica.clone();
         runtime.start(workload).await.unwrap();
@@ -157,9 +158,11 @@ async fn command_that_cannot_run_fails_with_what_is_wrong() {
         assert!(message.contains(expected), "{message}");
         runtime.stop(&id, token(1)).await.unwrap();
     }
+    // These fail permanently: no command at all, or a missing program beside another container that is never
+    // restarted.
     for (workload, expected) in [
         (image_only, "does not pull images (found image \"registry/web:1\")"),
-        (second, "container \"other\": command no-such-program"),
+        (bad_second_container, "container \"other\": command no-such-program"),
     ] {
         let id = workload.replica.clone();
         runtime.start(workload).await.unwrap();
@@ -175,7 +178,7 @@ async fn command_that_cannot_run_fails_with_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn log_of_a_chatty_container_stays_within_two_files_and_ends_with_the_newest() {
+async fn log_rotates_within_two_files_and_keeps_the_newest_output() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     runtime.start(script("chatty", "head -c 5000000 /dev/zero | tr '\\0' 'x'; echo the-end")).await.unwrap();
@@ -195,7 +198,7 @@ async fn log_of_a_chatty_container_stays_within_two_files_and_ends_with_the_newe
 }
 
 #[tokio::test]
-async fn start_and_stop_obey_the_newest_token_and_repeating_them_changes_nothing() {
+async fn start_and_stop_are_idempotent_and_obey_the_newest_token() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     let id = replica("web");
@@ -225,7 +228,7 @@ async fn start_and_stop_obey_the_newest_token_and_repeating_them_changes_nothing
 }
 
 #[tokio::test]
-async fn copy_that_may_run_once_leaves_a_reference_and_one_started_again_is_told_that_its_own_is_old() {
+async fn fence_copy_leaves_a_checkpoint_and_a_restart_makes_its_own_stale() {
     const TEXT: &str = r#"
         echo "told $CODECO_CHECKPOINT $CODECO_CHECKPOINT_FRESH"
         if [ ! -e "$CODECO_CHECKPOINT_FILE.once" ]; then
@@ -247,16 +250,16 @@ async fn copy_that_may_run_once_leaves_a_reference_and_one_started_again_is_told
     workload.spec.stop_grace = Micros::from_secs(60);
     runtime.start(workload).await.unwrap();
     wait_for_log(&runtime, "heir", "told 7 true\ntold 7 false\narmed\n").await;
-    let left = async |attempt| runtime.checkpoint(&replica("heir"), token(attempt)).await;
-    assert_eq!(left(1).await, Ok(None), "what it has left before it was started again is gone");
+    let checkpoint = async |attempt| runtime.checkpoint(&replica("heir"), token(attempt)).await;
+    assert_eq!(checkpoint(1).await, Ok(None), "what it has left before it was started again is gone");
     runtime.stop(&replica("heir"), token(1)).await.unwrap();
-    assert_eq!(left(1).await, Ok(Some(reference("8"))));
-    assert_eq!(left(1).await, Ok(Some(reference("8"))), "as often as it is asked");
-    assert_eq!(left(2).await, Ok(None));
+    assert_eq!(checkpoint(1).await, Ok(Some(reference("8"))));
+    assert_eq!(checkpoint(1).await, Ok(Some(reference("8"))), "as often as it is asked");
+    assert_eq!(checkpoint(2).await, Ok(None));
 }
 
 #[tokio::test]
-async fn copy_that_is_killed_leaves_nothing_whatever_it_has_written() {
+async fn killed_copy_leaves_no_checkpoint() {
     let node = Node::new();
     let (runtime, _events) = node.connect().await;
     runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
@@ -270,7 +273,7 @@ async fn copy_that_is_killed_leaves_nothing_whatever_it_has_written() {
 }
 
 #[tokio::test]
-async fn copy_leaves_its_reference_where_the_next_agent_looks_also_if_the_state_folder_was_moved() {
+async fn checkpoint_follows_a_moved_state_folder() {
     let node = Node::new();
     let (before, after) = (node.folder.path().join("before"), node.folder.path().join("after"));
     let (older, _events) = ProcessRuntime::connect(options(&before)).await.unwrap();
@@ -288,7 +291,7 @@ async fn copy_leaves_its_reference_where_the_next_agent_looks_also_if_the_state_
     runtime.start(workload).await.unwrap();
     wait_for_log(&runtime, "heir", "armed\n").await;
     runtime.stop(&replica("heir"), token(1)).await.unwrap();
-    let left = runtime.checkpoint(&replica("heir"), token(1)).await;
+    let checkpoint = runtime.checkpoint(&replica("heir"), token(1)).await;
     assert!(runtime.shutdown(true).await.unwrap());
-    assert_eq!(left, Ok(Some(Reference::read(b"8").unwrap())));
+    assert_eq!(checkpoint, Ok(Some(Reference::read(b"8").unwrap())));
 }

@@ -13,12 +13,12 @@ use support::*;
 #[tokio::test]
 async fn simulated_replica_is_ready_after_its_delay_and_stops_with_proof() {
     let (runtime, mut events) = SimulatedRuntime::new(SimulatedOptions::default());
-    let begun = runtime.now();
+    let started = runtime.now();
     let workload = script("web", "");
     runtime.start(workload.clone()).await.unwrap();
     assert_eq!(runtime.list().await.unwrap()[0].phase, ReplicaPhase::Starting);
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
-    assert!(runtime.now() >= begun + Micros::from_millis(20));
+    assert!(runtime.now() >= started + Micros::from_millis(20));
     runtime.start(workload).await.unwrap();
     assert_eq!(runtime.list().await.unwrap().len(), 1);
     let log = String::from_utf8(runtime.logs(&replica("web"), "main", 1_000).await.unwrap()).unwrap();

@@ -28,21 +28,22 @@ pub trait PeerConnectivity {
 pub fn clusters_of(
     views: &Views,
     own: &View,
-    reach: &impl PeerConnectivity,
+    connectivity: &impl PeerConnectivity,
     now: BootTime,
 ) -> Vec<ClusterFacts> {
     let mut clusters: BTreeMap<ClusterName, ClusterFacts> = BTreeMap::new();
     for view in views.cluster_publishers().chain(std::iter::once(own)) {
         let Some(fact) = view.cluster() else { continue };
         let lead = view.identity.id;
+        // Skip a member that describes another cluster, or uses another member's term.
         if view.identity.cluster() != Some(&fact.cluster) || fact.term.owner != lead {
             continue;
         }
         if clusters.get(&fact.cluster).is_some_and(|known| known.term >= fact.term) {
             continue;
         }
-        let here = view.identity == own.identity;
-        let alive = matches!(reach.liveness(lead), Some(Liveness::Alive | Liveness::Suspect));
+        let is_own_view = view.identity == own.identity;
+        let is_alive = matches!(connectivity.liveness(lead), Some(Liveness::Alive | Liveness::Suspect));
         clusters.insert(
             fact.cluster.clone(),
             ClusterFacts {
@@ -52,50 +53,53 @@ pub fn clusters_of(
                 capacity: fact.capacity.clone(),
                 free: fact.free.clone(),
                 labels: fact.labels.iter().cloned().collect(),
-                round_trip: if here { Some(Micros(0)) } else { reach.round_trip(lead) },
-                coordinate: reach.point(lead),
+                round_trip: if is_own_view { Some(Micros(0)) } else { connectivity.round_trip(lead) },
+                coordinate: connectivity.point(lead),
                 age: view.age(now),
                 traits: fact.traits.clone(),
-                reachable: here || (alive && reach.has_session(&view.identity)),
+                reachable: is_own_view || (is_alive && connectivity.has_session(&view.identity)),
             },
         );
     }
     clusters.into_values().collect()
 }
 
-/// Returns the members connected to `own` that could store backups.
+/// Returns the members connected to `own` that could store backups. Members of its own cluster come last.
 #[must_use]
 pub fn keepers_of<'a>(
     own: &Identity,
-    reached: impl Iterator<Item = &'a Identity>,
-    reach: &impl PeerConnectivity,
+    peers: impl Iterator<Item = &'a Identity>,
+    connectivity: &impl PeerConnectivity,
 ) -> Vec<MemberId> {
-    let mut found: Vec<(bool, MemberId)> = reached
-        .filter(|identity| reach.has_session(identity))
+    // The flag means «in the same cluster», and `false` sorts first.
+    let mut candidates: Vec<(bool, MemberId)> = peers
+        .filter(|identity| connectivity.has_session(identity))
         .map(|identity| (identity.cluster().is_some() && identity.cluster() == own.cluster(), identity.id))
         .collect();
-    found.sort_unstable();
-    found.into_iter().map(|(_, id)| id).collect()
+    candidates.sort_unstable();
+    candidates.into_iter().map(|(_, id)| id).collect()
 }
 
-/// Like `others`, but computed from the given views of `own`.
+/// Collects from the gossip views of `own` which other members are alive, and which applications they store
+/// or claim as home.
 #[must_use]
 pub fn others_of(
     own: &Identity,
     views: &Views,
     forgotten: BTreeSet<MemberId>,
-    reach: &impl PeerConnectivity,
+    connectivity: &impl PeerConnectivity,
 ) -> PeerOverview {
     let mut others = PeerOverview { forgotten, ..PeerOverview::default() };
     for view in views.iter() {
         let id = view.identity.id;
-        if !matches!(reach.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
+        if !matches!(connectivity.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
             continue;
         }
         others.alive.insert(id);
         others.hubs.extend(view.identity.is_hub().then_some(id));
         for app in view.apps() {
             others.holders.entry(app.uid).or_default().push((id, app.epoch));
+            // The owner of the epoch is the home; any other holder is a keeper.
             if app.epoch.owner == id {
                 let (namespace, name) = (app.namespace.clone(), app.name.clone());
                 others.claims.push(Claim {

@@ -109,7 +109,7 @@ pub fn brake_fact(lead: &Lead, missing: Missing, held: usize, since: WallTime) -
     BrakeFact {
         term: lead.term(),
         missing: count(missing.silent),
-        of: count(missing.total),
+        total: count(missing.total),
         held: count(held),
         since,
     }
@@ -147,10 +147,10 @@ impl PublishedCopies {
         ledger: &Ledger,
         run_of: impl Fn(&ReplicaId, Token) -> Option<RunDetails>,
     ) -> CopyUpdates {
-        let (mut facts, mut held_here) = (Vec::new(), 0);
+        let (mut facts, mut published_count) = (Vec::new(), 0);
         for (replica, entry) in ledger.entries() {
             let Some((token, held, spec)) = published_part(entry) else { continue };
-            held_here += 1;
+            published_count += 1;
             let details = run_of(replica, token).unwrap_or_default();
             let digest = (token, held, entry.run, spec.generation, details);
             if self.0.get(replica) != Some(&digest) {
@@ -158,7 +158,8 @@ impl PublishedCopies {
                 self.0.insert(replica.clone(), digest);
             }
         }
-        if self.0.len() == held_here {
+        // Every current copy is in the map by now, so equal counts mean that none has gone.
+        if self.0.len() == published_count {
             return facts;
         }
         let held: BTreeSet<&ReplicaId> = ledger
@@ -166,17 +167,18 @@ impl PublishedCopies {
             .filter(|(_, entry)| published_part(entry).is_some())
             .map(|(replica, _)| replica)
             .collect();
-        let mut gone: CopyUpdates = Vec::new();
+        let mut removals: CopyUpdates = Vec::new();
         self.0.retain(|replica, _| {
             let stays = held.contains(replica);
             if !stays {
-                gone.push((FactKey::Replica(replica.clone()), None));
+                removals.push((FactKey::Replica(replica.clone()), None));
             }
             stays
         });
-        gone.sort_by_cached_key(|(key, _)| key.text());
-        gone.extend(facts);
-        gone
+        removals.sort_by_cached_key(|(key, _)| key.text());
+        removals.extend(facts);
+        // Removals come first, so that they make room in a full state.
+        removals
     }
 
     /// Publishes the updates. A fact that is refused because the state is full is included in the next
@@ -188,6 +190,8 @@ impl PublishedCopies {
                 continue;
             };
             let replica = fact.replica.clone();
+            // The state is full. Forget the digest, so that the next call of `updates` builds this fact
+            // again.
             if !state.set(&key, Fact::Replica(Box::new(fact))) && state.fact(&key).is_none() {
                 self.0.remove(&replica);
             }
@@ -220,30 +224,35 @@ fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, digest: &CopyDigest) -> R
     }
 }
 
-/// A digest of an application: its epoch, its generation or revision, and `true` if it is being deleted or is
-/// only a backup.
+/// A digest of an application. For an own one: epoch, generation, and `true` if it is being deleted. For a
+/// backup: epoch, revision, and always `true`.
 pub type AppDigest = (Epoch, u64, bool);
 
 /// Returns digests of the applications that a home owns or keeps backups of.
 #[must_use]
 pub fn app_digests(home: &Home) -> BTreeMap<AppUid, AppDigest> {
-    let replaced = |uid: &AppUid, app: &App| app.retired && home.backups().any(|(known, _)| known == *uid);
-    let own = home.apps().filter(|(uid, app)| !replaced(uid, app));
+    // A retired application is left out if this member now keeps a backup of it.
+    let is_now_backup =
+        |uid: &AppUid, app: &App| app.retired && home.backups().any(|(backup_uid, _)| backup_uid == *uid);
+    let own = home.apps().filter(|(uid, app)| !is_now_backup(uid, app));
     let own = own.map(|(uid, app)| (uid, (app.epoch, app.generation, app.deleting)));
-    let copies = home.backups().map(|(uid, copy)| (uid, (copy.epoch, copy.revision, true)));
-    copies.chain(own).collect()
+    let backups = home.backups().map(|(uid, backup)| (uid, (backup.epoch, backup.revision, true)));
+    // For the same uid the later entry wins, which is the own application.
+    backups.chain(own).collect()
 }
 
 /// Builds the facts of the applications for which `changed` returns `true`.
 #[must_use]
 pub fn app_facts(home: &Home, changed: impl Fn(&AppUid) -> bool) -> Vec<AppFact> {
-    let replaced = |uid: &AppUid, app: &App| app.retired && home.backups().any(|(known, _)| known == *uid);
-    let own = home.apps().filter(|(uid, app)| changed(uid) && !replaced(uid, app));
+    let is_now_backup =
+        |uid: &AppUid, app: &App| app.retired && home.backups().any(|(backup_uid, _)| backup_uid == *uid);
+    let own = home.apps().filter(|(uid, app)| changed(uid) && !is_now_backup(uid, app));
     let mut facts: Vec<AppFact> = own.map(|(uid, app)| app_fact(uid, app)).collect();
-    let copies = home
+    // A backup is published only if this member is not the application's active home.
+    let backups = home
         .backups()
-        .filter(|(uid, _)| changed(uid) && home.apps().all(|(own, app)| own != *uid || app.retired));
-    facts.extend(copies.filter_map(|(uid, copy)| Some(app_fact(uid, &copy.app(uid)?))));
+        .filter(|(uid, _)| changed(uid) && home.apps().all(|(own_uid, app)| own_uid != *uid || app.retired));
+    facts.extend(backups.filter_map(|(uid, backup)| Some(app_fact(uid, &backup.app(uid)?))));
     facts
 }
 
@@ -264,8 +273,8 @@ fn app_fact(uid: AppUid, app: &App) -> AppFact {
 pub fn gossiped_term(views: &Views, cluster: &ClusterName) -> Option<Term> {
     let terms = views.cluster_publishers().filter_map(|view| {
         let fact = view.cluster().filter(|fact| fact.cluster == *cluster)?;
-        let of_ours = view.identity.cluster() == Some(cluster);
-        (of_ours && fact.term.owner == view.identity.id).then_some(fact.term)
+        let is_in_cluster = view.identity.cluster() == Some(cluster);
+        (is_in_cluster && fact.term.owner == view.identity.id).then_some(fact.term)
     });
     terms.max()
 }
@@ -275,8 +284,8 @@ pub fn gossiped_term(views: &Views, cluster: &ClusterName) -> Option<Term> {
 pub fn gossiped_electorate(views: &Views, cluster: &ClusterName) -> Option<(Term, Electorate)> {
     let facts = views.cluster_publishers().filter_map(|view| {
         let fact = view.electorate()?;
-        let of_ours = view.identity.cluster() == Some(cluster);
-        (of_ours && fact.term.owner == view.identity.id).then_some(fact)
+        let is_in_cluster = view.identity.cluster() == Some(cluster);
+        (is_in_cluster && fact.term.owner == view.identity.id).then_some(fact)
     });
     facts.max_by_key(|fact| fact.term).map(|fact| {
         let role = |witness| if witness { VoterRole::Witness } else { VoterRole::Member };
@@ -329,40 +338,43 @@ mod tests {
 
     #[test]
     fn copy_that_a_full_state_refuses_is_published_once_there_is_room() {
-        let (mut ledger, mut told, mut state) = (ledger(), PublishedCopies::default(), OwnState::new(1));
+        let (mut ledger, mut published, mut state) = (ledger(), PublishedCopies::default(), OwnState::new(1));
         ledger.handle(BootTime(1), LedgerInput::Listed(vec![workload(0)]), &mut Vec::new());
-        let news = told.updates(&ledger, |_, _| None);
-        let (key, fact) = news[0].clone();
+        let updates = published.updates(&ledger, |_, _| None);
+        let (key, fact) = updates[0].clone();
         let filler = Fact::Replica(Box::new(fact.unwrap()));
+        // Fill the state until it refuses a fact.
         assert!((0..100_000).any(|number| !state.set(&FactKey::App(AppUid(number)), filler.clone())));
-        told.publish(&mut state, news);
+        published.publish(&mut state, updates);
         assert!(state.fact(&key).is_none());
         state.remove(&FactKey::App(AppUid(0)));
-        let news = told.updates(&ledger, |_, _| None);
-        told.publish(&mut state, news);
+        let updates = published.updates(&ledger, |_, _| None);
+        published.publish(&mut state, updates);
         assert!(state.fact(&key).is_some());
     }
 
     #[test]
-    fn copies_are_told_once_anew_when_they_differ_and_taken_back_when_they_are_gone() {
+    fn copies_are_published_only_on_change_and_removed_when_gone() {
         let mut ledger = ledger();
-        let (mut told, mut state) = (PublishedCopies::default(), OwnState::new(1));
-        let mut tell = |ledger: &Ledger, restarts: u32| {
-            let news = told.updates(ledger, |_, _| Some(RunDetails { restarts, ..RunDetails::default() }));
-            let count = news.len();
-            told.publish(&mut state, news);
+        let (mut published, mut state) = (PublishedCopies::default(), OwnState::new(1));
+        // Returns the number of updates, and the indices of the copies that are published afterwards.
+        let mut publish = |ledger: &Ledger, restarts: u32| {
+            let updates =
+                published.updates(ledger, |_, _| Some(RunDetails { restarts, ..RunDetails::default() }));
+            let count = updates.len();
+            published.publish(&mut state, updates);
             let copies =
                 (0..3).filter(|index| state.fact(&FactKey::Replica(workload(*index).replica)).is_some());
             (count, copies.collect::<Vec<_>>())
         };
         let mut out = Vec::new();
         ledger.handle(BootTime(1), LedgerInput::Listed((0..3).map(workload).collect()), &mut out);
-        assert_eq!(tell(&ledger, 0), (3, vec![0, 1, 2]));
-        assert_eq!(tell(&ledger, 0), (0, vec![0, 1, 2]));
-        assert_eq!(tell(&ledger, 1), (3, vec![0, 1, 2]));
+        assert_eq!(publish(&ledger, 0), (3, vec![0, 1, 2]));
+        assert_eq!(publish(&ledger, 0), (0, vec![0, 1, 2]));
+        assert_eq!(publish(&ledger, 1), (3, vec![0, 1, 2]));
         let Workload { replica, token, .. } = workload(1);
         let fact = RuntimeFact::Rejected("gone".into());
         ledger.handle(BootTime(2), LedgerInput::Runtime { replica, token, fact }, &mut out);
-        assert_eq!(tell(&ledger, 1), (1, vec![0, 2]));
+        assert_eq!(publish(&ledger, 1), (1, vec![0, 2]));
     }
 }

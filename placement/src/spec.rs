@@ -14,7 +14,7 @@ use crate::home::{AppSpec, ServiceSpec};
 /// Converts an application to the form that the home stores.
 #[must_use]
 pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp, uid: AppUid) -> AppSpec {
-    let pairs = |map: BTreeMap<String, String>| map.into_iter().collect::<Vec<_>>();
+    let to_pairs = |map: BTreeMap<String, String>| map.into_iter().collect::<Vec<_>>();
     let demands = demands_of(&resolved);
     AppSpec {
         context: AppContext {
@@ -32,8 +32,8 @@ pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp, uid: AppUid) -> AppSpec 
                 name: service.name,
                 replicas: service.replicas,
                 spec: service.workload,
-                node_selector: pairs(service.node_selector),
-                cluster_selector: pairs(service.cluster_selector),
+                node_selector: to_pairs(service.node_selector),
+                cluster_selector: to_pairs(service.cluster_selector),
                 max_unavailable: service.max_unavailable,
                 on_reconnect: service.on_reconnect,
                 spread: limits_of(service.spread),

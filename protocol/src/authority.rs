@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn authority_is_read_as_it_is_written() {
+    fn authority_round_trips_through_text() {
         for (name, authority) in NAMES {
             assert_eq!((name.parse(), authority.to_string().as_str()), (Ok(authority), name));
         }

@@ -109,9 +109,9 @@ pub struct Checkpoint {
 }
 
 impl ContainerSpec {
-    pub(crate) fn set(&mut self, name: &str, value: &str) {
-        match self.env.iter_mut().find(|(known, _)| known == name) {
-            Some((_, known)) => value.clone_into(known),
+    pub(crate) fn set_env(&mut self, name: &str, value: &str) {
+        match self.env.iter_mut().find(|(key, _)| key == name) {
+            Some((_, existing)) => value.clone_into(existing),
             None => self.env.push((name.to_owned(), value.to_owned())),
         }
     }
@@ -128,8 +128,8 @@ impl WorkloadSpec {
     /// Sets the checkpoint variables in every container.
     pub fn set_checkpoint(&mut self, checkpoint: &Checkpoint) {
         for container in &mut self.containers {
-            container.set(ENV_CHECKPOINT, checkpoint.reference.as_str());
-            container.set(ENV_CHECKPOINT_FRESH, if checkpoint.fresh { "true" } else { "false" });
+            container.set_env(ENV_CHECKPOINT, checkpoint.reference.as_str());
+            container.set_env(ENV_CHECKPOINT_FRESH, if checkpoint.fresh { "true" } else { "false" });
         }
     }
 
@@ -142,7 +142,7 @@ impl WorkloadSpec {
     #[must_use]
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         let env = &self.containers.first()?.env;
-        let value = |name| env.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        let value = |name| env.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
         let reference = Reference::read(value(ENV_CHECKPOINT)?.as_bytes()).ok()?;
         Some(Checkpoint { reference, fresh: value(ENV_CHECKPOINT_FRESH) == Some("true") })
     }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reference_is_short_text_and_anything_else_is_refused_with_the_reason() {
+    fn reference_must_be_short_utf8_without_nul() {
         let read = |bytes: &[u8]| Reference::read(bytes).map(|reference| reference.as_str().to_owned());
         assert_eq!(read(b"s3://b/k?v=7\r\n"), Ok("s3://b/k?v=7".into()));
         assert_eq!(read(b"two\nlines\n"), Ok("two\nlines".into()));

@@ -2,7 +2,7 @@
 //!
 //! Three dimensions and a height, as in Vivaldi (Dabek et al., SIGCOMM 2004, §5.4): the Euclidean distance
 //! models the wide-area network, the heights model the access links. Members compute their coordinates in
-//! `codeco_actors::netma`. All wire values are bounded integers, so a coordinate cannot be infinite.
+//! `codeco_membership::network`. All wire values are bounded integers, so a coordinate cannot be infinite.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -46,10 +46,10 @@ impl Coordinate {
     /// Returns the coordinate, or `None` if it is out of bounds.
     #[must_use]
     pub fn checked(self) -> Option<Self> {
-        let within = self.position.iter().all(|axis| axis.unsigned_abs() <= EXTENT_MAX_US)
+        let is_in_bounds = self.position.iter().all(|axis| axis.unsigned_abs() <= EXTENT_MAX_US)
             && self.height <= EXTENT_MAX_US
             && self.error_permille <= ERROR_MAX_PERMILLE;
-        within.then_some(self)
+        is_in_bounds.then_some(self)
     }
 
     /// Estimates the round-trip time to `other`. Returns `None` if either coordinate is out of bounds or its
@@ -61,19 +61,20 @@ impl Coordinate {
         if error_permille > ERROR_USABLE_PERMILLE {
             return None;
         }
-        let plane = here
+        let euclidean = here
             .position
             .iter()
             .zip(there.position)
             .map(|(a, b)| (f64::from(*a) - f64::from(b)).powi(2))
             .sum::<f64>()
             .sqrt();
-        let distance = plane + f64::from(here.height) + f64::from(there.height);
-        // Bounded by the extents above: at most some ten seconds.
+        let distance = euclidean + f64::from(here.height) + f64::from(there.height);
+        // The extents bound the distance to less than a minute, so the cast is safe.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
         let round_trip = Micros(distance.round() as u64);
-        let share = u64::from(error_permille) * round_trip.max(RESOLUTION).0 / round_trip.0.max(1);
-        Some(Estimate { round_trip, error_permille: u16::try_from(share).unwrap_or(u16::MAX) })
+        // Below the resolution the absolute error is constant, so the relative error grows.
+        let scaled_error = u64::from(error_permille) * round_trip.max(RESOLUTION).0 / round_trip.0.max(1);
+        Some(Estimate { round_trip, error_permille: u16::try_from(scaled_error).unwrap_or(u16::MAX) })
     }
 }
 
@@ -86,7 +87,7 @@ mod tests {
     const HERE: Coordinate = Coordinate { position: [0, 0, 0], height: 100, error_permille: 50 };
 
     #[test]
-    fn estimate_is_the_distance_in_the_plane_and_both_heights() {
+    fn estimate_is_the_distance_plus_both_heights() {
         let there = Coordinate { position: [3_000, 4_000, 0], height: 900, error_permille: 200 };
         let estimate = HERE.estimate(&there).unwrap();
         assert_eq!(estimate, Estimate { round_trip: Micros(6_000), error_permille: 200 });
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn error_of_an_estimate_below_the_resolution_is_a_larger_share_of_it() {
+    fn relative_error_grows_below_the_resolution() {
         assert_eq!(HERE.estimate(&HERE), Some(Estimate { round_trip: Micros(200), error_permille: 250 }));
         let origin = Coordinate { height: 0, ..HERE };
         assert_eq!(
@@ -104,12 +105,12 @@ mod tests {
     }
 
     #[test]
-    fn estimate_from_an_unsure_point_or_one_out_of_bounds_is_unknown() {
+    fn estimate_needs_accurate_points_within_bounds() {
         let unsure = Coordinate { error_permille: ERROR_USABLE_PERMILLE + 1, ..HERE };
         let away = Coordinate { position: [i32::MIN, 0, 0], ..HERE };
         let high = Coordinate { height: EXTENT_MAX_US + 1, ..HERE };
-        let boasting = Coordinate { error_permille: u16::MAX, ..HERE };
-        for other in [unsure, away, high, boasting] {
+        let invalid_error = Coordinate { error_permille: u16::MAX, ..HERE };
+        for other in [unsure, away, high, invalid_error] {
             assert_eq!(HERE.estimate(&other), None, "{other:?}");
         }
         assert!(away.checked().is_none() && unsure.checked().is_some());
@@ -117,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn estimate_of_any_two_points_on_the_wire_is_bounded_or_unknown(
+        fn estimate_is_bounded_or_unknown_for_any_points(
             a in any::<([i32; DIMENSIONS], u32, u16)>(), b in any::<([i32; DIMENSIONS], u32, u16)>(),
         ) {
             let point = |(position, height, error_permille)| Coordinate { position, height, error_permille };

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn level_read_from_its_word_is_itself_and_levels_are_ordered() {
+    fn levels_round_trip_through_text_and_are_ordered() {
         for level in Level::ALL {
             assert_eq!(level.to_string().parse(), Ok(level));
         }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn uplink_without_declared_capacity_has_nothing_known_to_be_free() {
+    fn uplink_free_is_unknown_without_a_declared_capacity() {
         assert_eq!(ClusterTraits::default().uplink_free(), None);
         let traits = ClusterTraits {
             uplink: Some(BitsPerSecond(10)),

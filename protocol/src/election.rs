@@ -26,8 +26,9 @@ pub struct Position {
 
 /// A message between voters, or between a lead and a prospective voter.
 ///
-/// `life` is always the incarnation of the *voter's* journal, in both directions. A voter that lost its disk
-/// therefore neither answers for its earlier incarnation nor is mistaken for it.
+/// The field `life` holds the incarnation of the *voter's* journal, in both directions; it does not identify
+/// a process's life. A voter that lost its disk therefore neither answers for its earlier incarnation nor is
+/// mistaken for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ElectionMessage {
     /// Candidate or lead → voter: requests a vote, or renews the lease.

@@ -23,10 +23,10 @@ pub struct NameError {
 }
 
 fn is_label(text: &str) -> bool {
-    let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
+    let is_alphanumeric = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
-        && edge(text.chars().next())
-        && edge(text.chars().last())
+        && is_alphanumeric(text.chars().next())
+        && is_alphanumeric(text.chars().last())
 }
 
 /// Returns `true` for RFC 1123 labels joined by dots.
@@ -34,8 +34,8 @@ fn is_dotted(text: &str) -> bool {
     text.split('.').all(is_label)
 }
 
-fn check_name(text: &str, is_right: fn(&str) -> bool) -> Result<(), NameError> {
-    let ok = text.len() <= NAME_LEN_MAX && is_right(text);
+fn check_name(text: &str, is_valid: fn(&str) -> bool) -> Result<(), NameError> {
+    let ok = text.len() <= NAME_LEN_MAX && is_valid(text);
     if ok { Ok(()) } else { Err(NameError { found: text.chars().take(80).collect() }) }
 }
 
@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn name_of_rfc1123_is_accepted_and_others_are_refused_with_what_was_found() {
+    fn names_must_follow_rfc1123() {
         for good in ["a", "edge-1", "0", &"x".repeat(63)] {
             assert!(ClusterName::new(good).is_ok() && NodeName::new(good).is_ok(), "{good}");
         }

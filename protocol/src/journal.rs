@@ -11,7 +11,7 @@ use crate::wire;
 use crate::wire::{ENVELOPE_LEN, WireError, WireMessage};
 
 const MAGIC: &[u8; 8] = b"CODECOJ\0";
-/// Format this version writes. It reads this one and the one before.
+/// Format that this version writes. It reads all formats from `FORMAT_OLDEST_READ` to this one.
 pub const FORMAT: u16 = 1;
 const FORMAT_OLDEST_READ: u16 = 1;
 const WRITER_LEN: usize = 22;
@@ -48,7 +48,7 @@ pub enum JournalError {
     /// A record is corrupt. The file was left untouched.
     #[error(
         "journal {path}: corrupt at byte {at}: {detail}; it was left untouched. Restore the file, or move it away \
-         to start a new life of this member without its promises"
+         to start this member afresh without its promises"
     )]
     Corrupt {
         /// The file.
@@ -86,7 +86,7 @@ pub fn header(writer: &str) -> [u8; HEADER_LEN] {
     bytes
 }
 
-/// A batch of records: {length, CRC-32, frames}.
+/// Encodes records as one batch: length (`u32`), CRC-32 (`u32`), then one frame per record.
 ///
 /// # Errors
 /// [`WireError`] if a record, or all of them together, are too long.
@@ -109,20 +109,23 @@ pub fn batch<R: WireMessage>(records: &[R]) -> Result<Vec<u8>, WireError> {
 /// Returns `true` if the file is empty or its header is torn. A file may have grown before its content
 /// reached the disk, and then ends in zeros.
 fn was_never_written(bytes: &[u8]) -> bool {
-    let known = bytes.len().min(8);
-    let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    (bytes.len() < HEADER_LEN && bytes[..known] == MAGIC[..known])
-        || (bytes.len() == HEADER_LEN && end < MAGIC.len() && bytes[..end] == MAGIC[..end])
+    let prefix_len = bytes.len().min(8);
+    let nonzero_len = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    // Either the header is cut short, or it has its full length but turns to zeros within the magic.
+    (bytes.len() < HEADER_LEN && bytes[..prefix_len] == MAGIC[..prefix_len])
+        || (bytes.len() == HEADER_LEN
+            && nonzero_len < MAGIC.len()
+            && bytes[..nonzero_len] == MAGIC[..nonzero_len])
 }
 
 fn check_header(path: &Path, bytes: &[u8]) -> Result<(), JournalError> {
-    let format = |found| JournalError::Format { path: path.to_owned(), found };
+    let format_error = |found| JournalError::Format { path: path.to_owned(), found };
     if bytes.len() < HEADER_LEN || &bytes[..8] != MAGIC {
-        return Err(format("another kind of file".into()));
+        return Err(format_error("another kind of file".into()));
     }
     let version = u16::from_le_bytes([bytes[8], bytes[9]]);
     if !(FORMAT_OLDEST_READ..=FORMAT).contains(&version) {
-        return Err(format(format!("format {version}")));
+        return Err(format_error(format!("format {version}")));
     }
     Ok(())
 }
@@ -149,14 +152,15 @@ pub fn read<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), 
 /// Reads all batches. Returns the records and the length of the valid part.
 fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), JournalError> {
     let mut records = Vec::new();
-    let mut at = HEADER_LEN;
-    while at < bytes.len() {
-        let corrupt = |detail: String| JournalError::Corrupt { path: path.to_owned(), at: at as u64, detail };
-        let rest = &bytes[at..];
+    let mut offset = HEADER_LEN;
+    while offset < bytes.len() {
+        let corrupt =
+            |detail: String| JournalError::Corrupt { path: path.to_owned(), at: offset as u64, detail };
+        let rest = &bytes[offset..];
         let Some((head, body)) = rest.split_at_checked(8) else { break };
-        let word =
+        let u32_at =
             |from: usize| u32::from_le_bytes([head[from], head[from + 1], head[from + 2], head[from + 3]]);
-        let len = word(0) as usize;
+        let len = u32_at(0) as usize;
         if len == 0 && rest.iter().all(|byte| *byte == 0) {
             // The file grew, but its content never reached the disk.
             break;
@@ -165,7 +169,7 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
             return Err(corrupt(format!("a batch of {len} bytes")));
         }
         let Some(payload) = body.get(..len) else { break };
-        if crc32(payload) != word(4) {
+        if crc32(payload) != u32_at(4) {
             // The batch is torn if nothing follows it, or only zeros, which happens when the length itself is
             // torn.
             if body[len..].iter().all(|byte| *byte == 0) {
@@ -174,15 +178,15 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
             return Err(corrupt("a checksum does not match, and further records follow".into()));
         }
         read_frames(payload, &mut records).map_err(|e| corrupt(e.to_string()))?;
-        at += 8 + len;
+        offset += 8 + len;
     }
-    Ok((records, at as u64))
+    Ok((records, offset as u64))
 }
 
 fn read_frames<R: WireMessage>(mut payload: &[u8], records: &mut Vec<R>) -> Result<(), WireError> {
     while !payload.is_empty() {
-        let cut = WireError::Truncated { found: payload.len(), expected: ENVELOPE_LEN };
-        let Some(envelope) = payload.get(..ENVELOPE_LEN) else { return Err(cut) };
+        let truncated = WireError::Truncated { found: payload.len(), expected: ENVELOPE_LEN };
+        let Some(envelope) = payload.get(..ENVELOPE_LEN) else { return Err(truncated) };
         let len = u32::from_le_bytes([envelope[4], envelope[5], envelope[6], envelope[7]]) as usize;
         let end = ENVELOPE_LEN.saturating_add(len);
         let Some(frame) = payload.get(..end) else {

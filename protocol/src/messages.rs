@@ -155,7 +155,7 @@ pub struct Demand {
     /// Further placement rules.
     pub rules: PlaceRules,
     /// True if at most one copy may run at a time.
-    pub once: bool,
+    pub has_fence_policy: bool,
 }
 
 /// The profile a user picks: how the parts of a score are weighted.
@@ -215,8 +215,8 @@ pub enum DrainOutlook {
     MustLeaveCluster,
 }
 
-/// Prefix of a bid or offer refusal that applies to all clusters. It is a string so that homes of any version
-/// can display it.
+/// Prefix of a refusal that applies to all clusters, in a bid or in the answer to an offer. It is a string so
+/// that homes of any version can display it.
 pub const NAME_TAKEN: &str = "this name is taken";
 
 /// The answer in an extra bid line for a replica whose mandate the bidder already holds. Older homes read
@@ -472,7 +472,7 @@ pub enum ControlMessage {
     /// Between the members of a cluster that elect its lead.
     Election(ElectionMessage),
     /// Home → any member: store a backup of an application.
-    Keep {
+    StoreBackup {
         /// The application.
         app: AppUid,
         /// The home's epoch.
@@ -483,7 +483,7 @@ pub enum ControlMessage {
         records: Opaque,
     },
     /// Keeper → home: the backup is persisted.
-    Kept {
+    BackupStored {
         /// The application.
         app: AppUid,
         /// The home's epoch.
@@ -510,7 +510,7 @@ pub enum ControlMessage {
         lost: Vec<(ReplicaId, MandateId)>,
     },
     /// Home → keeper: the application is deleted, so the backup can be dropped.
-    Drop {
+    DropBackup {
         /// The application.
         app: AppUid,
         /// The home's epoch.
@@ -563,12 +563,12 @@ pub enum ControlMessage {
         replica: ReplicaId,
     },
     /// Home → keeper: requests the backup, because the home's journal may be older.
-    AskCopy {
+    RequestBackup {
         /// The application.
         app: AppUid,
     },
-    /// Keeper → home: the answer to `AskCopy`.
-    CopyIs {
+    /// Keeper → home: the answer to `RequestBackup`.
+    BackupReply {
         /// The application.
         app: AppUid,
         /// The state of the keeper's backup.
@@ -590,7 +590,7 @@ pub enum BackupAnswer {
     Unknown,
     /// The most recently stored records.
     Stored(Opaque),
-    /// The home of that epoch had the backup dropped.
+    /// The backup was dropped at the request of the home of this epoch.
     Deleted(Epoch),
 }
 
@@ -613,13 +613,16 @@ pub enum Addressee {
 }
 
 impl ControlMessage {
-    /// Returns `true` if the previous release cannot decode this message. It must not share a batch with
-    /// messages that that release can decode.
+    /// Returns `true` if the previous release cannot decode this message. It must be batched separately, or
+    /// an older receiver would lose the other messages too.
     #[must_use]
-    pub fn is_recent(&self) -> bool {
+    pub fn is_unknown_to_previous_release(&self) -> bool {
         matches!(
             self,
-            Self::Holds { .. } | Self::AskCopy { .. } | Self::CopyIs { .. } | Self::TakeOver { .. }
+            Self::Holds { .. }
+                | Self::RequestBackup { .. }
+                | Self::BackupReply { .. }
+                | Self::TakeOver { .. }
         )
     }
 
@@ -629,7 +632,11 @@ impl ControlMessage {
         use ControlMessage as M;
         matches!(
             self,
-            M::Keep { .. } | M::Kept { .. } | M::Drop { .. } | M::AskCopy { .. } | M::CopyIs { .. }
+            M::StoreBackup { .. }
+                | M::BackupStored { .. }
+                | M::DropBackup { .. }
+                | M::RequestBackup { .. }
+                | M::BackupReply { .. }
         )
     }
 
@@ -664,12 +671,12 @@ impl ControlMessage {
             | M::Returned { .. }
             | M::LeadIs { .. }
             | M::Watch { .. }
-            | M::Keep { .. }
-            | M::Kept { .. }
-            | M::Drop { .. }
+            | M::StoreBackup { .. }
+            | M::BackupStored { .. }
+            | M::DropBackup { .. }
             | M::Holds { .. }
-            | M::AskCopy { .. }
-            | M::CopyIs { .. }
+            | M::RequestBackup { .. }
+            | M::BackupReply { .. }
             | M::HandedBack { .. } => Addressee::Home,
         }
     }

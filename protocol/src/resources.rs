@@ -69,16 +69,16 @@ impl Resources {
     /// Returns the maximum of each resource.
     #[must_use]
     pub fn max_each(&self, other: &Resources) -> Resources {
-        let mut most = self.clone();
-        (most.cpu, most.memory) = (most.cpu.max(other.cpu), most.memory.max(other.memory));
+        let mut max = self.clone();
+        (max.cpu, max.memory) = (max.cpu.max(other.cpu), max.memory.max(other.memory));
         for (name, amount) in &other.extended {
-            let entry = most.extended.entry(name.clone()).or_default();
+            let entry = max.extended.entry(name.clone()).or_default();
             *entry = (*entry).max(*amount);
         }
-        most
+        max
     }
 
-    /// The sum.
+    /// Returns the sum.
     #[must_use]
     pub fn plus(&self, other: &Resources) -> Resources {
         let mut sum = self.clone();
@@ -120,14 +120,14 @@ pub fn of_pod(
 ) -> Resources {
     let (mut sidecars, mut peak) = (Resources::default(), Resources::default());
     for (is_sidecar, requests) in init_containers {
-        let beside = sidecars.plus(&requests);
-        peak = peak.max_each(&beside);
+        let with_sidecars = sidecars.plus(&requests);
+        peak = peak.max_each(&with_sidecars);
         if is_sidecar {
-            sidecars = beside;
+            sidecars = with_sidecars;
         }
     }
-    let together = containers.into_iter().fold(sidecars, |sum, requests| sum.plus(&requests));
-    together.max_each(&peak).plus(overhead)
+    let running = containers.into_iter().fold(sidecars, |sum, requests| sum.plus(&requests));
+    running.max_each(&peak).plus(overhead)
 }
 
 impl fmt::Display for Resources {
@@ -159,24 +159,24 @@ mod tests {
     }
 
     #[test]
-    fn pod_takes_its_containers_with_sidecars_or_its_greediest_start_and_its_overhead() {
+    fn pod_requests_follow_the_kubernetes_rule() {
         let cpu = |amount| Resources::new(MilliCpu(amount), Bytes(0));
         let none = Resources::default();
-        let of = |containers: &[u64], first: &[(bool, u64)]| {
-            let first = first.iter().map(|(sidecar, amount)| (*sidecar, cpu(*amount)));
-            of_pod(containers.iter().map(|amount| cpu(*amount)), first, &none).cpu.0
+        let pod_cpu = |containers: &[u64], init_containers: &[(bool, u64)]| {
+            let init_containers = init_containers.iter().map(|(sidecar, amount)| (*sidecar, cpu(*amount)));
+            of_pod(containers.iter().map(|amount| cpu(*amount)), init_containers, &none).cpu.0
         };
-        assert_eq!(of(&[100, 200], &[]), 300);
-        assert_eq!(of(&[100, 200], &[(false, 250)]), 300, "it has ended before they start");
-        assert_eq!(of(&[100, 200], &[(false, 900)]), 900);
-        assert_eq!(of(&[100, 200], &[(true, 50)]), 350);
-        assert_eq!(of(&[100], &[(true, 50), (false, 900)]), 950, "the sidecar runs beside it");
-        assert_eq!(of(&[100], &[(false, 900), (true, 50)]), 900);
+        assert_eq!(pod_cpu(&[100, 200], &[]), 300);
+        assert_eq!(pod_cpu(&[100, 200], &[(false, 250)]), 300, "it has ended before they start");
+        assert_eq!(pod_cpu(&[100, 200], &[(false, 900)]), 900);
+        assert_eq!(pod_cpu(&[100, 200], &[(true, 50)]), 350);
+        assert_eq!(pod_cpu(&[100], &[(true, 50), (false, 900)]), 950, "the sidecar runs beside it");
+        assert_eq!(pod_cpu(&[100], &[(false, 900), (true, 50)]), 900);
         assert_eq!(of_pod([cpu(100)], [], &cpu(7)).cpu.0, 107);
     }
 
     #[test]
-    fn replica_counts_as_a_pod_only_where_these_are_counted() {
+    fn replica_uses_a_pod_slot_only_if_the_node_limits_pods() {
         let one = Resources::new(MilliCpu(1), Bytes(1));
         assert_eq!(one.as_replica_of(&gpu(1, 1, 1)), one);
         let mut full = gpu(1, 1, 1);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_added_and_taken_away_are_the_same_again() {
+    fn resources_minus_undoes_plus() {
         let a = gpu(500, 10, 2);
         let b = gpu(250, 20, 1);
         assert_eq!(a.plus(&b).minus(&b), a);

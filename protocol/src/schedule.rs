@@ -44,10 +44,10 @@ impl FromStr for Schedule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let forms = || {
+        let valid_forms = || {
             "five fields as in a crontab, in UTC (\"30 2 * * mon-fri\"), @daily, or @every 10min".to_owned()
         };
-        let text = Some(text.trim()).filter(|text| text.len() <= TEXT_MAX).ok_or_else(forms)?;
+        let text = Some(text.trim()).filter(|text| text.len() <= TEXT_MAX).ok_or_else(valid_forms)?;
         if let Some(span) = text.strip_prefix("@every ") {
             // Kubernetes reads this span as Go does, where `m` is minutes.
             let span = span
@@ -69,40 +69,42 @@ impl FromStr for Schedule {
             fields => fields,
         };
         let [minute, hour, day, month, weekday] = fields.split_whitespace().collect::<Vec<_>>()[..] else {
-            return Err(forms());
+            return Err(valid_forms());
         };
-        let weekdays = bits("weekday", weekday, (0, 7), &WEEKDAYS)?;
+        let weekdays = parse_field("weekday", weekday, (0, 7), &WEEKDAYS)?;
         let schedule = Self::Calendar(Calendar {
-            minutes: bits("minute", minute, (0, 59), &[])?,
-            hours: bits("hour", hour, (0, 23), &[])?,
-            days: bits("day", day, (1, 31), &[])?,
-            months: bits("month", month, (1, 12), &MONTHS)?,
+            minutes: parse_field("minute", minute, (0, 59), &[])?,
+            hours: parse_field("hour", hour, (0, 23), &[])?,
+            days: parse_field("day", day, (1, 31), &[])?,
+            months: parse_field("month", month, (1, 12), &MONTHS)?,
             // Sunday is 0 and 7.
             weekdays: weekdays | weekdays >> 7,
             either_day: [day, weekday].iter().all(|field| !matches!(*field, "*" | "?")),
         });
+        // Reject a schedule that never fires, such as 30 February.
         schedule.next_after(WallTime(0)).map(|_| schedule).ok_or_else(|| "a day that its month has".into())
     }
 }
 
-/// Parses a field such as `1,10-20/5` into a bit set. `names` are aliases for the values starting at `least`.
-fn bits(what: &str, field: &str, (least, most): (usize, usize), names: &[&str]) -> Result<u64, String> {
+/// Parses a field such as `1,10-20/5` into a bit set. `names` are aliases for the values starting at `min`.
+fn parse_field(label: &str, field: &str, (min, max): (usize, usize), names: &[&str]) -> Result<u64, String> {
     let value = |word: &str| {
-        let named = names.iter().position(|name| *name == word).map(|at| at + least);
-        named.or_else(|| word.parse().ok()).filter(|value| (least..=most).contains(value))
+        let named = names.iter().position(|name| *name == word).map(|index| index + min);
+        named.or_else(|| word.parse().ok()).filter(|value| (min..=max).contains(value))
     };
-    let of_part = |part: &str| {
+    let parse_part = |part: &str| {
         let (range, step) = part.split_once('/').map_or((part, None), |(range, step)| (range, Some(step)));
         let (from, to) = match range.split_once('-') {
-            _ if matches!(range, "*" | "?") => (least, most),
+            _ if matches!(range, "*" | "?") => (min, max),
             Some((from, to)) => (value(from)?, value(to)?),
-            None => (value(range)?, if step.is_some() { most } else { value(range)? }),
+            // A single value with a step, such as `45/5`, runs up to the maximum.
+            None => (value(range)?, if step.is_some() { max } else { value(range)? }),
         };
         let step = step.map_or(Some(1), |step| step.parse().ok()).filter(|step| *step > 0 && from <= to)?;
         Some((from..=to).step_by(step).fold(0, |bits, value| bits | 1_u64 << value))
     };
-    let all = field.split(',').try_fold(0, |bits, part| Some(bits | of_part(part)?));
-    all.ok_or_else(|| format!("{what}s of {least} to {most} in place of {field:?}"))
+    let all = field.split(',').try_fold(0, |bits, part| Some(bits | parse_part(part)?));
+    all.ok_or_else(|| format!("{label}s of {min} to {max} in place of {field:?}"))
 }
 
 impl Schedule {
@@ -113,18 +115,20 @@ impl Schedule {
             Self::Every(span) => return (at.0.checked_div(*span)? + 1).checked_mul(*span).map(WallTime),
             Self::Calendar(calendar) => calendar,
         };
-        let first = at.0 / MINUTE_MS + 1;
-        let days = (first / DAY_MINUTES..).take_while(|day| *day < first / DAY_MINUTES + DAYS_MAX);
+        let first_minute = at.0 / MINUTE_MS + 1;
+        let days =
+            (first_minute / DAY_MINUTES..).take_while(|day| *day < first_minute / DAY_MINUTES + DAYS_MAX);
         let mut minutes = days
             .filter(|day| calendar.has_day(*day))
-            .flat_map(|day| (day * DAY_MINUTES).max(first)..(day + 1) * DAY_MINUTES);
-        let is_named =
-            |minute: &u64| has(calendar.minutes, minute % 60) && has(calendar.hours, minute / 60 % 24);
-        minutes.find(is_named).map(|minute| WallTime(minute * MINUTE_MS))
+            .flat_map(|day| (day * DAY_MINUTES).max(first_minute)..(day + 1) * DAY_MINUTES);
+        let is_scheduled = |minute: &u64| {
+            has_bit(calendar.minutes, minute % 60) && has_bit(calendar.hours, minute / 60 % 24)
+        };
+        minutes.find(is_scheduled).map(|minute| WallTime(minute * MINUTE_MS))
     }
 }
 
-fn has(bits: u64, value: impl Into<u64>) -> bool {
+fn has_bit(bits: u64, value: impl Into<u64>) -> bool {
     bits >> value.into() & 1 == 1
 }
 
@@ -133,10 +137,12 @@ impl Calendar {
     fn has_day(&self, day: u64) -> bool {
         let seconds = i64::try_from(day * DAY_MINUTES * 60).unwrap_or(i64::MAX);
         let Ok(date) = OffsetDateTime::from_unix_timestamp(seconds) else { return false };
-        let (of_month, of_week) =
-            (has(self.days, date.day()), has(self.weekdays, date.weekday().number_days_from_sunday()));
-        has(self.months, u8::from(date.month()))
-            && if self.either_day { of_month || of_week } else { of_month && of_week }
+        let (matches_day, matches_weekday) = (
+            has_bit(self.days, date.day()),
+            has_bit(self.weekdays, date.weekday().number_days_from_sunday()),
+        );
+        has_bit(self.months, u8::from(date.month()))
+            && if self.either_day { matches_day || matches_weekday } else { matches_day && matches_weekday }
     }
 }
 
@@ -147,7 +153,7 @@ mod tests {
     use crate::api::{parse_rfc3339, rfc3339};
 
     #[test]
-    fn next_time_is_the_one_that_cron_would_take() {
+    fn next_time_matches_cron() {
         let friday = parse_rfc3339("2027-01-01T02:30:00Z").unwrap();
         for (text, next) in [
             ("* * * * *", "2027-01-01T02:31:00"),
@@ -167,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_schedule_is_refused_with_what_would_do() {
+    fn invalid_schedule_error_names_the_expected_form() {
         for (text, expected) in [
             ("0 0 * * * *", "five fields"),
             ("60 * * * *", "minutes of 0 to 59"),
@@ -181,20 +187,20 @@ mod tests {
     }
 
     #[test]
-    fn any_text_is_refused_or_has_a_later_time() {
-        let mut lot = fastrand::Rng::with_seed(1);
+    fn random_schedule_is_refused_or_has_a_next_time() {
+        let mut rng = fastrand::Rng::with_seed(1);
         let words =
             ["*", "*", "*", "*", "0", "7", "31", "2", "/", "-", ",", "sun", "é", "18446744073709551615"];
-        let mut taken = 0;
+        let mut accepted = 0;
         for _ in 0..5_000 {
             let mut field =
-                || (0..lot.usize(1..3)).map(|_| words[lot.usize(..words.len())]).collect::<String>();
+                || (0..rng.usize(1..3)).map(|_| words[rng.usize(..words.len())]).collect::<String>();
             let Ok(schedule) = [(); 5].map(|()| field()).join(" ").parse::<Schedule>() else { continue };
-            let at = WallTime(lot.u64(..1 << 42));
+            let at = WallTime(rng.u64(..1 << 42));
             assert!(schedule.next_after(at) > Some(at));
             assert_eq!(schedule.next_after(WallTime(u64::MAX)), None);
-            taken += 1;
+            accepted += 1;
         }
-        assert!(taken > 0);
+        assert!(accepted > 0);
     }
 }

@@ -6,13 +6,13 @@ use std::str::FromStr;
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Serial number of a certificate: 127 random bits, written as 32 hexadecimal digits.
+/// Serial number of a certificate: 128 bits, of which 126 are random, written as 32 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Serial(pub u128);
 
 /// Error from parsing a serial number.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{found:?} is no serial number: expected 32 hexadecimal digits, as `codeco get certs` shows them")]
+#[error("{found:?} is not a serial number: expected 32 hexadecimal digits, as `codeco get certs` shows them")]
 pub struct SerialError {
     /// The input, truncated to 80 characters.
     pub found: String,
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn serial_written_and_read_is_the_same_and_other_texts_are_refused() {
+    fn serial_round_trips_and_rejects_other_text() {
         let serial = Serial(0x4000_0000_0000_0000_0000_0000_0000_00ff);
         assert_eq!(serial.to_string().parse(), Ok(serial));
         for bad in ["", "ff", "+4000000000000000000000000000000", &"g".repeat(32), &"1".repeat(33)] {

@@ -24,12 +24,12 @@ pub type Values = BTreeMap<String, BTreeMap<String, String>>;
 impl WorkloadSpec {
     fn setting(&self, name: &str) -> Option<&str> {
         let mut variables = self.containers.first()?.env.iter();
-        variables.find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        variables.find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     pub(crate) fn set_setting(&mut self, name: &str, value: Option<impl ToString>) {
         if let (Some(container), Some(value)) = (self.containers.first_mut(), value) {
-            container.set(name, &value.to_string());
+            container.set_env(name, &value.to_string());
         }
     }
 
@@ -74,11 +74,11 @@ impl WorkloadSpec {
         // With `hostNetwork`, the host port equals the container port (core/v1 `ContainerPort.hostPort`).
         let field = if pod["hostNetwork"] == true { "containerPort" } else { "hostPort" };
         let ports = items(&pod, "containers").flat_map(|(_, container)| items(container, "ports"));
-        let named = |(_, port): (usize, &Value)| {
+        let format_port = |(_, port): (usize, &Value)| {
             let number = port[field].as_u64().filter(|number| *number > 0)?;
             Some(format!("{number}/{}", port["protocol"].as_str().unwrap_or("TCP")))
         };
-        ports.filter_map(named).collect()
+        ports.filter_map(format_port).collect()
     }
 
     /// See [`ENV_PEERS`].
@@ -113,25 +113,29 @@ impl WorkloadSpec {
         self.put_variables(&variables, false);
     }
 
-    /// Inserts new variables first, so that the manifest's variables can refer to them.
+    /// Sets the variables in every container and in the pod spec JSON; existing ones only if `replace` is
+    /// true. New variables go first, so that the manifest's variables can refer to them.
     fn put_variables(&mut self, variables: &BTreeMap<String, String>, replace: bool) {
         if variables.is_empty() {
             return;
         }
         let Ok(mut pod) = serde_json::from_str::<Value>(&self.pod_spec_json) else { return };
-        let written = pod.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten();
-        for (container, written) in self.containers.iter_mut().zip(written.filter_map(Value::as_object_mut)) {
-            let mut env = written.get("env").and_then(Value::as_array).cloned().unwrap_or_default();
+        let json_containers = pod.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten();
+        for (container, json_container) in
+            self.containers.iter_mut().zip(json_containers.filter_map(Value::as_object_mut))
+        {
+            let mut env = json_container.get("env").and_then(Value::as_array).cloned().unwrap_or_default();
             for (name, value) in variables {
+                // `$$(` stops Kubernetes from expanding `$(NAME)` in the value.
                 let variable = json!({ "name": name, "value": value.replace("$(", "$$(") });
-                match env.iter().rposition(|known| known["name"] == *name) {
+                match env.iter().rposition(|existing| existing["name"] == *name) {
                     Some(_) if !replace => continue,
-                    Some(at) => env[at] = variable,
+                    Some(index) => env[index] = variable,
                     None => env.insert(0, variable),
                 }
-                container.set(name, value);
+                container.set_env(name, value);
             }
-            written.insert("env".to_owned(), env.into());
+            json_container.insert("env".to_owned(), env.into());
         }
         self.pod_spec_json = pod.to_string();
     }

@@ -58,8 +58,9 @@ impl Toleration {
             && self.effect.is_none_or(|effect| effect == taint.effect)
     }
 
-    fn read(one: &Value) -> Option<Self> {
-        let text = |name: &str| one.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+    /// Parses one toleration. Returns `None` if it cannot match any `Taint`.
+    fn read(toleration: &Value) -> Option<Self> {
+        let text = |name: &str| toleration.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
         let key = text("key").map(str::to_owned);
         let value = match text("operator") {
             Some("Exists") => None,
@@ -67,6 +68,7 @@ impl Toleration {
             // An unknown operator tolerates nothing.
             Some(_) => return None,
         };
+        // Kubernetes allows an empty key only with `Exists`.
         if key.is_none() && value.is_some() {
             return None;
         }
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn tolerations_mean_what_they_mean_in_kubernetes() {
+    fn tolerations_follow_kubernetes_semantics() {
         let gpu = taint("gpu", "yes", TaintEffect::NoSchedule);
         for (written, tolerated) in [
             (r#"{"key":"gpu","value":"yes"}"#, true),
@@ -119,8 +121,12 @@ mod tests {
             (r#"{"value":"yes"}"#, false),
             (r#"{"key":"gpu","operator":"Gt","value":"1"}"#, false),
         ] {
-            let known = tolerations_of(&format!(r#"{{"tolerations":[{written}]}}"#));
-            assert_eq!(untolerated(std::slice::from_ref(&gpu), &known).is_none(), tolerated, "{written}");
+            let tolerations = tolerations_of(&format!(r#"{{"tolerations":[{written}]}}"#));
+            assert_eq!(
+                untolerated(std::slice::from_ref(&gpu), &tolerations).is_none(),
+                tolerated,
+                "{written}"
+            );
         }
         assert_eq!(gpu.to_string(), "gpu=yes:NoSchedule");
         assert_eq!(untolerated(&[], &[]), None);

@@ -17,7 +17,7 @@ pub enum EncodingError {
         byte: u8,
     },
     /// The text starts as UTF-16 but is not valid UTF-16.
-    #[error("it begins as UTF-16 and does not go on so; save the file as UTF-8")]
+    #[error("it begins as UTF-16 but is not valid UTF-16; save the file as UTF-8")]
     NotUtf16,
 }
 
@@ -34,6 +34,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
         _ => utf_8(bytes)?,
     };
     let text = text.trim_start_matches('\u{feff}');
+    // A line feed before the trailing whitespace shows that the lines do not all end in CR.
     Ok(if text.trim_end().contains('\n') {
         text.to_owned()
     } else {
@@ -49,9 +50,10 @@ fn utf_8(bytes: &[u8]) -> Result<String, EncodingError> {
     })
 }
 
-fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
+fn utf_16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, []) = bytes.as_chunks() else { return Err(EncodingError::NotUtf16) };
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(to_code_unit)).collect();
+    // NUL characters suggest UTF-32.
     text.ok().filter(|text| !text.contains('\0')).ok_or(EncodingError::NotUtf16)
 }
 
@@ -60,9 +62,9 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingErro
 /// # Errors
 /// The reader's, [`io::ErrorKind::FileTooLarge`], or [`io::ErrorKind::InvalidData`] with an
 /// [`EncodingError`].
-pub fn read(from: impl Read, bytes_max: usize) -> io::Result<String> {
+pub fn read(reader: impl Read, bytes_max: usize) -> io::Result<String> {
     let mut bytes = Vec::new();
-    from.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    reader.take(bytes_max as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > bytes_max {
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
@@ -85,12 +87,13 @@ pub fn read_file(path: &Path, bytes_max: usize) -> io::Result<String> {
 #[must_use]
 pub fn cells(line: &str) -> Vec<&str> {
     let mut quoted = false;
-    let mut outside = |c: char, separator: char| {
+    let mut is_unquoted_separator = |c: char, separator: char| {
         quoted ^= c == '"';
         !quoted && c == separator
     };
     let separator = [';', '\t'].into_iter().find(|separator| line.contains(*separator)).unwrap_or(',');
-    let cells = line.split(|c| outside(c, separator)).map(|cell| cell.trim().trim_matches('"').trim());
+    let cells =
+        line.split(|c| is_unquoted_separator(c, separator)).map(|cell| cell.trim().trim_matches('"').trim());
     cells.collect()
 }
 
@@ -107,7 +110,7 @@ mod tests {
     const TEXT: &str = "a: é\nb: 𝄞\n";
 
     #[test]
-    fn text_in_every_encoding_and_with_old_line_ends_is_the_same() {
+    fn text_decodes_equally_in_all_encodings_and_line_ends() {
         let marked = format!("\u{feff}{TEXT}");
         for text in [TEXT, &marked, &TEXT.replace('\n', "\r")] {
             let little: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_refused_with_their_line() {
+    fn invalid_encodings_are_refused() {
         assert_eq!(decode(b"a\nEntr\xe9e\n"), Err(EncodingError::NotUtf8 { line: 2, byte: 0xe9 }));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(EncodingError::NotUtf16));
         assert_eq!(decode(b"\xff\xfe\0\0a\0\0\0"), Err(EncodingError::NotUtf16), "UTF-32");
@@ -127,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn row_of_any_spreadsheet_has_the_same_number() {
+    fn row_parses_with_any_separator_and_decimal_mark() {
         for line in ["t,51.846", "t;51,846", "t\t51,846\r", "\"t\",\"51,846\"", "t , 51.846"] {
             let cells = cells(line);
             assert_eq!((cells.len(), decimal(cells[1])), (2, Some(51.846)), "{line}");

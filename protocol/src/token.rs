@@ -1,8 +1,8 @@
 //! Fencing tokens and their parts: epoch, mandate, term and attempt.
 //!
 //! An order is obeyed only while its token is the newest known. The numbers increase whenever the right to
-//! decide moves. Owner ids break ties, so two deciders never hold equal values. See ARCHITECTURE.md,
-//! «Placement».
+//! decide moves. Owner ids break ties, so two deciders never hold equal values. See ARCHITECTURE.md, «How a
+//! replica stays single».
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::MemberId;
 use crate::units::WallTime;
 
-/// Zero point (1 January 2026) of clock-based numbers, which must exceed any number forgotten by a lost or
-/// restored disk.
+/// Zero point (1 January 2026) of epoch and term numbers that are seeded from the clock. A seeded number
+/// exceeds any number that a lost or restored disk has forgotten.
 pub const ORIGIN: WallTime = WallTime(1_767_225_600_000);
 
 /// A home's ownership of an application. Increases when the application moves to another home.
@@ -35,8 +35,8 @@ impl Epoch {
         Self { number: created.0.saturating_sub(ORIGIN.0).max(1), owner }
     }
 
-    /// Returns `true` if the number was seeded from a clock instead of starting at 1. No application is
-    /// adopted a million times.
+    /// Returns `true` if the number was seeded from a clock instead of starting at 1. Each adoption adds to
+    /// the number, and no application is adopted a million times.
     #[must_use]
     pub fn is_clock_based(self) -> bool {
         self.number > 1_000_000
@@ -58,9 +58,9 @@ impl Term {
     /// The highest term number that a voter votes for or a node obeys. Counting cannot legitimately reach a
     /// higher one.
     pub const NUMBER_MAX: u64 = 1 << 62;
-    /// The highest term number that a lead will exceed merely because a peer reports it. This leaves headroom
-    /// for elected leads. A node that has obeyed a higher term gets no lease, which is better than losing the
-    /// whole cluster.
+    /// The highest term number that a lead accepts on a peer's report alone, and then outbids. The gap up to
+    /// `NUMBER_MAX` leaves room for later elections. A node that has obeyed a higher term gets no lease,
+    /// which is better than losing the whole cluster.
     pub const REPORTED_MAX: u64 = 1 << 61;
 
     /// Returns a number above all terms begun before `now`, provided that elections average less than one per
@@ -102,7 +102,7 @@ pub struct MandateId(pub u64);
 )]
 pub struct Attempt(pub u64);
 
-/// A fencing token. It totally orders all orders about one replica; fields are compared left to right.
+/// A fencing token. It gives all commands about one replica a total order; fields are compared left to right.
 ///
 /// Workloads receive it as their fencing token (`CODECO_FENCING_TOKEN`), in the form of [`fmt::Display`].
 #[derive(
@@ -156,6 +156,6 @@ mod tests {
         assert!(token(1, term(2, 1), 1) > token(1, term(1, 1), 9), "term before attempt");
         assert!(term(1, 2) > term(1, 1), "owner breaks the tie");
         assert!(term(1, 1).next_for(MemberId(0)) > term(1, 9), "next term is above whoever holds the last");
-        assert_eq!(term(u64::MAX, 1).next_for(MemberId(2)), term(u64::MAX, 2), "no number begins anew");
+        assert_eq!(term(u64::MAX, 1).next_for(MemberId(2)), term(u64::MAX, 2), "the number saturates");
     }
 }

@@ -234,15 +234,15 @@ impl fmt::Display for MicroJoules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let joules = self.joules();
         let (value, unit) = match joules {
-            below if below < 1.0 => (joules * 1e3, "mJ"),
-            below if below < 1e3 => (joules, "J"),
-            below if below < 1e6 => (joules / 1e3, "kJ"),
-            below if below < 1e9 => (joules / 1e6, "MJ"),
+            amount if amount < 1.0 => (joules * 1e3, "mJ"),
+            amount if amount < 1e3 => (joules, "J"),
+            amount if amount < 1e6 => (joules / 1e3, "kJ"),
+            amount if amount < 1e9 => (joules / 1e6, "MJ"),
             _ => (joules / 1e9, "GJ"),
         };
         let decimals = match value {
-            below if self.0 == 0 || below >= 100.0 => 0,
-            below if below >= 10.0 => 1,
+            amount if self.0 == 0 || amount >= 100.0 => 0,
+            amount if amount >= 10.0 => 1,
             _ => 2,
         };
         write!(f, "{value:.decimals$} {unit}")
@@ -265,14 +265,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn energy_is_power_over_time_and_reads_in_the_unit_that_fits() {
+    fn energy_converts_from_power_and_formats_with_a_fitting_unit() {
         let hour = Micros::from_secs(3_600);
         let energy = MilliWatts(60_000).during(hour);
         assert_eq!((energy, energy.over(hour)), (MicroJoules(216_000_000_000), Some(MilliWatts(60_000))));
         assert_eq!(energy.over(Micros(0)), None, "no time, no power");
-        let read = |microjoules| MicroJoules(microjoules).to_string();
+        let format = |microjoules| MicroJoules(microjoules).to_string();
         assert_eq!(
-            [read(0), read(840_000), read(12_340_000_000), read(216_000_000_000)],
+            [format(0), format(840_000), format(12_340_000_000), format(216_000_000_000)],
             ["0 mJ", "840 mJ", "12.3 kJ", "216 kJ"]
         );
     }

@@ -294,12 +294,12 @@ pub fn encode_body<M: WireMessage>(message: &M) -> Result<Vec<u8>, WireError> {
 pub fn decode_body<M: WireMessage>(body: &[u8]) -> Result<M, WireError> {
     const MEMORY_PER_BYTE: usize = 32;
     const SMALL: usize = 4 << 10;
-    const MIDDLE: usize = 64 << 10;
+    const MEDIUM: usize = 64 << 10;
     let config = bincode::config::standard();
     let decoded = if const { M::MAX_LEN <= SMALL } {
         bincode::decode_from_slice(body, config.with_limit::<{ SMALL * MEMORY_PER_BYTE }>())
-    } else if const { M::MAX_LEN <= MIDDLE } {
-        bincode::decode_from_slice(body, config.with_limit::<{ MIDDLE * MEMORY_PER_BYTE }>())
+    } else if const { M::MAX_LEN <= MEDIUM } {
+        bincode::decode_from_slice(body, config.with_limit::<{ MEDIUM * MEMORY_PER_BYTE }>())
     } else {
         bincode::decode_from_slice(body, config.with_limit::<{ MESSAGE_LEN_MAX * MEMORY_PER_BYTE }>())
     };
@@ -356,19 +356,19 @@ mod tests {
     }
 
     #[test]
-    fn identity_decoded_again_is_the_same() {
+    fn identity_round_trips() {
         let message = Greeting { from: Some(node()), ..greeting() };
         assert_eq!(decode::<Greeting>(&encode(&message).unwrap()).unwrap(), message);
     }
 
     #[test]
-    fn message_too_long_is_refused_by_sender_and_by_receiver_before_decoding() {
+    fn oversized_message_is_refused_by_sender_and_receiver() {
         let long = Greeting { words: vec!["x".repeat(100)], ..greeting() };
         assert!(matches!(encode(&long), Err(WireError::TooLong { max: 64, .. })));
 
-        let mut claims_much = encode(&greeting()).unwrap();
-        claims_much[4..8].copy_from_slice(&u32::MAX.to_le_bytes());
-        let error = decode::<Greeting>(&claims_much).unwrap_err();
+        let mut false_length = encode(&greeting()).unwrap();
+        false_length[4..8].copy_from_slice(&u32::MAX.to_le_bytes());
+        let error = decode::<Greeting>(&false_length).unwrap_err();
         assert_eq!(error, WireError::TooLong { kind: 0x0102, len: u32::MAX as usize, max: 64 });
         assert!(error.to_string().contains("at most 64"), "{error}");
     }
@@ -405,22 +405,22 @@ mod tests {
         for cut in 0..good.len() {
             assert!(matches!(decode::<Greeting>(&good[..cut]), Err(WireError::Truncated { .. })), "{cut}");
         }
-        let mut outside = good.clone();
-        outside.push(0);
-        assert_eq!(decode::<Greeting>(&outside), Err(WireError::Trailing { kind: 0x0102, count: 1 }));
-        let mut inside = good;
-        inside.push(0);
-        inside[4] += 1;
-        assert_eq!(decode::<Greeting>(&inside), Err(WireError::Trailing { kind: 0x0102, count: 1 }));
+        let mut after_frame = good.clone();
+        after_frame.push(0);
+        assert_eq!(decode::<Greeting>(&after_frame), Err(WireError::Trailing { kind: 0x0102, count: 1 }));
+        let mut within_frame = good;
+        within_frame.push(0);
+        within_frame[4] += 1;
+        assert_eq!(decode::<Greeting>(&within_frame), Err(WireError::Trailing { kind: 0x0102, count: 1 }));
     }
 
     proptest! {
         #[test]
-        fn decoder_fed_garbage_answers_with_an_error_or_with_what_encodes_to_the_same_value(
+        fn garbage_is_refused_or_round_trips(
             bytes in proptest::collection::vec(any::<u8>(), 0..80),
-            wrap in any::<bool>(),
+            has_envelope in any::<bool>(),
         ) {
-            let frame = if wrap {
+            let frame = if has_envelope {
                 let len = u32::try_from(bytes.len()).unwrap();
                 [&[0x02, 0x01, 0, 0][..], &len.to_le_bytes(), &bytes].concat()
             } else {

@@ -139,7 +139,7 @@ impl WorkloadSpec {
     /// Allows the cluster to start this workload after a cold start without asking the home.
     pub fn start_alone(&mut self) {
         let (name, value) = STARTS_ALONE;
-        self.containers.iter_mut().for_each(|container| container.set(name, value));
+        self.containers.iter_mut().for_each(|container| container.set_env(name, value));
     }
 
     /// Returns `true` if the workload can run to completion.

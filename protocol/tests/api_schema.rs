@@ -9,7 +9,7 @@ use schemars::{Schema, schema_for};
 use serde_json::Value;
 
 /// Collects every property below `value` that breaks a rule, together with the rule.
-fn faults(value: &Value, path: &str, faults: &mut Vec<String>) {
+fn collect_violations(value: &Value, path: &str, faults: &mut Vec<String>) {
     if let Some(properties) = value.get("properties").and_then(Value::as_object) {
         for (name, property) in properties {
             // Hyphens are allowed, because one field of the published CRD has one.
@@ -22,7 +22,9 @@ fn faults(value: &Value, path: &str, faults: &mut Vec<String>) {
         }
     }
     if let Some(object) = value.as_object() {
-        object.iter().for_each(|(key, below)| self::faults(below, &format!("{path}/{key}"), faults));
+        object
+            .iter()
+            .for_each(|(key, child)| self::collect_violations(child, &format!("{path}/{key}"), faults));
     }
 }
 
@@ -45,7 +47,7 @@ fn schemas_of_views_and_manifest_describe_every_field_in_camel_case() {
     for (name, schema) in schemas {
         let value = schema.to_value();
         assert!(value.get("properties").is_some(), "{name} is an object");
-        faults(&value, name, &mut found);
+        collect_violations(&value, name, &mut found);
     }
     assert!(found.is_empty(), "{found:#?}");
 }

@@ -39,7 +39,7 @@ fn app_with(pod: &str) -> String {
 }
 
 #[test]
-fn twenty_broken_manifests_each_tell_file_field_found_and_expected() {
+fn broken_manifests_give_the_expected_errors() {
     let mut names: Vec<PathBuf> = fs::read_dir(folder("tests/broken"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -47,21 +47,21 @@ fn twenty_broken_manifests_each_tell_file_field_found_and_expected() {
         .collect();
     names.sort();
     assert!(names.len() >= 20, "{} broken manifests", names.len());
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for path in &names {
         let name = path.file_name().unwrap().to_str().unwrap();
         let errors = load_manifests(name, &fs::read_to_string(path).unwrap()).expect_err(name);
-        let told: String = errors.iter().map(|error| format!("{error}\n")).collect();
+        let actual: String = errors.iter().map(|error| format!("{error}\n")).collect();
         let expected = fs::read_to_string(path.with_extension("expected")).unwrap_or_default();
-        if told != expected {
-            wrong.push(format!("--- {name}: expected\n{expected}+++ told\n{told}"));
+        if actual != expected {
+            mismatches.push(format!("--- {name}: expected\n{expected}+++ actual\n{actual}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[test]
-fn examples_loaded_resolve_to_their_units() {
+fn examples_resolve_to_typed_units() {
     for (name, replicas) in [("media-streaming.yaml", 6), ("media-streaming-process.yaml", 5)] {
         let app = load_manifests(name, &example(name)).unwrap_or_else(|e| panic!("{e:#?}")).remove(0);
         let resolved = app.resolve(7).unwrap();
@@ -76,7 +76,7 @@ fn examples_loaded_resolve_to_their_units() {
         assert_eq!(
             (source.to_app.clone(), source.to.as_str()),
             (None, "transcoder"),
-            "its own appName is itself"
+            "its own appName means this application"
         );
         let policies: Vec<_> = resolved.services.iter().map(|s| s.workload.partition).collect();
         use PartitionPolicy::{Autonomous, Fence};
@@ -100,7 +100,7 @@ fn example_for_processes_needs_no_cluster_and_no_image() {
 }
 
 #[test]
-fn manifest_written_and_read_again_is_the_same() {
+fn manifest_round_trips() {
     let quirks = fs::read_to_string(folder("tests/manifests/quirks.yaml")).unwrap();
     for text in [example("media-streaming.yaml"), example("media-streaming-process.yaml"), quirks] {
         let app = load_one(&text);
@@ -113,7 +113,7 @@ fn manifest_written_and_read_again_is_the_same() {
 }
 
 #[test]
-fn manifest_with_the_quirks_of_the_wild_is_read() {
+fn manifest_with_real_world_quirks_is_read() {
     let app = load_one(&fs::read_to_string(folder("tests/manifests/quirks.yaml")).unwrap());
     let resolved = app.resolve(1).unwrap();
     assert_eq!(resolved.energy_limit_percent, Some(50));
@@ -122,28 +122,28 @@ fn manifest_with_the_quirks_of_the_wild_is_read() {
     assert_eq!(delays, [10_000_000, 1, 1_000_000, 10_000]);
     assert_eq!(resolved.channels[1].bandwidth, Some(BitsPerSecond(400_000)), "500 bytes each 10 ms");
     let names: Vec<_> = resolved.channels.iter().map(|c| c.name.as_str()).collect();
-    assert_eq!(names, ["front-back", "up", "back-front", "back-up"], "one name each");
+    assert_eq!(names, ["front-back", "up", "back-front", "back-up"], "names are unique");
     assert_eq!(resolved.channels[3].to_app.as_ref().unwrap().as_str(), "other-app");
     assert_eq!(resolved.services[0].workload.resources, Resources::new(MilliCpu(100), Bytes(64 << 20)));
     let mut back = Resources::new(MilliCpu(1_500), Bytes(1_000_000));
     back.extended.insert("nvidia.com/gpu".to_owned(), 1);
     assert_eq!(resolved.services[1].workload.resources, back, "limits stand in for requests");
-    assert_eq!(resolved.services[1].workload.partition, PartitionPolicy::Fence, "a claim is state");
+    assert_eq!(resolved.services[1].workload.partition, PartitionPolicy::Fence, "a volume claim holds state");
     let pod: PodSpec = serde_json::from_str(&resolved.services[1].workload.pod_spec_json).unwrap();
     assert_eq!(pod.scheduler_name.as_deref(), Some("qos-scheduler"));
-    assert_eq!(pod.other["tolerations"][0]["key"], "edge", "what is not read is kept");
+    assert_eq!(pod.other["tolerations"][0]["key"], "edge", "unread fields are kept");
     assert_eq!(pod.containers[0].other["readinessProbe"]["httpGet"]["port"], 80);
 }
 
 #[test]
-fn problems_of_one_document_are_told_together_and_with_their_lines() {
+fn all_problems_are_reported_with_their_lines() {
     let text = "# first\n---\napiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata:\n  name: UPPER\n\
                 spec:\n  qosClass: gold\n  codecoapp-msspec:\n  - serviceName: s\n    podspec:\n      containers:\n\
                 \x20     - image: i\n---\nkind: [\n";
     let errors = load_manifests("f.yaml", text).unwrap_err();
-    let told: Vec<_> = errors.iter().map(|e| (e.document, e.line, e.field.as_str())).collect();
+    let positions: Vec<_> = errors.iter().map(|e| (e.document, e.line, e.field.as_str())).collect();
     assert_eq!(
-        told,
+        positions,
         [
             (1, Some(6), "metadata.name"),
             (1, Some(8), "spec.qosClass"),
@@ -191,7 +191,7 @@ fn alias_bombs_and_deep_nesting_are_refused_before_they_grow() {
 }
 
 #[test]
-fn bounds_of_an_application_are_kept() {
+fn application_limits_are_enforced() {
     let services: Vec<String> = (0..65)
         .map(|i| format!("{{serviceName: s{i}, podspec: {{containers: [{{name: c, image: i}}]}}}}"))
         .collect();
@@ -211,7 +211,7 @@ fn bounds_of_an_application_are_kept() {
 }
 
 #[test]
-fn application_put_together_by_a_program_is_checked_like_a_file() {
+fn application_built_in_code_is_checked_like_a_file() {
     let mut app = load_one(&example("media-streaming.yaml"));
     app.spec.services[1].pod_spec.containers[0].resources.requests.insert("cpu".into(), "lots".into());
     let errors = app.resolve(1).unwrap_err();
@@ -235,15 +235,15 @@ fn example_mutated_two_thousand_times_never_panics() {
     for round in 0..2_000 {
         let mut text: Vec<char> = good.chars().collect();
         for _ in 0..random.usize(1..4) {
-            let at = random.usize(..text.len());
-            let end = (at + random.usize(..20)).min(text.len());
+            let start = random.usize(..text.len());
+            let end = (start + random.usize(..20)).min(text.len());
             match random.u8(..4) {
-                0 => drop(text.drain(at..end)),
-                1 => drop(text.splice(at..at, words[random.usize(..words.len())].chars())),
-                2 => text.swap(at, end.saturating_sub(1)),
+                0 => drop(text.drain(start..end)),
+                1 => drop(text.splice(start..start, words[random.usize(..words.len())].chars())),
+                2 => text.swap(start, end.saturating_sub(1)),
                 _ => {
-                    let copy: Vec<char> = text[at..end].to_vec();
-                    drop(text.splice(at..at, copy));
+                    let duplicate: Vec<char> = text[start..end].to_vec();
+                    drop(text.splice(start..start, duplicate));
                 }
             }
         }

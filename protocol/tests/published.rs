@@ -30,14 +30,14 @@ fn application_with_every_published_field_is_read_whatever_its_values() {
         for (key, value) in spec["codecoapp-msspec"][0]["podspec"].as_object().unwrap() {
             let kept: Value = serde_json::to_value(&app.spec.services[0].pod_spec).unwrap();
             if key != "containers" {
-                assert_eq!(kept[key], *value, "{key} is handed on untouched");
+                assert_eq!(kept[key], *value, "{key} is preserved");
             }
         }
     }
 }
 
 #[test]
-fn application_with_bandwidth_under_its_newer_name_is_read() {
+fn application_with_the_bandwidth_alias_is_read() {
     let channel =
         json!({"otherService": {"serviceName": "back"}, "advancedChannelSettings": {"bandwidth": "5M"}});
     let pod = &pods()[0];
@@ -65,8 +65,8 @@ fn application_of_the_published_crd_is_read_with_every_field_of_its_schema() {
     let path = data.join("crds/codeco/codecoapps.codeco.he-codeco.eu.yaml");
     let crd: Value = serde_yaml_ng::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
-    let mut ours = fields();
-    let properties = ours["properties"].as_object_mut().unwrap();
+    let mut built_in = fields();
+    let properties = built_in["properties"].as_object_mut().unwrap();
     for key in schema["spec"]["properties"].as_object().unwrap().keys() {
         assert!(properties.contains_key(key), "{key} is published and not in the list of this file");
     }

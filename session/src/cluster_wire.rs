@@ -10,11 +10,13 @@ pub(super) const LENGTH_LEN: usize = 8;
 /// First tag of this crate's calls; ractor_cluster counts its own up from 1.
 pub(super) const OWN_TAGS: u64 = 1 << 63;
 
+/// Protobuf wire types.
 const VARINT: u64 = 0;
 const FIXED64: u64 = 1;
 const BYTES: u64 = 2;
 const FIXED32: u64 = 5;
 
+/// Protobuf field numbers: the node message within a network message, then its three kinds.
 const NETWORK_NODE: u64 = 2;
 const NODE_CAST: u64 = 1;
 const NODE_CALL: u64 = 2;
@@ -24,37 +26,38 @@ const NODE_REPLY: u64 = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Message<'a> {
     /// To the actor with local process number `to`, which is to answer with `tag`.
-    Call { to: u64, tag: u64, what: &'a [u8] },
+    Call { to: u64, tag: u64, content: &'a [u8] },
     /// To the actor with local process number `to`.
-    Cast { to: u64, what: &'a [u8] },
+    Cast { to: u64, content: &'a [u8] },
     /// The answer to a call to `to`.
-    Reply { to: u64, tag: u64, what: &'a [u8] },
+    Reply { to: u64, tag: u64, content: &'a [u8] },
 }
 
 /// Reads a frame's payload.
 pub(super) fn decode(payload: &[u8]) -> Option<Message<'_>> {
+    // Two nested `oneof`s: a node message, and within it a cast, a call or a reply.
     let (kind, message) = only_field(only_field(payload, NETWORK_NODE)?.1, 0)?;
     // Field numbers of process, tag and content differ by kind; 0 stands for none.
-    let (tag_field, what_field) = match kind {
+    let (tag_field, content_field) = match kind {
         NODE_CAST => (0, 2),
         NODE_CALL => (3, 2),
         NODE_REPLY => (2, 3),
         _ => return None,
     };
-    let (mut to, mut tag, mut what) = (0, 0, &[][..]);
+    let (mut to, mut tag, mut content) = (0, 0, &[][..]);
     let mut rest = message;
     while !rest.is_empty() {
         match take_field(&mut rest)? {
             (1, Value::Number(number)) => to = number,
             (field, Value::Number(number)) if field == tag_field => tag = number,
-            (field, Value::Bytes(bytes)) if field == what_field => what = bytes,
+            (field, Value::Bytes(bytes)) if field == content_field => content = bytes,
             _ => {}
         }
     }
     Some(match kind {
-        NODE_CAST => Message::Cast { to, what },
-        NODE_CALL => Message::Call { to, tag, what },
-        _ => Message::Reply { to, tag, what },
+        NODE_CAST => Message::Cast { to, content },
+        NODE_CALL => Message::Call { to, tag, content },
+        _ => Message::Reply { to, tag, content },
     })
 }
 
@@ -76,8 +79,10 @@ enum Value<'a> {
     Other,
 }
 
+/// Reads one protobuf field, and advances `rest` past it. Returns its number and value.
 fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(u64, Value<'a>)> {
     let key = take_varint(rest)?;
+    // A key is `field << 3 | wire type`.
     let value = match key & 7 {
         VARINT => Value::Number(take_varint(rest)?),
         BYTES => {
@@ -103,25 +108,26 @@ fn take_varint(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Encodes a whole frame for this message; its content is the concatenation of `what_parts`.
-pub(super) fn encode(message: Message<'_>, what_parts: &[&[u8]], variant: &str) -> Vec<u8> {
-    let what_len: usize = what_parts.iter().map(|part| part.len()).sum();
+/// Encodes a whole frame for this message. The content in `message` is ignored; the concatenation of
+/// `content_parts` is sent instead.
+pub(super) fn encode(message: Message<'_>, content_parts: &[&[u8]], variant: &str) -> Vec<u8> {
+    let content_len: usize = content_parts.iter().map(|part| part.len()).sum();
     // Reserve room for the longest header of any kind, to avoid reallocation.
-    let mut inner = Vec::with_capacity(64 + variant.len() + what_len);
-    let what = |inner: &mut Vec<u8>, field: u64| {
-        put_key(inner, field, BYTES, what_len as u64);
-        what_parts.iter().for_each(|part| inner.extend_from_slice(part));
+    let mut inner = Vec::with_capacity(64 + variant.len() + content_len);
+    let put_content = |inner: &mut Vec<u8>, field: u64| {
+        put_key(inner, field, BYTES, content_len as u64);
+        content_parts.iter().for_each(|part| inner.extend_from_slice(part));
     };
     let kind = match message {
         Message::Cast { to, .. } => {
             put_key(&mut inner, 1, VARINT, to);
-            what(&mut inner, 2);
+            put_content(&mut inner, 2);
             put_text(&mut inner, 3, variant);
             NODE_CAST
         }
         Message::Call { to, tag, .. } => {
             put_key(&mut inner, 1, VARINT, to);
-            what(&mut inner, 2);
+            put_content(&mut inner, 2);
             put_key(&mut inner, 3, VARINT, tag);
             put_text(&mut inner, 5, variant);
             NODE_CALL
@@ -129,7 +135,7 @@ pub(super) fn encode(message: Message<'_>, what_parts: &[&[u8]], variant: &str) 
         Message::Reply { to, tag, .. } => {
             put_key(&mut inner, 1, VARINT, to);
             put_key(&mut inner, 2, VARINT, tag);
-            what(&mut inner, 3);
+            put_content(&mut inner, 3);
             NODE_REPLY
         }
     };
@@ -151,6 +157,8 @@ fn put_text(out: &mut Vec<u8>, field: u64, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
+/// Writes a field's key and then `number`, which is the value of a `VARINT` field or the length of a `BYTES`
+/// field.
 fn put_key(out: &mut Vec<u8>, field: u64, wire_type: u64, number: u64) {
     put_varint(out, field << 3 | wire_type);
     put_varint(out, number);
@@ -191,18 +199,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn call_cast_and_reply_are_the_bytes_of_the_protobuf_definition() {
+    fn encoding_matches_the_protobuf_definition() {
         // By hand from the .proto files: key = field << 3 | wire type.
-        let call = encode(Message::Call { to: 300, tag: 5, what: &[] }, &[b"a", b"b"], "Call");
+        let call = encode(Message::Call { to: 300, tag: 5, content: &[] }, &[b"a", b"b"], "Call");
         let inner = [&[0x08, 0xac, 0x02, 0x12, 2][..], b"ab", &[0x18, 5, 0x2a, 4], b"Call"].concat();
         assert_eq!(call, [&[0, 0, 0, 0, 0, 0, 0, 19, 0x12, 17, 0x12, 15][..], &inner].concat());
-        let cast = encode(Message::Cast { to: 1, what: &[] }, &[b"x"], "Cast");
+        let cast = encode(Message::Cast { to: 1, content: &[] }, &[b"x"], "Cast");
         assert_eq!(
             cast,
             [&[0, 0, 0, 0, 0, 0, 0, 15, 0x12, 13, 0x0a, 11, 8, 1, 0x12, 1][..], b"x", &[0x1a, 4], b"Cast"]
                 .concat()
         );
-        let reply = encode(Message::Reply { to: 1, tag: 2, what: &[] }, &[b"x"], "");
+        let reply = encode(Message::Reply { to: 1, tag: 2, content: &[] }, &[b"x"], "");
         assert_eq!(
             reply,
             [&[0, 0, 0, 0, 0, 0, 0, 11, 0x12, 9, 0x1a, 7, 8, 1, 16, 2, 0x1a, 1][..], b"x"].concat()
@@ -210,7 +218,8 @@ mod tests {
     }
 
     #[test]
-    fn fields_in_any_order_and_unknown_ones_are_read() {
+    fn decoding_accepts_any_field_order_and_skips_unknown_fields() {
+        // The tag, an unknown bytes field, the content, an unknown fixed64 field, and the process number.
         let inner =
             [&[0x18, 9, 0x7a, 1][..], b"?", &[0x12, 1], b"w", &[0x79, 1, 2, 3, 4, 5, 6, 7, 8, 0x08, 4]]
                 .concat();
@@ -219,19 +228,19 @@ mod tests {
             &inner,
         ]
         .concat();
-        assert_eq!(decode(&payload), Some(Message::Call { to: 4, tag: 9, what: b"w" }));
+        assert_eq!(decode(&payload), Some(Message::Call { to: 4, tag: 9, content: b"w" }));
     }
 
     #[test]
-    fn other_messages_of_the_protocol_are_left_alone() {
+    fn other_protocol_messages_decode_as_none() {
         assert_eq!(decode(&[0x1a, 2, 0x4a, 0]), None, "control: ready");
         assert_eq!(decode(&[0x0a, 2, 0x0a, 0]), None, "auth");
         assert_eq!(decode(&[]), None);
     }
 
     #[test]
-    fn whole_frames_are_told_from_pieces() {
-        let frame = encode(Message::Cast { to: 1, what: &[] }, &[b"x"], "Cast");
+    fn partial_frames_are_not_whole() {
+        let frame = encode(Message::Cast { to: 1, content: &[] }, &[b"x"], "Cast");
         assert!(are_whole_frames(&[&frame[..], &frame].concat()));
         assert!(!are_whole_frames(&frame[..frame.len() - 1]));
         assert!(!are_whole_frames(&frame[..4]));
@@ -240,13 +249,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_message_survives_the_way(kind in 0..3, to: u64, tag: u64, what: Vec<u8>) {
+        fn any_message_round_trips(kind in 0..3, to: u64, tag: u64, content: Vec<u8>) {
             let message = match kind {
-                0 => Message::Cast { to, what: &what },
-                1 => Message::Call { to, tag, what: &what },
-                _ => Message::Reply { to, tag, what: &what },
+                0 => Message::Cast { to, content: &content },
+                1 => Message::Call { to, tag, content: &content },
+                _ => Message::Reply { to, tag, content: &content },
             };
-            let (half, rest) = what.split_at(what.len() / 2);
+            let (half, rest) = content.split_at(content.len() / 2);
             let frame = encode(message, &[half, rest], "Call");
             prop_assert!(are_whole_frames(&frame));
             prop_assert_eq!(decode(&frame[LENGTH_LEN..]), Some(message));

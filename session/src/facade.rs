@@ -73,9 +73,9 @@ fn admit(shared: &Shared, session: &Session, bytes: Vec<u8>) -> Result<Request, 
 fn serve(shared: &Arc<Shared>, session: &Arc<Session>, request: Request, reply_to: ReplyTo) {
     shared.counters.handled_in.add_one();
     let Request { body, remaining_ms, .. } = request;
-    let called =
+    let call_result =
         std::panic::catch_unwind(AssertUnwindSafe(|| (shared.handler)(session.identity.clone(), body)));
-    let Ok(handler) = called else {
+    let Ok(handler) = call_result else {
         finish(shared, session, Err(Refusal::HandlerFailed), reply_to);
         return;
     };
@@ -101,6 +101,7 @@ fn serve(shared: &Arc<Shared>, session: &Arc<Session>, request: Request, reply_t
     });
 }
 
+/// Counts a refusal, and sends the answer unless the request was a cast.
 fn finish(shared: &Shared, session: &Session, outcome: Result<Vec<u8>, Refusal>, reply_to: ReplyTo) {
     let outcome = outcome.and_then(|body| {
         let too_large = body.len() > shared.limits.message_bytes_max && reply_to.is_some();
@@ -111,7 +112,7 @@ fn finish(shared: &Shared, session: &Session, outcome: Result<Vec<u8>, Refusal>,
     }
     let Some((to, tag)) = reply_to else { return };
     let (status, body) = frame::answer_parts(&outcome);
-    let reply = cluster_wire::encode(Message::Reply { to, tag, what: &[] }, &[&[status], body], "");
+    let reply = cluster_wire::encode(Message::Reply { to, tag, content: &[] }, &[&[status], body], "");
     // A peer that sends requests but does not read gets no further answers, and a closed session needs none.
     if session.lane.send(&reply, shared.limits.backlog_bytes_max) == Err(NotSent::Full) {
         shared.counters.record_refusal(Refusal::Busy);

@@ -48,10 +48,10 @@ pub enum Refusal {
     #[error("the request is larger than it allows")]
     TooLarge = 3,
     /// The deadline passed before the peer had an answer.
-    #[error("the time for the request was over")]
+    #[error("the request's deadline passed")]
     TooLate = 4,
     /// The peer is at its limit of concurrent requests from this process.
-    #[error("it has too many requests in hand")]
+    #[error("it has too many requests in flight")]
     Busy = 5,
     /// The peer's handler panicked; the request may have had an effect.
     #[error("its handler failed")]
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn request_of_other_version_short_or_long_is_refused() {
+    fn oversized_truncated_and_wrong_version_requests_are_refused() {
         let good = encode_request(BINDING, 5, b"abc");
         assert_eq!(decode_request(good.clone(), 2), Err(Refusal::TooLarge));
         assert_eq!(decode_request(good[..20].to_vec(), 10), Err(Refusal::Malformed));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_survives_the_way_there_and_back() {
+    fn answers_round_trip() {
         assert_eq!(decode_answer(encode_answer(&Ok(b"x".to_vec())), 1), Ok(b"x".to_vec()));
         assert_eq!(decode_answer(encode_answer(&Ok(b"xy".to_vec())), 1), Err(Refusal::AnswerTooLarge));
         for refusal in Refusal::ALL {
@@ -197,7 +197,7 @@ mod tests {
         }
 
         #[test]
-        fn request_survives_the_way(
+        fn any_request_round_trips(
             binding in any::<[u8; 16]>(), remaining_ms: u32, body: Vec<u8>,
         ) {
             let bytes = encode_request(Binding(binding), remaining_ms, &body);

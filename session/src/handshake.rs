@@ -72,7 +72,7 @@ impl NodeEventSubscription for Handshakes {
         let Some(session) = self.session(&info) else { return };
         match find_facade(&session.identity, info.node_id) {
             Some(facade) => {
-                if session.set_up(facade) {
+                if session.mark_up(facade) {
                     self.0.emit(Event::Up(session.identity.clone()));
                 }
             }
@@ -90,7 +90,7 @@ impl NodeEventSubscription for Handshakes {
 /// Finds the peer's facade. Any peer can put its actors into any group, so only actors behind this session
 /// are accepted.
 fn find_facade(identity: &Identity, node_id: ractor_cluster::NodeId) -> Option<ActorCell> {
-    let is_theirs =
+    let is_behind_session =
         |cell: &ActorCell| matches!(cell.get_id(), ActorId::Remote { node_id: id, .. } if id == node_id);
-    ractor::pg::get_members(&facade_group(identity)).into_iter().find(is_theirs)
+    ractor::pg::get_members(&facade_group(identity)).into_iter().find(is_behind_session)
 }

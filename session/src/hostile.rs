@@ -43,11 +43,13 @@ pub fn session_frame(bytes: &[u8]) {
     }
     for payload in [Some(bytes), bytes.get(LENGTH_LEN..)].into_iter().flatten() {
         let Some(message) = decode(payload) else { continue };
-        let what = match message {
-            Message::Call { what, .. } | Message::Cast { what, .. } | Message::Reply { what, .. } => what,
+        let content = match message {
+            Message::Call { content: what, .. }
+            | Message::Cast { content: what, .. }
+            | Message::Reply { content: what, .. } => what,
         };
-        let again = encode(message, &[what], "Call");
-        assert_eq!(decode(&again[LENGTH_LEN..]), Some(message), "a message is written as it was read");
+        let reencoded = encode(message, &[content], "Call");
+        assert_eq!(decode(&reencoded[LENGTH_LEN..]), Some(message), "a message is written as it was read");
     }
 }
 
@@ -57,6 +59,6 @@ pub fn samples(body: &[u8]) -> [Vec<u8>; 3] {
     let header = request_header(Binding([7; Binding::LEN]), 1_000);
     assert_eq!(header.len(), REQUEST_HEADER_LEN);
     let request = [&header[..], body].concat();
-    let frame = encode(Message::Call { to: 300, tag: 5, what: &[] }, &[&request], "Call");
+    let frame = encode(Message::Call { to: 300, tag: 5, content: &[] }, &[&request], "Call");
     [request, [&[0], body].concat(), frame]
 }

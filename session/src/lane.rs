@@ -25,43 +25,43 @@ pub(super) enum NotSent {
 
 type Stream = Box<dyn AsyncWrite + Unpin + Send>;
 
-struct Out {
+struct LaneState {
     /// `None` once closed.
     stream: Option<Stream>,
     /// The backlog: frames that the stream has not accepted yet. The first may be partly written.
-    waiting: VecDeque<u8>,
+    backlog: VecDeque<u8>,
 }
 
 /// The sending half of a session's stream, with its backlog.
 pub(super) struct Lane {
-    out: Mutex<Out>,
+    state: Mutex<LaneState>,
     /// Signals that the backlog is not empty, or that the lane was closed.
     changed: Notify,
 }
 
 impl std::fmt::Debug for Lane {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Lane").field("waiting", &self.lock().waiting.len()).finish_non_exhaustive()
+        f.debug_struct("Lane").field("waiting", &self.lock().backlog.len()).finish_non_exhaustive()
     }
 }
 
 impl Lane {
     /// Creates a lane over this stream. [`Lane::run`] must be running to flush the backlog.
     pub(super) fn new(stream: impl AsyncWrite + Unpin + Send + 'static) -> Self {
-        let out = Out { stream: Some(Box::new(stream)), waiting: VecDeque::new() };
-        Self { out: Mutex::new(out), changed: Notify::new() }
+        let state = LaneState { stream: Some(Box::new(stream)), backlog: VecDeque::new() };
+        Self { state: Mutex::new(state), changed: Notify::new() }
     }
 
     /// Sends whole frames, unless more than `limit` bytes would wait.
     pub(super) fn send(&self, frames: &[u8], limit: u64) -> Result<(), NotSent> {
-        let mut out = self.lock();
-        let Out { stream, waiting } = &mut *out;
+        let mut state = self.lock();
+        let LaneState { stream, backlog: waiting } = &mut *state;
         let Some(open) = stream else { return Err(NotSent::Closed) };
-        let mut taken = 0;
+        let mut written = 0;
         if waiting.is_empty() {
             // The sender does not wait: the task in `run` polls again, with its own waker.
             match Pin::new(open).poll_write(&mut Context::from_waker(Waker::noop()), frames) {
-                Poll::Ready(Ok(count)) => taken = count,
+                Poll::Ready(Ok(count)) => written = count,
                 Poll::Ready(Err(_)) => {
                     *stream = None;
                     return Err(NotSent::Closed);
@@ -69,26 +69,26 @@ impl Lane {
                 Poll::Pending => {}
             }
         }
-        let rest = &frames[taken..];
+        let rest = &frames[written..];
         if rest.is_empty() {
             return Ok(());
         }
         // A partly written frame must be completed, even beyond the limit.
-        if taken == 0 && (waiting.len() + rest.len()) as u64 > limit {
+        if written == 0 && (waiting.len() + rest.len()) as u64 > limit {
             return Err(NotSent::Full);
         }
         waiting.extend(rest);
-        drop(out);
+        drop(state);
         self.changed.notify_one();
         Ok(())
     }
 
     /// Closes the stream cleanly; the backlog is discarded.
     pub(super) fn close(&self) {
-        let mut out = self.lock();
-        out.stream = None;
-        out.waiting = VecDeque::new();
-        drop(out);
+        let mut state = self.lock();
+        state.stream = None;
+        state.backlog = VecDeque::new();
+        drop(state);
         self.changed.notify_one();
     }
 
@@ -96,16 +96,16 @@ impl Lane {
     pub(super) async fn run(self: Arc<Self>) {
         loop {
             self.changed.notified().await;
-            if std::future::poll_fn(|cx| self.poll_feed(cx)).await.is_err() {
+            if std::future::poll_fn(|cx| self.poll_flush_backlog(cx)).await.is_err() {
                 self.close();
                 return;
             }
         }
     }
 
-    fn poll_feed(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut out = self.lock();
-        let Out { stream, waiting } = &mut *out;
+    fn poll_flush_backlog(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = self.lock();
+        let LaneState { stream, backlog: waiting } = &mut *state;
         let Some(stream) = stream else { return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())) };
         while !waiting.is_empty() {
             let count = ready!(Pin::new(&mut *stream).poll_write(cx, waiting.as_slices().0))?;
@@ -115,8 +115,8 @@ impl Lane {
     }
 
     /// Ignores poisoning: no code panics while holding this lock, and the guarded data is always valid.
-    fn lock(&self) -> MutexGuard<'_, Out> {
-        self.out.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LaneState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -127,10 +127,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn frames_the_stream_does_not_take_wait_in_order_and_within_the_limit() {
+    async fn backlog_keeps_frames_in_order_and_within_the_limit() {
         let (near, mut far) = tokio::io::duplex(4);
         let lane = Arc::new(Lane::new(near));
-        let feeding = tokio::spawn(Arc::clone(&lane).run());
+        let flusher = tokio::spawn(Arc::clone(&lane).run());
         assert_eq!(lane.send(b"abcdef", 0), Ok(()), "begun, so it is ended whatever the limit");
         assert_eq!(lane.send(b"gh", 3), Err(NotSent::Full));
         assert_eq!(lane.send(b"gh", 4), Ok(()));
@@ -138,13 +138,13 @@ mod tests {
         far.read_exact(&mut read).await.unwrap();
         assert_eq!(&read, b"abcdefgh");
         lane.close();
-        feeding.await.unwrap();
+        flusher.await.unwrap();
         assert_eq!(lane.send(b"i", 100), Err(NotSent::Closed));
         assert_eq!(far.read(&mut read).await.unwrap(), 0);
     }
 
     #[tokio::test]
-    async fn lane_closed_by_the_other_end_says_so() {
+    async fn lane_reports_a_stream_closed_by_the_peer() {
         let (near, far) = tokio::io::duplex(4);
         let lane = Arc::new(Lane::new(near));
         drop(far);

@@ -52,10 +52,10 @@ pub enum Event {
 pub enum StartError {
     /// ractor refused to start the facade or the node server, for instance because it could not listen on
     /// loopback. Nothing runs.
-    #[error("actor sessions could not be started: {0}; is a loopback TCP port to be had?")]
+    #[error("actor sessions could not be started: {0}; is a loopback TCP port available?")]
     Spawn(#[from] SpawnErr),
     /// The node server ended while it was set up.
-    #[error("actor sessions ended while they were set up; see the log above")]
+    #[error("actor sessions ended during startup; see the log above")]
     Ended,
 }
 
@@ -240,6 +240,7 @@ impl Sessions {
         ractor::pg::join(facade_group(own), vec![facade.get_cell()]);
         let (node, host) = node_and_host(own);
         let mode = Some(NodeConnectionMode::Isolated);
+        // Port 0 is any free port: the listener is required but unused.
         let server = NodeServer::new(0, COOKIE.to_owned(), node, host, None, mode)
             .with_listen_addr(IpAddr::V4(Ipv4Addr::LOCALHOST))
             .with_max_inbound_frame_size((limits.message_bytes_max + FRAME_OVERHEAD_MAX) as u64);
@@ -292,6 +293,7 @@ impl Sessions {
         self.server
             .send_message(NodeServerMessage::ConnectionOpenedExternal { stream, is_server })
             .map_err(|_| ended(DownReason::Detached))?;
+        // From the outside in: the timeout, the channel, and the result of the handshake.
         match tokio::time::timeout(limits.handshake_timeout, outcome).await {
             Ok(Ok(Ok(()))) => Ok(()),
             Ok(Ok(Err(reason))) => Err(ended(reason)),
@@ -312,7 +314,7 @@ impl Sessions {
         for session in self.shared.table.all() {
             self.end_and_wait(&session, DownReason::Detached).await;
         }
-        // Both either stop promptly or hang, and a timeout cannot be handled, so it is ignored.
+        // A timeout means that the actor hangs. Nothing can be done about that, so it is ignored.
         let _ = self.server.stop_and_wait(None, Some(CLOSE_TIMEOUT)).await;
         let _ = self.facade.stop_and_wait(None, Some(CLOSE_TIMEOUT)).await;
     }
@@ -330,7 +332,7 @@ impl Sessions {
         let (tag, answer) = session.begin_call().ok_or_else(no_session)?;
         let _call = EndCall { session: &session, tag };
         let header = frame::request_header(session.binding, remaining_ms(timeout));
-        let request = cluster_wire::encode(Message::Call { to, tag, what: &[] }, &[&header, body], CALL);
+        let request = cluster_wire::encode(Message::Call { to, tag, content: &[] }, &[&header, body], CALL);
         self.shared.counters.calls_out.add_one();
         self.send(&session, &request)?;
         match tokio::time::timeout(timeout, answer).await {
@@ -354,7 +356,7 @@ impl Sessions {
         let session = self.session_for(peer, body.len())?;
         let to = session.facade_pid().ok_or_else(|| CallError::NoSession { peer: peer.clone() })?;
         let header = frame::request_header(session.binding, remaining_ms(timeout));
-        let request = cluster_wire::encode(Message::Cast { to, what: &[] }, &[&header, body], CAST);
+        let request = cluster_wire::encode(Message::Cast { to, content: &[] }, &[&header, body], CAST);
         self.shared.counters.casts_out.add_one();
         self.send(&session, &request)
     }
@@ -396,6 +398,7 @@ impl Sessions {
         self.shared.counters.snapshot()
     }
 
+    /// Returns the session with `peer`, after checking that a request of `size` bytes is allowed.
     fn session_for(&self, peer: &Identity, size: usize) -> Result<Arc<Session>, CallError> {
         let limit = self.shared.limits.message_bytes_max;
         if size > limit {

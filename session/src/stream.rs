@@ -36,6 +36,7 @@ pub(super) struct QuicStream {
 impl ClusterBidiStream for QuicStream {
     fn split(self: Box<Self>) -> (BoxRead, BoxWrite) {
         let lane = Arc::clone(&self.session.lane);
+        // Twice the limit for calls, so that calls alone cannot crowd out ractor_cluster's own frames.
         let backlog_max = self.shared.limits.backlog_bytes_max.saturating_mul(2);
         let reader = Reader {
             recv: self.recv,
@@ -110,11 +111,13 @@ impl AsyncRead for Reader {
             }
             let mut chunk = ReadBuf::new(&mut *this.chunk);
             ready!(AsyncRead::poll_read(Pin::new(&mut this.recv), cx, &mut chunk))?;
+            // End of stream.
             if chunk.filled().is_empty() {
                 return Poll::Ready(Ok(()));
             }
             this.input.extend_from_slice(chunk.filled());
         }
+        // This turn's reads are used up: yield, and ask to be polled again.
         cx.waker().wake_by_ref();
         Poll::Pending
     }
@@ -145,18 +148,18 @@ impl Reader {
 
     /// Handles a frame if it belongs to a call between facades. Returns `true` in that case.
     fn try_handle(&self, payload: &[u8]) -> bool {
-        let own = self.shared.facade_pid();
+        let own_facade = self.shared.facade_pid();
         match cluster_wire::decode(payload) {
-            Some(Message::Reply { tag, what, .. }) if tag >= OWN_TAGS => {
-                self.session.answer_call(tag, what.to_vec());
+            Some(Message::Reply { tag, content, .. }) if tag >= OWN_TAGS => {
+                self.session.answer_call(tag, content.to_vec());
                 true
             }
-            Some(Message::Call { to, tag, what }) if own == Some(to) => {
-                facade::handle(&self.shared, &self.session, what.to_vec(), Some((to, tag)));
+            Some(Message::Call { to, tag, content }) if own_facade == Some(to) => {
+                facade::handle(&self.shared, &self.session, content.to_vec(), Some((to, tag)));
                 true
             }
-            Some(Message::Cast { to, what }) if own == Some(to) => {
-                facade::handle(&self.shared, &self.session, what.to_vec(), None);
+            Some(Message::Cast { to, content }) if own_facade == Some(to) => {
+                facade::handle(&self.shared, &self.session, content.to_vec(), None);
                 true
             }
             _ => false,

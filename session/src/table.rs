@@ -37,7 +37,7 @@ pub enum DownReason {
     #[error("the peer offers no facade to call")]
     NoFacade,
     /// The handshake took too long.
-    #[error("the handshake was not done in time")]
+    #[error("the handshake timed out")]
     HandshakeTimeout,
 }
 
@@ -69,10 +69,13 @@ pub(super) enum CloseOutcome {
 /// One session.
 #[derive(Debug)]
 pub(super) struct Session {
+    // The name by which ractor_cluster's events identify this session.
     pub(super) label: String,
     pub(super) identity: Identity,
     pub(super) binding: Binding,
+    // Permits for calls in flight to the peer.
     pub(super) calls_out: Arc<Semaphore>,
+    // Permits for the peer's calls that are being handled.
     pub(super) calls_in: Arc<Semaphore>,
     pub(super) lane: Arc<Lane>,
     /// Pending calls to the peer by tag, each with the channel for its answer. Cleared when the session ends.
@@ -81,6 +84,7 @@ pub(super) struct Session {
     phase: Mutex<Phase>,
     /// ractor_cluster's actor for it, once there is one.
     actor: Mutex<Option<ActorRef<NodeSessionMessage>>>,
+    // Delivers the outcome of the handshake to `attach`, once.
     opened: Mutex<Option<oneshot::Sender<Result<(), DownReason>>>>,
 }
 
@@ -149,9 +153,9 @@ impl Session {
 
     /// Delivers an answer to the waiting caller. Late answers are dropped.
     pub(super) fn answer_call(&self, tag: u64, answer: Vec<u8>) {
-        if let Some(waiting) = lock(&self.calls).remove(&tag) {
+        if let Some(caller) = lock(&self.calls).remove(&tag) {
             // The caller may just have given up.
-            let _ = waiting.send(answer);
+            let _ = caller.send(answer);
         }
     }
 
@@ -167,6 +171,7 @@ impl Session {
         lock(&self.actor).clone()
     }
 
+    /// Records that the peer's name is verified.
     pub(super) fn set_named(&self) {
         let mut phase = lock(&self.phase);
         if matches!(*phase, Phase::Opening) {
@@ -174,8 +179,8 @@ impl Session {
         }
     }
 
-    /// Opens the session; false if it was closed meanwhile.
-    pub(super) fn set_up(&self, facade: ActorCell) -> bool {
+    /// Marks the session as up. Returns `false` if it was closed meanwhile.
+    pub(super) fn mark_up(&self, facade: ActorCell) -> bool {
         let mut phase = lock(&self.phase);
         if !matches!(*phase, Phase::Named) {
             return false;
@@ -301,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn session_not_named_yet_or_closed_takes_no_requests_and_no_calls() {
+    fn session_accepts_no_requests_before_its_name_check_or_after_closing() {
         let session = session("1", 1, 1);
         assert!(!session.accepts_requests() && session.begin_call().is_none());
         session.set_named();
@@ -312,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn binding_in_use_and_sessions_beyond_the_limit_are_not_taken() {
+    fn table_refuses_duplicate_bindings_and_sessions_beyond_the_limit() {
         let table = Table::default();
         assert!(table.insert(&session("1", 1, 1), 2));
         assert!(!table.insert(&session("2", 2, 1), 2));
@@ -332,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn close_keeps_its_first_reason_and_tells_it() {
+    fn close_reports_only_its_first_reason() {
         let identity = Identity { role: Role::Hub, id: MemberId(1) };
         let (opened, mut outcome) = oneshot::channel();
         let session =

@@ -33,8 +33,8 @@ fn call_crosses_processes_with_the_identity_of_the_certificate() {
 
 #[test]
 fn peer_that_calls_itself_by_another_name_is_refused() {
-    let stage = Harness::new();
-    let (mut ann, mut bob) = (stage.peer_calling_itself("ann", "eve"), stage.peer("bob"));
+    let harness = Harness::new();
+    let (mut ann, mut bob) = (harness.peer_calling_itself("ann", "eve"), harness.peer("bob"));
     assert_eq!(bob.ask("expect ann"), "expecting");
     ann.send(&format!("dial {} bob", bob.port));
     bob.expect("attach-error ann WrongName");
@@ -46,14 +46,16 @@ fn peer_that_calls_itself_by_another_name_is_refused() {
 
 #[test]
 fn binding_of_another_connection_is_refused_and_counted() {
-    let stage = Harness::new();
-    let (mut ann, mut bob) = stage.pair();
+    let harness = Harness::new();
+    let (mut ann, mut bob) = harness.pair();
     ann.dial(&mut bob);
+    // Forged fields, in hex: version, binding, remaining milliseconds; then the body. `raw 01` is the
+    // answer's status byte: see `Refusal`.
     assert_eq!(ann.ask("forge bob 01 00000000000000000000000000000000 00001388 echo:me"), "raw 01");
     assert!(bob.counters().contains("refused_unknown_binding: 1"));
     assert!(bob.counters().contains("handled_in: 0"));
     // A live binding between bob and cid is not valid on ann's connection.
-    let mut cid = stage.peer("cid");
+    let mut cid = harness.peer("cid");
     cid.dial(&mut bob);
     assert!(cid.ask("call bob 5000 echo:x").starts_with("answer cid said"));
     let binding = cid.ask("binding bob");
@@ -66,9 +68,9 @@ fn binding_of_another_connection_is_refused_and_counted() {
 }
 
 #[test]
-fn peer_that_joins_the_group_of_another_gets_none_of_its_calls() {
-    let stage = Harness::new();
-    let (mut ann, mut bob, mut eve) = (stage.peer("ann"), stage.peer("bob"), stage.peer("eve"));
+fn peer_in_anothers_process_group_gets_none_of_its_calls() {
+    let harness = Harness::new();
+    let (mut ann, mut bob, mut eve) = (harness.peer("ann"), harness.peer("bob"), harness.peer("eve"));
     eve.dial(&mut bob);
     assert_eq!(eve.ask("pose-as ann"), "posed");
     assert!(eve.ask("call bob 5000 echo:x").starts_with("answer"), "bob has heard of it by now");
@@ -82,7 +84,7 @@ fn peer_that_joins_the_group_of_another_gets_none_of_its_calls() {
 }
 
 #[test]
-fn bytes_that_are_no_request_are_refused_and_disturb_nobody() {
+fn bad_requests_and_failing_handlers_leave_the_session_working() {
     let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     let binding = ann.ask("binding bob");
@@ -134,9 +136,10 @@ fn call_without_answer_times_out_on_both_sides() {
 }
 
 #[test]
-fn calls_beyond_the_limit_are_refused_at_once_and_the_rest_goes_on() {
+fn calls_beyond_the_limit_are_refused_without_blocking_other_traffic() {
     let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
+    // Use up the default `calls_in_flight_max`.
     for _ in 0..256 {
         ann.send("call bob 60000 hang");
     }
@@ -205,7 +208,7 @@ fn stranger_on_the_loopback_listener_is_turned_away() {
     let (mut ann, _bob) = Harness::new().pair();
     let port = ann.ask("listener").parse().unwrap();
     let mut stranger = std::net::TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, port)).unwrap();
-    stranger.set_read_timeout(Some(stage::PATIENCE)).unwrap();
+    stranger.set_read_timeout(Some(stage::LINE_TIMEOUT)).unwrap();
     assert_eq!(std::io::Read::read(&mut stranger, &mut [0; 1]).unwrap(), 0, "closed");
     assert!(ann.counters().contains("sessions_uninvited: 1"));
 }

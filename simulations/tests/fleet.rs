@@ -21,14 +21,14 @@ fn assert_invariants_hold(scenario: &Scenario, seeds: Range<u64>) -> Batch {
 }
 
 #[test]
-fn fleets_under_chaos_keep_every_promise() {
+fn fleets_under_chaos_keep_all_invariants() {
     let counts = assert_invariants_hold(&scenario("chaos"), 0..4).counts;
     assert!(counts.moves > 0 && counts.takeovers > 0);
 }
 
 /// The `chaos` scenario draws such a long cut too seldom for a few seeds to be sure to include one.
 #[test]
-fn clusters_cut_off_beyond_lost_after_have_two_copies_brought_back_to_one() {
+fn duplicate_copies_are_reconciled_after_a_cut_beyond_lost_after() {
     let text = "
         fleet = { clusters = 2, nodes = 2 }
         acts = [
@@ -54,7 +54,7 @@ fn clusters_cut_off_beyond_lost_after_have_two_copies_brought_back_to_one() {
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn fleets_of_two_dozen_seeds_under_chaos_keep_every_promise() {
+fn fleets_under_chaos_keep_all_invariants_for_24_seeds() {
     let counts = assert_invariants_hold(&scenario("chaos"), 0..24).counts;
     assert!(counts.moves > 0 && counts.takeovers > 0 && counts.reconciled > 0);
 }
@@ -62,25 +62,25 @@ fn fleets_of_two_dozen_seeds_under_chaos_keep_every_promise() {
 /// Runs `seeds` twice and compares the results. Also runs `sampled_seed` with and without sampling.
 fn assert_deterministic(seeds: Range<u64>, sampled_seed: u64) {
     let chaos = scenario("chaos");
-    let one = run_seeds(&chaos, seeds.clone(), 1, SimulationOptions::default(), &|_| {}).unwrap();
-    let three = run_seeds(&chaos, seeds, 3, SimulationOptions::default(), &|_| {}).unwrap();
-    assert_eq!((one.digest, &one.counts), (three.digest, &three.counts));
-    let alone = run(&chaos, sampled_seed, SimulationOptions::default()).unwrap();
+    let one_thread = run_seeds(&chaos, seeds.clone(), 1, SimulationOptions::default(), &|_| {}).unwrap();
+    let three_threads = run_seeds(&chaos, seeds, 3, SimulationOptions::default(), &|_| {}).unwrap();
+    assert_eq!((one_thread.digest, &one_thread.counts), (three_threads.digest, &three_threads.counts));
+    let unsampled = run(&chaos, sampled_seed, SimulationOptions::default()).unwrap();
     let sampled =
         run(&chaos, sampled_seed, SimulationOptions { sample_s: 1.0, ..SimulationOptions::default() })
             .unwrap();
-    assert_eq!(alone.counts.placements, sampled.counts.placements, "being looked at changes nothing");
+    assert_eq!(unsampled.counts.placements, sampled.counts.placements, "sampling does not affect the run");
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn fleet_played_again_is_the_same_to_the_byte_however_many_are_played_at_a_time() {
+fn fleet_run_is_identical_for_any_thread_count() {
     assert_deterministic(5..6, 5);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn fleets_of_more_seeds_played_again_are_the_same_to_the_byte() {
+fn fleet_runs_are_identical_for_several_seeds() {
     assert_deterministic(3..7, 5);
 }
 
@@ -92,19 +92,20 @@ const ENVIRONMENT: [(&str, &str); 4] =
 const DIGEST_OF: &str = "CODECO_FLEET_DIGEST_OF";
 
 /// Runs a seed here and in a child process that has only the given environment, and compares the digests.
-fn assert_same_digest_in(surroundings: &[(&str, &str)]) {
+fn assert_same_digest_in(environment: &[(&str, &str)]) {
     let here = run(&scenario("chaos"), 2, SimulationOptions::default()).unwrap().digest;
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "fleet::fleet_is_the_same_in_other_surroundings", "--ignored", "--nocapture"]);
-    command.env_clear().env(DIGEST_OF, "2").envs(surroundings.iter().copied());
+    command.env_clear().env(DIGEST_OF, "2").envs(environment.iter().copied());
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(text.contains(&format!("digest {here:016x}")), "{surroundings:?}: {text}");
+    assert!(text.contains(&format!("digest {here:016x}")), "{environment:?}: {text}");
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn fleet_is_the_same_in_other_surroundings() {
+    // In the child process that `assert_same_digest_in` starts, only print the digest.
     if let Ok(seed) = std::env::var(DIGEST_OF) {
         let outcome = run(&scenario("chaos"), seed.parse().unwrap(), SimulationOptions::default()).unwrap();
         println!("digest {:016x}", outcome.digest);
@@ -115,31 +116,34 @@ fn fleet_is_the_same_in_other_surroundings() {
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn fleet_is_the_same_whichever_of_its_surroundings_is_another() {
-    for surrounding in ENVIRONMENT {
-        assert_same_digest_in(&[surrounding]);
+fn fleet_run_is_independent_of_each_environment_variable() {
+    for variable in ENVIRONMENT {
+        assert_same_digest_in(&[variable]);
     }
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn planted_ledger_that_forgets_to_sync_is_found_and_shrunk_to_a_replay() {
-    let playing = SimulationOptions {
+fn planted_sync_defect_is_found_and_shrunk() {
+    let options = SimulationOptions {
         planted: Some(PlantedDefect::LedgerForgetsToSync),
         ..SimulationOptions::default()
     };
     let chaos = scenario("chaos");
-    let failure = run_seeds(&chaos, 0..4, 1, playing, &|_| {}).unwrap_err();
+    let failure = run_seeds(&chaos, 0..4, 1, options, &|_| {}).unwrap_err();
     assert!(failure.violation.to_string().starts_with("journal: what was promised"), "{failure}");
-    let shrunk = shrink(&chaos, &failure, playing).unwrap();
+    let shrunk = shrink(&chaos, &failure, options).unwrap();
     let before = with_explicit_acts(&chaos, failure.seed);
     assert!(shrunk.scenario.acts.len() * 4 < before.acts.len(), "{:?}", shrunk.scenario.acts);
     // The shrunk scenario can be read back from TOML and fails in the same way.
-    let read = Scenario::parse("shrunk", &shrunk.scenario.to_toml().unwrap()).unwrap();
-    assert_eq!(read, shrunk.scenario);
-    let again = run(&read, failure.seed, playing).unwrap_err();
+    let reparsed = Scenario::parse("shrunk", &shrunk.scenario.to_toml().unwrap()).unwrap();
+    assert_eq!(reparsed, shrunk.scenario);
+    let again = run(&reparsed, failure.seed, options).unwrap_err();
     assert_eq!(again.violation.invariant, failure.violation.invariant);
-    assert!(run(&read, failure.seed, SimulationOptions::default()).is_ok(), "without the defect it holds");
+    assert!(
+        run(&reparsed, failure.seed, SimulationOptions::default()).is_ok(),
+        "without the defect it holds"
+    );
 }
 
 /// Run with `-- --include-ignored --nocapture` to print the findings.
@@ -149,36 +153,36 @@ fn long_planted_defects_are_each_found_within_two_hundred_seeds_and_shrunk() {
     let chaos = scenario("chaos");
     let mut missed = Vec::new();
     for planted in PlantedDefect::ALL {
-        let playing = SimulationOptions { planted: Some(planted), ..SimulationOptions::default() };
-        let Err(failure) = run_seeds(&chaos, 0..200, 2, playing, &|_| {}) else {
+        let options = SimulationOptions { planted: Some(planted), ..SimulationOptions::default() };
+        let Err(failure) = run_seeds(&chaos, 0..200, 2, options, &|_| {}) else {
             missed.push(planted);
             continue;
         };
         let violation = failure.violation.to_string();
-        let first: String =
+        let summary: String =
             violation.lines().take(2).collect::<Vec<_>>().join(" / ").chars().take(240).collect();
-        let without = run(&chaos, failure.seed, SimulationOptions::default()).is_ok();
-        let shrunk = shrink(&chaos, &failure, playing).map(|s| {
+        let passes_without_defect = run(&chaos, failure.seed, SimulationOptions::default()).is_ok();
+        let shrunk = shrink(&chaos, &failure, options).map(|s| {
             let fleet = &s.scenario.fleet;
             (s.scenario.acts.len(), fleet.clusters, fleet.nodes, s.tries)
         });
         println!(
-            "{planted:?}: seed {} (holds without: {without}), shrunk to {shrunk:?} (acts, clusters, nodes, tries)",
+            "{planted:?}: seed {} (holds without: {passes_without_defect}), shrunk to {shrunk:?} (acts, clusters, nodes, tries)",
             failure.seed
         );
-        println!("    {first}");
+        println!("    {summary}");
     }
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
 #[test]
-fn channels_that_no_declared_link_carries_are_no_broken_promise() {
+fn channels_without_declared_links_violate_no_invariant() {
     let scenario = Scenario::parse("bare", "[[clusters]]\n").unwrap();
     assert_invariants_hold(&scenario, 1..4);
 }
 
 #[test]
-fn topology_in_latin_1_with_a_doctype_is_read_beside_a_scenario_from_windows() {
+fn latin_1_topology_and_utf_16_scenario_are_read() {
     let folder = tempfile::tempdir().unwrap();
     let map = include_str!("../scenarios/alpine.graphml").split_once("?>").unwrap().1;
     let map = format!(
@@ -196,8 +200,9 @@ fn topology_in_latin_1_with_a_doctype_is_read_beside_a_scenario_from_windows() {
     assert!(refused.contains("map.graphml: line 2 is not UTF-8"), "{refused}");
 }
 
-/// A move is ordered, the order is lost, the brake engages, and the new node comes back without the replica.
+/// In this seed a move is ordered, the order is lost, the brake engages, and the new node comes back without
+/// the replica.
 #[test]
-fn replica_that_left_its_node_before_a_brake_is_not_held_for_that_node() {
+fn brake_does_not_hold_a_replica_that_already_left_its_node() {
     assert_invariants_hold(&scenario("chaos"), 1_798_274_075_005_965..1_798_274_075_005_966);
 }

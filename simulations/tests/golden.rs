@@ -41,7 +41,7 @@ struct DefectSeed {
 }
 
 /// Returns the start of the message of the invariant that a defect violates first.
-fn broken_by(defect: PlantedDefect) -> &'static str {
+fn expected_violation(defect: PlantedDefect) -> &'static str {
     match defect {
         PlantedDefect::LedgerForgetsToSync => "journal: what was promised",
         PlantedDefect::LeadSkipsTheWait | PlantedDefect::LeaseFromReceipt => {
@@ -63,22 +63,22 @@ fn scenario(name: &str) -> Scenario {
 }
 
 fn golden_runs() -> Vec<Run> {
-    let play = |(name, seed): (&str, u64)| {
+    let run_one = |(name, seed): (&str, u64)| {
         let outcome = run(&scenario(name), seed, SimulationOptions::default())
             .unwrap_or_else(|error| panic!("{error}"));
         Run { scenario: name.to_owned(), seed, digest: format!("{:016x}", outcome.digest) }
     };
-    RUNS.into_iter().map(play).collect()
+    RUNS.into_iter().map(run_one).collect()
 }
 
 /// Returns the first seed that violates the expected invariant with `defect` and passes without it.
-fn find(defect: PlantedDefect) -> DefectSeed {
-    let (chaos, playing) =
+fn find_seed(defect: PlantedDefect) -> DefectSeed {
+    let (chaos, options) =
         (scenario("chaos"), SimulationOptions { planted: Some(defect), ..SimulationOptions::default() });
     let mut next = 0;
     while next < 200 {
-        let Err(failure) = run_seeds(&chaos, next..200, 2, playing, &|_| {}) else { break };
-        let found = failure.violation.to_string().starts_with(broken_by(defect));
+        let Err(failure) = run_seeds(&chaos, next..200, 2, options, &|_| {}) else { break };
+        let found = failure.violation.to_string().starts_with(expected_violation(defect));
         if found && run(&chaos, failure.seed, SimulationOptions::default()).is_ok() {
             return DefectSeed { defect, seed: failure.seed };
         }
@@ -87,10 +87,11 @@ fn find(defect: PlantedDefect) -> DefectSeed {
     panic!("{defect:?} is not found within 200 seeds");
 }
 
+/// Reads `golden.toml`, after rewriting it if `CODECO_RENEW_GOLDEN` is set.
 fn golden() -> Golden {
     if std::env::var_os("CODECO_RENEW_GOLDEN").is_some() {
         let golden =
-            Golden { runs: golden_runs(), planted: PlantedDefect::ALL.into_iter().map(find).collect() };
+            Golden { runs: golden_runs(), planted: PlantedDefect::ALL.into_iter().map(find_seed).collect() };
         std::fs::write(path(), HEAD.to_owned() + &toml::to_string(&golden).unwrap()).unwrap();
     }
     toml::from_str(&std::fs::read_to_string(path()).unwrap()).unwrap()
@@ -98,7 +99,7 @@ fn golden() -> Golden {
 
 #[ignore = "full tier: .ci/run"]
 #[test]
-fn golden_runs_and_planted_defects_come_out_as_they_did() {
+fn golden_digests_and_defect_seeds_are_unchanged() {
     let golden = golden();
     assert_eq!(
         golden.runs,
@@ -109,9 +110,9 @@ fn golden_runs_and_planted_defects_come_out_as_they_did() {
     assert_eq!(planted, PlantedDefect::ALL);
     let chaos = scenario("chaos");
     for DefectSeed { defect, seed } in golden.planted {
-        let playing = SimulationOptions { planted: Some(defect), ..SimulationOptions::default() };
-        let failure = run(&chaos, seed, playing).expect_err("a planted defect is found");
+        let options = SimulationOptions { planted: Some(defect), ..SimulationOptions::default() };
+        let failure = run(&chaos, seed, options).expect_err("a planted defect is found");
         let violation = failure.violation.to_string();
-        assert!(violation.starts_with(broken_by(defect)), "{defect:?}, seed {seed}: {violation}");
+        assert!(violation.starts_with(expected_violation(defect)), "{defect:?}, seed {seed}: {violation}");
     }
 }

@@ -6,15 +6,16 @@ use codeco_simulations::membership::{CHURN, Effort, Row, run};
 /// For longer runs: `cargo run --release -p codeco-simulations --bin membership -- --nodes 10,100,1000`.
 const EFFORT: Effort = Effort { kills: 4, minutes: 1 };
 
-/// Returns the time within which every kill must be detected: period, window and grace, plus time for
-/// dissemination.
-fn bound(config: RingConfig) -> f64 {
+/// Returns the seconds within which every kill must be detected: the protocol's period, window and grace
+/// time, plus a second for dissemination.
+fn detection_bound(config: RingConfig) -> f64 {
     let micros = config.period.0 + config.window.0 + config.grace.0;
     #[allow(clippy::cast_precision_loss)]
     let seconds = micros as f64 / 1e6;
     seconds + 1.0
 }
 
+/// Runs all scenarios, and asserts timely detection and no false deaths.
 fn check(nodes: usize, config: RingConfig, seed: u64) {
     for row in run(nodes, config, seed, EFFORT) {
         let Row { scenario, seconds, false_deaths, .. } = &row;
@@ -22,20 +23,20 @@ fn check(nodes: usize, config: RingConfig, seed: u64) {
         assert_eq!(*false_deaths, 0, "{setting}");
         if scenario.starts_with("kill") {
             assert_eq!(seconds.len(), EFFORT.kills, "every kill is noticed by all: {setting}");
-            assert!(row.quantile(1.0) <= Some(bound(config)), "{setting}");
+            assert!(row.quantile(1.0) <= Some(detection_bound(config)), "{setting}");
         }
         if *scenario == "churn" {
             assert_eq!(seconds.len(), EFFORT.kills * CHURN, "every kill is noticed by all: {setting}");
-            assert!(row.quantile(1.0) <= Some(bound(config)), "{setting}");
+            assert!(row.quantile(1.0) <= Some(detection_bound(config)), "{setting}");
         }
         if scenario.starts_with("join") || scenario.starts_with("halves") {
-            assert_eq!(seconds.len(), 1, "it ends: {setting}");
+            assert_eq!(seconds.len(), 1, "the cluster converges: {setting}");
         }
     }
 }
 
 #[test]
-fn membership_notices_every_kill_and_wrongs_nobody_on_a_fast_network() {
+fn membership_detects_kills_without_false_deaths_on_lan() {
     for seed in 1..=2 {
         check(10, RingConfig::lan(), seed);
     }
@@ -43,7 +44,7 @@ fn membership_notices_every_kill_and_wrongs_nobody_on_a_fast_network() {
 }
 
 #[test]
-fn membership_notices_every_kill_and_wrongs_nobody_with_few_bytes() {
+fn membership_detects_kills_without_false_deaths_when_metered() {
     check(10, RingConfig::metered(), 1);
 }
 

@@ -11,8 +11,9 @@ use codeco_simulations::schedules::{Chore, run};
 fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: u64) {
     let seeds = (first..1_000).chain(0..first).filter(|seed| Chore::for_seed(*seed) == Some(chore));
     let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| run(seed, false)).err());
-    let failure =
-        failures.find(|failure| failure.violation.invariant == invariant).expect("a broken promise");
+    let failure = failures
+        .find(|failure| failure.violation.invariant == invariant)
+        .expect("a violation without the rule");
     println!("without {rule:?}: {failure}");
     run(failure.seed, false).unwrap_or_else(|failure| panic!("also with the rule: {failure}"));
 }
@@ -23,7 +24,7 @@ fn copied_disk_runs_twice_unless_the_earlier_life_is_waited_out() {
 }
 
 #[test]
-fn clone_without_a_journal_runs_twice_unless_an_unseen_end_is_waited_out() {
+fn clone_without_a_journal_runs_twice_unless_it_is_waited_out() {
     assert_rule_is_needed(Rule::UnseenEndIsWaitedOut, Chore::CopiedDisk, Invariant::Single, 48);
 }
 
@@ -33,7 +34,7 @@ fn lost_site_runs_twice_unless_a_cold_start_asks() {
 }
 
 #[test]
-fn shortened_lease_runs_twice_unless_the_longest_counts() {
+fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
     assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 769);
 }
 
@@ -43,7 +44,7 @@ fn shortened_lease_makes_two_leads_unless_the_longest_vote_counts() {
 }
 
 #[test]
-fn changed_policy_runs_twice_unless_that_of_the_copy_counts() {
+fn changed_policy_runs_twice_unless_the_copy_keeps_its_own() {
     assert_rule_is_needed(Rule::PolicyOfTheCopyCounts, Chore::ChangedPolicy, Invariant::Single, 98);
 }
 
@@ -53,12 +54,12 @@ fn second_home_runs_twice_unless_leads_compare_names() {
 }
 
 #[test]
-fn second_home_stays_for_good_unless_it_gives_way() {
+fn second_home_stays_forever_unless_the_later_home_yields() {
     assert_rule_is_needed(Rule::LaterHomeGivesWay, Chore::SecondHome, Invariant::Converges, 7);
 }
 
 #[test]
-fn restored_home_brings_back_the_deleted_unless_it_asks_its_keepers() {
+fn restored_home_revives_deleted_apps_unless_it_asks_its_keepers() {
     assert_rule_is_needed(Rule::HomeAsksKeepers, Chore::HomeBackup, Invariant::Deleted, 37);
 }
 
@@ -68,6 +69,6 @@ fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
 }
 
 #[test]
-fn restored_home_runs_twice_beside_a_site_that_is_late_unless_it_calls_the_roll() {
+fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
     assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 534);
 }

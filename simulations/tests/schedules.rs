@@ -3,14 +3,14 @@
 use codeco_simulations::schedules::{run, run_seeds};
 
 #[test]
-fn schedules_of_a_hundred_seeds_break_no_invariant_and_meet_every_fault() {
+fn schedules_of_100_seeds_keep_invariants_and_cover_every_event() {
     let batch = run_seeds(0..100, 2, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
     assert_eq!(batch.counts.missing(), Vec::<&str>::new(), "nothing is proven about what never happened");
 }
 
 /// Each of these seeds has exposed a bug that shows in fewer than one schedule in a thousand.
 #[test]
-fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
+fn schedules_of_regression_seeds_keep_invariants() {
     for seed in [
         323,
         6_005_844,
@@ -40,10 +40,10 @@ fn schedules_with_rare_meetings_of_chores_and_faults_break_no_invariant() {
 }
 
 #[test]
-fn schedules_of_the_same_seeds_are_the_same_whatever_the_number_of_threads() {
-    let alone = run_seeds(200..204, 1, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
-    let shared = run_seeds(200..204, 3, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
-    assert_eq!(alone, shared);
+fn schedules_are_identical_for_any_thread_count() {
+    let one_thread = run_seeds(200..204, 1, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
+    let three_threads = run_seeds(200..204, 3, &|_| {}).unwrap_or_else(|failure| panic!("{failure}"));
+    assert_eq!(one_thread, three_threads);
 }
 
 #[test]

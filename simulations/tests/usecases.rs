@@ -34,8 +34,8 @@ fn assert_meets_kpis(name: &str, seeds: Range<u64>) {
     let batch = run_seeds(&scenario, seeds, 1, SimulationOptions::default(), &|_| {});
     let batch = batch.unwrap_or_else(|failure| panic!("{name}: {failure}"));
     assert_eq!(batch.kpis.len(), scenario.kpis.len(), "{name}");
-    for (figure, values) in &batch.kpis {
-        println!("{name}: {}: {values:?} {}, wanted {}", figure.about, figure.unit, figure.bound);
+    for (kpi, values) in &batch.kpis {
+        println!("{name}: {}: {values:?} {}, wanted {}", kpi.about, kpi.unit, kpi.bound);
     }
 }
 
@@ -52,21 +52,21 @@ fn use_cases_of_more_seeds_are_within_their_kpis() {
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn use_case_written_out_is_the_same_run_and_needs_no_other_file() {
+fn use_case_exported_as_toml_gives_the_same_run() {
     let scenario = scenario("media-streaming");
     let text = with_explicit_acts(&scenario, 3).to_toml().unwrap();
-    let read = Scenario::parse("written", &text).unwrap();
-    let playing = SimulationOptions::default();
-    assert_eq!(run(&read, 3, playing).unwrap().digest, run(&scenario, 3, playing).unwrap().digest);
+    let reparsed = Scenario::parse("written", &text).unwrap();
+    let options = SimulationOptions::default();
+    assert_eq!(run(&reparsed, 3, options).unwrap().digest, run(&scenario, 3, options).unwrap().digest);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn use_case_with_a_kpi_that_cannot_be_met_fails_and_names_it() {
     for name in USE_CASES {
-        for number in 0..scenario(name).kpis.len() {
+        for index in 0..scenario(name).kpis.len() {
             let mut impossible = scenario(name);
-            let kpi = &mut impossible.kpis[number];
+            let kpi = &mut impossible.kpis[index];
             (kpi.at_most, kpi.at_least) =
                 if kpi.at_most.is_some() { (Some(-1.0), None) } else { (None, Some(100.1)) };
             let about = kpi.about.clone();
@@ -76,8 +76,8 @@ fn use_case_with_a_kpi_that_cannot_be_met_fails_and_names_it() {
                 route.every_s = (2.0, 4.0);
             }
             let failure = run(&impossible, 1, SimulationOptions::default()).unwrap_err();
-            let told = failure.violation.to_string();
-            assert!(told.starts_with("KPI: ") && told.contains(&about), "{name}: {told}");
+            let message = failure.violation.to_string();
+            assert!(message.starts_with("KPI: ") && message.contains(&about), "{name}: {message}");
         }
     }
 }

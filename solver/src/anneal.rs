@@ -11,8 +11,10 @@
 //! - whole node: all replicas of a node move.
 //!
 //! Shifts and swaps run their cheapest checks first: capacity, load and distance costs, the temperature, and
-//! only then the service rules. Once loads are nearly optimal, more steps return replicas to their origin,
-//! the node they were on before the search.
+//! only then the service rules. A replica's origin is the node it was on before the search; on any other node
+//! it is displaced. Once loads are nearly optimal, more steps return replicas to their origin.
+//!
+//! A transient resource stays in use on the origin too while a replica is displaced.
 // Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
@@ -31,19 +33,23 @@ use super::tables::Tables;
 use targets::Targets;
 use to_origin::DistanceIndex;
 
-/// Weight of group steps, out of 256; they are taken only if rules connect services.
+/// Out of 256 steps, the base number of group steps; they are taken only if rules connect services.
 const GROUP_STEPS: u8 = 5;
+/// Out of 256 steps, the number that make room.
 const MAKE_ROOM_STEPS: u8 = 20;
 /// Out of 256, the share of group, make-room and shift steps together. The rest are swaps.
 const SWAP_THRESHOLD: u8 = 115;
 /// Out of 256 make-room steps, the number that become refills if the replica already fits.
 const REFILLS: u8 = 64;
-/// Boosts group steps in small problems with channels: their weight is multiplied by 1 + this / replicas.
+/// Boosts group steps in small problems with channels: their number is multiplied by
+/// `1 + GROUP_BOOST / replicas`.
 const GROUP_BOOST: usize = 256;
 /// Maximum number of replicas in a group step.
 const GROUP_MAX: usize = 6;
-/// Out of 256 steps, the number that pick a replica by size, and from a costly node. The rest pick uniformly.
+/// Out of 256 steps, the number that pick a replica weighted by size. Those not picked by size or cost are
+/// picked uniformly.
 const PICK_BY_SIZE: u8 = 64;
+/// Out of 256 steps, the number that pick a replica from a costly node.
 const PICK_FROM_COSTLY: u8 = 64;
 /// Out of 256 displaced replicas, the number sent back to their origin, with and without transient resources.
 /// A moved replica's transient resources block its origin until it returns, and a random target is almost
@@ -68,19 +74,19 @@ const TICKETS: usize = 8;
 /// are sure to have one.
 const TICKETS_MAX: usize = 1 << 14;
 /// Size of the precomputed table of acceptance thresholds (logarithms of probabilities).
-const CHANCES: u64 = 1_024;
+const THRESHOLD_COUNT: u64 = 1_024;
 /// Number of consecutive steps of one kind, which avoids branch mispredictions.
 const STEPS_IN_A_ROW: u32 = 8;
 
-/// Initial temperature, as a share of the mean replica size; and final temperature, as a share of that size
-/// divided by the number of replicas.
+/// Initial temperature, as a share of the mean replica size.
 const HOT: f64 = 0.5;
+/// Final temperature, as a share of the mean replica size divided by the number of replicas.
 const COLD: f64 = 1.0;
 /// Cap on the final temperature, as a share of the mean replica size; it applies when there are few replicas.
 const COLDEST: f64 = 0.001;
 /// Initial and final temperature if there are costs other than loads, as shares of a random step's cost
 /// change.
-const CHANGES: (f64, f64) = (0.3, 0.03);
+const CHANGE_SHARES: (f64, f64) = (0.3, 0.03);
 /// Out of 256 steps, the number that move whole nodes if each has one replica. With more replicas such steps
 /// are slower, and rarer.
 const NODE_STEPS: usize = 160;
@@ -106,9 +112,10 @@ pub(super) trait Walk: Send {
     fn resume(&mut self, placement: Option<&[u32]>);
     /// Turns on or off the penalty that empties some of the nodes with the highest idle cost. Each time
     /// different nodes are chosen.
-    fn drain(&mut self, drains: bool);
+    fn set_draining(&mut self, is_draining: bool);
 }
 
+/// A simulated annealing walk. `W` is the number of resources, padded for SIMD.
 pub(super) struct Annealing<const W: usize> {
     state: State<W>,
     rng: Rng,
@@ -117,10 +124,12 @@ pub(super) struct Annealing<const W: usize> {
     ranks: Vec<u32>,
     /// Each replica, repeated in proportion to the square root of its size. The length is a power of two.
     lottery: Vec<u32>,
-    /// Negative logarithms of evenly spaced probabilities.
-    chances: Vec<f32>,
+    /// Negative logarithms of evenly spaced probabilities. A random one, times the temperature, is the cost
+    /// increase that a step may cause.
+    thresholds: Vec<f32>,
     /// Base-2 logarithm of the number of replicas.
     doublings: u32,
+    // Out of 256 displaced replicas, the number sent back to their origin.
     to_origin: u8,
     group_steps: u8,
     /// See [`NODE_STEPS`].
@@ -131,7 +140,7 @@ pub(super) struct Annealing<const W: usize> {
     /// Each replica's toll as a multiple of the temperature (see [`TOLL_MAX`]), and the temperature it is
     /// multiplied by.
     tolls: Vec<f32>,
-    toll: f32,
+    toll_temperature: f32,
     /// Initial and final temperature of a run.
     temperatures: (f64, f64),
     best: Vec<u32>,
@@ -141,14 +150,14 @@ pub(super) struct Annealing<const W: usize> {
     /// The nodes with the highest idle cost, the index of the one to empty, and `true` while one is being
     /// emptied.
     costly: Vec<u32>,
-    turn: usize,
-    drains: bool,
+    drain_index: usize,
+    is_draining: bool,
     /// Nodes whose excess cost was above the mean at the last check.
     above_mean: Vec<u32>,
     /// The result of [`Walk::settle`], and the lower bound on load and balance costs.
-    settles: bool,
-    least: i64,
-    near: DistanceIndex,
+    is_settling: bool,
+    load_lower_bound: i64,
+    distance_index: DistanceIndex,
 }
 
 impl<const W: usize> Annealing<W> {
@@ -164,17 +173,18 @@ impl<const W: usize> Annealing<W> {
         for (rank, replica) in (0..).zip(&by_size) {
             ranks[*replica as usize] = rank;
         }
-        let leaving = problem.resources.iter().any(|resource| resource.transient);
+        let has_transient = problem.resources.iter().any(|resource| resource.transient);
         let has_rules =
             problem.services.iter().any(|service| service.zones_min > 1 || !service.needs.is_empty());
         // A group step overfills nodes temporarily, and those amounts must not overflow.
-        let most = problem.nodes.iter().flat_map(|node| &node.capacity).max().copied().unwrap_or(0) as usize;
-        let can_overfill = most * (GROUP_MAX + 2) <= i32::MAX as usize;
+        let capacity_max =
+            problem.nodes.iter().flat_map(|node| &node.capacity).max().copied().unwrap_or(0) as usize;
+        let can_overfill = capacity_max * (GROUP_MAX + 2) <= i32::MAX as usize;
         let state = State::new(tables);
         // A problem without replicas has no steps either.
         let (size, change) = (sizes.iter().sum::<f64>() / sizes.len().max(1) as f64, mean_change(&state));
         let temperatures = if state.has_more_than_loads() {
-            (CHANGES.0 * size.max(change), CHANGES.1 * size.max(change))
+            (CHANGE_SHARES.0 * size.max(change), CHANGE_SHARES.1 * size.max(change))
         } else {
             (HOT * size, size * COLDEST.min(COLD / sizes.len().max(1) as f64))
         };
@@ -186,8 +196,10 @@ impl<const W: usize> Annealing<W> {
             temperatures: (temperatures.0.max(1.0), temperatures.1.max(COLDEST)),
             lottery: lottery(&sizes),
             doublings: sizes.len().max(2).ilog2(),
-            chances: (0..CHANCES).map(|at| -((at as f32 + 0.5) / CHANCES as f32).ln()).collect(),
-            to_origin: if leaving { TO_ORIGIN_IF_TRANSIENT } else { TO_ORIGIN },
+            thresholds: (0..THRESHOLD_COUNT)
+                .map(|at| -((at as f32 + 0.5) / THRESHOLD_COUNT as f32).ln())
+                .collect(),
+            to_origin: if has_transient { TO_ORIGIN_IF_TRANSIENT } else { TO_ORIGIN },
             // With few replicas on full nodes, several must often move at once. With many that is rare,
             // unless they have channels.
             group_steps: match (has_rules, problem.channels.is_empty()) {
@@ -201,24 +213,24 @@ impl<const W: usize> Annealing<W> {
             } else {
                 0
             },
-            has_transient: leaving,
+            has_transient,
             targets: Targets::new(&state),
-            tolls: if leaving {
+            tolls: if has_transient {
                 state.transient_shares().map(|volume| volume.min(TOLL_MAX)).collect()
             } else {
                 vec![TOLL_MAX; state.replicas()]
             },
-            toll: 0.0,
+            toll_temperature: 0.0,
             best: before.to_vec(),
             best_cost: state.cost(),
             moved: Vec::new(),
-            turn: seed as usize % costly.len().max(1),
+            drain_index: seed as usize % costly.len().max(1),
             costly,
-            drains: false,
+            is_draining: false,
             above_mean: Vec::new(),
-            settles: false,
-            least: problem.least_load(),
-            near: DistanceIndex::default(),
+            is_settling: false,
+            load_lower_bound: problem.least_load(),
+            distance_index: DistanceIndex::default(),
             state,
         }
     }
@@ -226,27 +238,32 @@ impl<const W: usize> Annealing<W> {
     #[inline(always)]
     fn steps(&mut self, steps: u32, temperature: f64) {
         for _ in 0..steps / STEPS_IN_A_ROW {
-            let dice = RandomBits(self.rng.u64(..));
-            let (kind, choice, moves_nodes) = (dice.byte(0), dice.byte(1), dice.byte(2) < self.node_steps);
+            let bits = RandomBits(self.rng.u64(..));
+            let (kind, choice, moves_nodes) = (bits.byte(0), bits.byte(1), bits.byte(2) < self.node_steps);
             for _ in 0..STEPS_IN_A_ROW {
-                let replica =
-                    if self.settles && choice >= NEARER { self.any_displaced() } else { self.pick(choice) };
-                let dice = RandomBits(self.rng.u64(..));
-                let limit = (temperature * f64::from(self.chances[dice.chance()])) as i64;
+                let replica = if self.is_settling && choice >= NEARER {
+                    self.any_displaced()
+                } else {
+                    self.pick(choice)
+                };
+                let bits = RandomBits(self.rng.u64(..));
+                // The Metropolis rule: the step is kept if it raises the cost by no more than `limit`.
+                let limit = (temperature * f64::from(self.thresholds[bits.threshold_index()])) as i64;
                 if moves_nodes {
                     self.move_nodes(limit);
                 } else {
-                    self.step(kind, replica, dice, limit);
+                    self.step(kind, replica, bits, limit);
                 }
             }
         }
     }
 
+    /// Takes one step; `kind` selects a group, make-room, shift or swap step, in that order of ranges.
     #[inline(always)]
     fn step(&mut self, kind: u8, replica: usize, bits: RandomBits, limit: i64) {
-        let (here, origin) = (self.state.at(replica), self.state.origin(replica));
+        let (here, origin) = (self.state.node_of(replica), self.state.origin(replica));
         let is_returning = here != origin && bits.byte(0) < self.to_origin;
-        let is_nearer = self.settles && here != origin && bits.byte(1) < NEARER;
+        let is_nearer = self.is_settling && here != origin && bits.byte(1) < NEARER;
         if kind < self.group_steps {
             self.move_group(replica, limit);
         } else if kind < self.group_steps + MAKE_ROOM_STEPS {
@@ -266,15 +283,18 @@ impl<const W: usize> Annealing<W> {
                 self.state.try_shift(replica, to, limit - self.toll(replica, here, to));
             }
         } else {
-            let at_origin = is_returning && self.has_transient && bits.byte(2) < 128;
+            let wants_partner_at_origin = is_returning && self.has_transient && bits.byte(2) < 128;
             for _ in 0..SAMPLES {
-                let other =
-                    if is_nearer { self.nearer_partner(replica) } else { self.partner(replica, at_origin) };
-                let other = other.filter(|other| self.state.at(*other) != here);
+                let other = if is_nearer {
+                    self.nearer_partner(replica)
+                } else {
+                    self.partner(replica, wants_partner_at_origin)
+                };
+                let other = other.filter(|other| self.state.node_of(*other) != here);
                 let Some(other) = other.filter(|other| self.state.swap_fits(replica, *other)) else {
                     continue;
                 };
-                let there = self.state.at(other);
+                let there = self.state.node_of(other);
                 let toll = self.toll(replica, here, there) + self.toll(other, there, here);
                 self.state.try_swap(replica, other, limit - toll);
                 return;
@@ -293,15 +313,17 @@ impl<const W: usize> Annealing<W> {
     #[inline(always)]
     fn toll(&self, replica: usize, from: usize, to: usize) -> i64 {
         let origin = self.state.origin(replica);
-        (self.toll * self.tolls[replica]) as i64 * (i64::from(to != origin) - i64::from(from != origin))
+        (self.toll_temperature * self.tolls[replica]) as i64
+            * (i64::from(to != origin) - i64::from(from != origin))
     }
 
     /// Returns a random node that could hold the replica.
     #[inline(always)]
     fn target(&mut self, replica: usize) -> usize {
-        let few = self.targets.of(replica).len();
-        let at = self.below(if few == 0 { self.state.nodes() } else { few });
-        if few == 0 { at } else { self.targets.of(replica)[at] as usize }
+        // An empty list means that any node may do.
+        let listed = self.targets.of(replica).len();
+        let index = self.below(if listed == 0 { self.state.nodes() } else { listed });
+        if listed == 0 { index } else { self.targets.of(replica)[index] as usize }
     }
 
     /// Returns a random node that has room for the replica now, if sampling finds one.
@@ -309,15 +331,17 @@ impl<const W: usize> Annealing<W> {
     fn target_with_room(&mut self, replica: usize) -> Option<usize> {
         (0..SAMPLES).find_map(|_| {
             let to = self.target(replica);
-            (to != self.state.at(replica) && self.state.fits(replica, to)).then_some(to)
+            (to != self.state.node_of(replica) && self.state.fits(replica, to)).then_some(to)
         })
     }
 
+    // Returns a random number below `end`.
     #[inline(always)]
     fn below(&mut self, end: usize) -> usize {
         ((u64::from(self.rng.u32(..)) * end as u64) >> 32) as usize
     }
 
+    /// Picks a replica: by size, from a costly node, or uniformly, depending on `choice`.
     #[inline(always)]
     fn pick(&mut self, choice: u8) -> usize {
         if choice < PICK_BY_SIZE {
@@ -337,8 +361,8 @@ impl<const W: usize> Annealing<W> {
     #[inline(always)]
     fn costly_node(&mut self, above_mean: bool) -> usize {
         if above_mean && !self.above_mean.is_empty() {
-            let at = self.below(self.above_mean.len());
-            return self.above_mean[at] as usize;
+            let index = self.below(self.above_mean.len());
+            return self.above_mean[index] as usize;
         }
         let (one, other) = (self.below(self.state.nodes()), self.below(self.state.nodes()));
         if self.state.cost_on(one) > self.state.cost_on(other) { one } else { other }
@@ -346,9 +370,9 @@ impl<const W: usize> Annealing<W> {
 
     #[inline(always)]
     fn any_on(&mut self, node: usize) -> Option<usize> {
-        let there = self.state.on(node).len();
-        let at = self.below(there);
-        self.state.on(node).get(at).map(|replica| *replica as usize)
+        let count = self.state.replicas_on(node).len();
+        let index = self.below(count);
+        self.state.replicas_on(node).get(index).map(|replica| *replica as usize)
     }
 
     /// Picks a swap partner: a replica on this one's origin, on one of its few possible targets, or of
@@ -363,11 +387,11 @@ impl<const W: usize> Annealing<W> {
             return self.any_on(there);
         }
         // The distance in rank is log-uniform between one and the number of replicas.
-        let dice = self.rng.u64(..);
-        let doubling = ((dice >> 32) * u64::from(self.doublings)) >> 32;
-        let distance = (1 << doubling) + (dice as usize >> 1 & ((1 << doubling) - 1));
+        let bits = self.rng.u64(..);
+        let doubling = ((bits >> 32) * u64::from(self.doublings)) >> 32;
+        let distance = (1 << doubling) + (bits as usize >> 1 & ((1 << doubling) - 1));
         let rank = self.ranks[replica] as usize;
-        let other = if dice & 1 == 0 { rank.checked_sub(distance)? } else { rank + distance };
+        let other = if bits & 1 == 0 { rank.checked_sub(distance)? } else { rank + distance };
         self.by_size.get(other).map(|other| *other as usize)
     }
 
@@ -378,15 +402,17 @@ impl<const W: usize> Annealing<W> {
         self.moved.clear();
         let mut next = replica;
         for _ in 0..2 + self.below(GROUP_MAX - 1) {
-            let (from, to, dice) = (self.state.at(next), self.anywhere(next), self.rng.u64(..));
+            let (from, to, bits) = (self.state.node_of(next), self.anywhere(next), self.rng.u64(..));
             if from != to {
                 self.moved.push((next as u32, from as u32));
                 self.state.apply(next, to);
             }
-            next = if dice & 1 == 0 {
+            // Continue with a replica on the target, to make room, or with one that rules connect to this
+            // one.
+            next = if bits & 1 == 0 {
                 self.any_on(to).unwrap_or(next)
             } else {
-                self.state.random_related(next, dice)
+                self.state.random_related(next, bits)
             };
         }
         let state = &self.state;
@@ -397,7 +423,7 @@ impl<const W: usize> Annealing<W> {
     /// Returns a target for a replica that must move: its origin or a random node.
     fn anywhere(&mut self, replica: usize) -> usize {
         let origin = self.state.origin(replica);
-        let is_returning = origin != self.state.at(replica) && self.rng.u8(..) < self.to_origin;
+        let is_returning = origin != self.state.node_of(replica) && self.rng.u8(..) < self.to_origin;
         if is_returning { origin } else { self.target(replica) }
     }
 
@@ -405,7 +431,7 @@ impl<const W: usize> Annealing<W> {
     fn try_apply(&mut self, replica: usize, to: usize) -> bool {
         let is_possible = self.state.fits(replica, to) && !self.state.is_barred(replica, to);
         if is_possible {
-            self.moved.push((replica as u32, self.state.at(replica) as u32));
+            self.moved.push((replica as u32, self.state.node_of(replica) as u32));
             self.state.apply(replica, to);
         }
         is_possible
@@ -414,12 +440,12 @@ impl<const W: usize> Annealing<W> {
     /// Keeps the moves of a step if it is complete, valid and within `limit`; otherwise undoes them.
     fn commit_or_undo(&mut self, is_done: bool, before: i64, limit: i64) {
         let state = &self.state;
-        let keeps = |(moved, from): &(u32, u32)| state.keeps_rules(*moved as usize, *from as usize);
+        let keeps_rules = |(moved, from): &(u32, u32)| state.keeps_rules(*moved as usize, *from as usize);
         let toll = |(moved, from): &(u32, u32)| {
-            self.toll(*moved as usize, *from as usize, state.at(*moved as usize))
+            self.toll(*moved as usize, *from as usize, state.node_of(*moved as usize))
         };
         let limit = limit - self.moved.iter().map(toll).sum::<i64>();
-        if is_done && state.cost() - before <= limit && self.moved.iter().all(keeps) {
+        if is_done && state.cost() - before <= limit && self.moved.iter().all(keeps_rules) {
             return;
         }
         while let Some((moved, from)) = self.moved.pop() {
@@ -436,11 +462,11 @@ impl<const W: usize> Walk for Annealing<W> {
         // No toll if there are costs other than loads: far fewer replicas are displaced needlessly, and whole
         // nodes must be able to move.
         let has_toll = !self.state.has_more_than_loads();
-        self.toll = if has_toll { temperature as f32 } else { 0.0 };
+        self.toll_temperature = if has_toll { temperature as f32 } else { 0.0 };
         self.note_nodes_above_mean();
         // Use the SIMD instructions of this CPU.
         pulp::Arch::new().dispatch(|| self.steps(steps, temperature));
-        if !self.drains && self.state.cost() < self.best_cost {
+        if !self.is_draining && self.state.cost() < self.best_cost {
             self.best_cost = self.state.cost();
             self.state.write(&mut self.best);
         }
@@ -455,10 +481,10 @@ impl<const W: usize> Walk for Annealing<W> {
     }
 
     fn settle(&mut self) -> bool {
-        if !self.settles && self.is_nearly_settled() {
-            (self.settles, self.near) = (true, DistanceIndex::new(self.state.problem()));
+        if !self.is_settling && self.is_nearly_settled() {
+            (self.is_settling, self.distance_index) = (true, DistanceIndex::new(self.state.problem()));
         }
-        self.settles
+        self.is_settling
     }
 
     fn temperatures(&self) -> (f64, f64) {
@@ -469,9 +495,9 @@ impl<const W: usize> Walk for Annealing<W> {
         self.state.write(placement);
     }
 
-    fn drain(&mut self, drains: bool) {
-        let drains = drains && !self.costly.is_empty();
-        if std::mem::replace(&mut self.drains, drains) != drains {
+    fn set_draining(&mut self, is_draining: bool) {
+        let is_draining = is_draining && !self.costly.is_empty();
+        if std::mem::replace(&mut self.is_draining, is_draining) != is_draining {
             self.update_penalties();
         }
     }
@@ -479,7 +505,7 @@ impl<const W: usize> Walk for Annealing<W> {
     fn resume(&mut self, placement: Option<&[u32]>) {
         for replica in 0..self.state.replicas() {
             let to = placement.map_or(self.state.origin(replica), |there| self.state.read(there, replica));
-            if self.state.at(replica) != to {
+            if self.state.node_of(replica) != to {
                 self.state.apply(replica, to);
             }
         }
@@ -496,7 +522,7 @@ fn mean_change<const W: usize>(state: &State<W>) -> f64 {
     let mut rng = Rng::with_seed(PROBES as u64);
     let change = |_| {
         let (replica, to) = (rng.usize(..state.replicas()), rng.usize(..state.nodes()));
-        if to == state.at(replica) { 0.0 } else { state.shift_cost(replica, to).unsigned_abs() as f64 }
+        if to == state.node_of(replica) { 0.0 } else { state.shift_cost(replica, to).unsigned_abs() as f64 }
     };
     (0..PROBES).map(change).sum::<f64>() / PROBES as f64
 }
@@ -507,12 +533,13 @@ struct RandomBits(u64);
 
 impl RandomBits {
     #[inline(always)]
-    fn byte(self, at: u32) -> u8 {
-        (self.0 >> (8 * at)) as u8
+    fn byte(self, index: u32) -> u8 {
+        (self.0 >> (8 * index)) as u8
     }
 
+    /// Returns the top ten bits, an index into the acceptance thresholds.
     #[inline(always)]
-    fn chance(self) -> usize {
+    fn threshold_index(self) -> usize {
         (self.0 >> 54) as usize
     }
 }
@@ -520,15 +547,15 @@ impl RandomBits {
 /// Returns a table in which each index appears in proportion to the square root of its size.
 fn lottery(sizes: &[f64]) -> Vec<u32> {
     let tickets = (sizes.len() * TICKETS).next_power_of_two().min(TICKETS_MAX);
-    let all: f64 = sizes.iter().map(|size| size.sqrt()).sum();
-    let (mut number, mut before) = (0, 0.0);
+    let total: f64 = sizes.iter().map(|size| size.sqrt()).sum();
+    let (mut replica, mut cumulative) = (0, 0.0);
     let draw = |ticket: usize| {
-        let place = (ticket as f64 + 0.5) / tickets as f64 * all;
-        while number + 1 < sizes.len() && before + sizes[number].sqrt() < place {
-            before += sizes[number].sqrt();
-            number += 1;
+        let position = (ticket as f64 + 0.5) / tickets as f64 * total;
+        while replica + 1 < sizes.len() && cumulative + sizes[replica].sqrt() < position {
+            cumulative += sizes[replica].sqrt();
+            replica += 1;
         }
-        number as u32
+        replica as u32
     };
     (0..tickets).map(draw).collect()
 }

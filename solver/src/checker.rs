@@ -34,8 +34,8 @@ impl Costs {
     #[must_use]
     pub fn total(&self) -> u64 {
         let moves = self.replicas + self.services + self.distance;
-        let places = self.together + self.delay + self.power + self.price;
-        self.load + self.balance + moves + places
+        let placement = self.together + self.delay + self.power + self.price;
+        self.load + self.balance + moves + placement
     }
 }
 
@@ -51,7 +51,7 @@ pub enum ConstraintViolation {
         expected: usize,
     },
     /// A replica is on a node that does not exist.
-    #[error("replica {replica} is on node {node}, and there are {nodes}")]
+    #[error("replica {replica} is on node {node}, but there are only {nodes} nodes")]
     Node {
         /// The replica.
         replica: usize,
@@ -61,7 +61,7 @@ pub enum ConstraintViolation {
         nodes: usize,
     },
     /// A pinned replica has moved.
-    #[error("replica {replica} is to stay, and has moved")]
+    #[error("replica {replica} is pinned, but has moved")]
     Pinned {
         /// The replica.
         replica: usize,
@@ -81,7 +81,7 @@ pub enum ConstraintViolation {
         moving: bool,
     },
     /// Too many replicas of a service on one node.
-    #[error("service {service} has {found} replicas on node {node}, of {most} at most")]
+    #[error("service {service} has {found} replicas on node {node}, but at most {most} are allowed")]
     Together {
         /// The service.
         service: u32,
@@ -101,7 +101,7 @@ pub enum ConstraintViolation {
         node: u32,
     },
     /// Too many replicas of a service in one zone.
-    #[error("service {service} has {found} replicas in zone {zone}, of {most} at most")]
+    #[error("service {service} has {found} replicas in zone {zone}, but at most {most} are allowed")]
     Zone {
         /// The service.
         service: u32,
@@ -113,7 +113,7 @@ pub enum ConstraintViolation {
         most: u32,
     },
     /// The delay between two replicas exceeds their channel's limit.
-    #[error("replicas {one} and {other} have a delay of {found}, of {most} at most")]
+    #[error("replicas {one} and {other} have a delay of {found}, but the limit is {most}")]
     Delay {
         /// One replica.
         one: usize,
@@ -125,7 +125,7 @@ pub enum ConstraintViolation {
         most: u32,
     },
     /// A service is in too few zones.
-    #[error("service {service} is in {zones} zones, of {min} at least")]
+    #[error("service {service} is in {zones} zones, but needs at least {min}")]
     Zones {
         /// The service.
         service: usize,
@@ -146,6 +146,7 @@ pub enum ConstraintViolation {
     },
 }
 
+/// Formats as " while replicas move" if true, and as nothing otherwise.
 struct During(bool);
 
 impl fmt::Display for During {
@@ -163,9 +164,9 @@ pub fn check(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Costs, 
     for placement in [before, after] {
         check_shape(problem, placement)?;
     }
-    let has_moved =
+    let is_pinned_and_moved =
         |replica: &usize| problem.replicas[*replica].pinned && before[*replica] != after[*replica];
-    if let Some(replica) = (0..after.len()).find(has_moved) {
+    if let Some(replica) = (0..after.len()).find(is_pinned_and_moved) {
         return Err(ConstraintViolation::Pinned { replica });
     }
     let used = usage(problem, before, after)?;
@@ -188,6 +189,7 @@ fn check_shape(problem: &Problem, placement: &[u32]) -> Result<(), ConstraintVio
 fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64>>, ConstraintViolation> {
     let kinds = problem.resources.len();
     let mut used = vec![vec![0_u64; kinds]; problem.nodes.len()];
+    // Transient resources that moving replicas still hold on their origin.
     let mut leaving = used.clone();
     for ((replica, from), to) in problem.replicas.iter().zip(before).zip(after) {
         for kind in 0..kinds {
@@ -198,13 +200,20 @@ fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64
             }
         }
     }
-    for (node, there) in problem.nodes.iter().enumerate() {
+    for (node, spec) in problem.nodes.iter().enumerate() {
         for resource in 0..kinds {
-            let capacity = there.capacity.get(resource).copied().unwrap_or(0);
-            let (rest, all) = (used[node][resource], used[node][resource] + leaving[node][resource]);
-            if all > u64::from(capacity) {
-                let moving = rest <= u64::from(capacity);
-                return Err(ConstraintViolation::Capacity { node, resource, used: all, capacity, moving });
+            let capacity = spec.capacity.get(resource).copied().unwrap_or(0);
+            let (when_done, while_moving) =
+                (used[node][resource], used[node][resource] + leaving[node][resource]);
+            if while_moving > u64::from(capacity) {
+                let moving = when_done <= u64::from(capacity);
+                return Err(ConstraintViolation::Capacity {
+                    node,
+                    resource,
+                    used: while_moving,
+                    capacity,
+                    moving,
+                });
             }
         }
     }
@@ -216,16 +225,17 @@ fn check_services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<()
     let mut zones = BTreeMap::<u32, BTreeMap<u32, u32>>::new();
     let mut clusters = BTreeMap::<u32, BTreeSet<u32>>::new();
     for ((replica, from), node) in problem.replicas.iter().zip(before).zip(after) {
-        let (service, there) = (replica.service, &problem.nodes[*node as usize]);
+        let (service, spec) = (replica.service, &problem.nodes[*node as usize]);
+        // A replica may stay on a node that is not allowed, but may not move to one.
         if from != node && problem.services[service as usize].nodes.get(*node as usize) == Some(&false) {
             return Err(ConstraintViolation::Barred { service, node: *node });
         }
         *nodes.entry((service, *node)).or_default() += 1;
-        *zones.entry(service).or_default().entry(there.zone).or_default() += 1;
-        clusters.entry(service).or_default().insert(there.cluster);
+        *zones.entry(service).or_default().entry(spec.zone).or_default() += 1;
+        clusters.entry(service).or_default().insert(spec.cluster);
     }
     for ((service, node), found) in nodes {
-        let beside_max = problem.services[service as usize].beside_max;
+        let beside_max = problem.services[service as usize].siblings_max;
         if found - 1 > beside_max {
             return Err(ConstraintViolation::Together {
                 service,
@@ -247,8 +257,9 @@ fn check_services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<()
             return Err(ConstraintViolation::Zones { service: index, zones: found, min: rules.zones_min });
         }
         for cluster in clusters.get(&service).into_iter().flatten() {
-            let lacks = |needs: &&u32| !clusters.get(needs).is_some_and(|there| there.contains(cluster));
-            if let Some(needs) = rules.needs.iter().find(lacks) {
+            let is_missing =
+                |needs: &&u32| !clusters.get(needs).is_some_and(|present_in| present_in.contains(cluster));
+            if let Some(needs) = rules.needs.iter().find(is_missing) {
                 return Err(ConstraintViolation::MissingDependency {
                     service,
                     needs: *needs,
@@ -262,21 +273,23 @@ fn check_services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<()
 
 /// Checks the delay limits and returns the delay cost, pair by pair.
 fn delays(problem: &Problem, after: &[u32]) -> Result<u64, ConstraintViolation> {
-    let mut members = vec![Vec::new(); problem.services.len()];
+    let mut replicas_of = vec![Vec::new(); problem.services.len()];
     for (index, replica) in problem.replicas.iter().enumerate() {
-        members[replica.service as usize].push(index);
+        replicas_of[replica.service as usize].push(index);
     }
     let mut cost = 0;
     for channel in &problem.channels {
-        for one in &members[channel.one as usize] {
-            for other in &members[channel.other as usize] {
+        for one in &replicas_of[channel.one as usize] {
+            for other in &replicas_of[channel.other as usize] {
                 let found = problem.delay(after[*one], after[*other]);
                 if let Some(most) = channel.delay_max.filter(|most| found > *most) {
                     return Err(ConstraintViolation::Delay { one: *one, other: *other, found, most });
                 }
                 cost += u64::from(found) * u64::from(channel.weight);
-                if let Some((wanted, more)) = channel.late.filter(|(wanted, _)| found > *wanted) {
-                    cost += u64::from(found - wanted) * u64::from(more);
+                if let Some((soft_limit, excess_weight)) =
+                    channel.soft_limit.filter(|(wanted, _)| found > *wanted)
+                {
+                    cost += u64::from(found - soft_limit) * u64::from(excess_weight);
                 }
             }
         }
@@ -286,25 +299,27 @@ fn delays(problem: &Problem, after: &[u32]) -> Result<u64, ConstraintViolation> 
 
 fn costs(problem: &Problem, before: &[u32], after: &[u32], used: &[Vec<u64>]) -> Costs {
     let mut costs = Costs::default();
-    let mut here = BTreeMap::<(u32, u32), u64>::new();
+    let mut counts = BTreeMap::<(u32, u32), u64>::new();
+    // Each replica forms one pair with every replica of its service counted on that node before it.
     for (replica, node) in problem.replicas.iter().zip(after) {
-        let others = here.entry((*node, replica.service)).or_default();
-        costs.together += *others * u64::from(problem.services[replica.service as usize].together);
+        let others = counts.entry((*node, replica.service)).or_default();
+        costs.together += *others * u64::from(problem.services[replica.service as usize].sharing_cost);
         *others += 1;
     }
     let awake: BTreeSet<usize> = after.iter().map(|node| *node as usize).collect();
     for (index, (node, used)) in problem.nodes.iter().zip(used).enumerate() {
-        let processor = used.first().copied().unwrap_or(0);
+        let cpu = used.first().copied().unwrap_or(0);
         let idle = if awake.contains(&index) { u64::from(node.idle) } else { 0 };
-        costs.power += (idle + processor * u64::from(node.draw)) * u64::from(problem.power_weight);
-        costs.price += processor * u64::from(node.price) * u64::from(problem.price_weight);
+        costs.power += (idle + cpu * u64::from(node.draw)) * u64::from(problem.power_weight);
+        costs.price += cpu * u64::from(node.price) * u64::from(problem.price_weight);
         for (kind, resource) in problem.resources.iter().enumerate() {
             costs.load += used[kind].saturating_sub(u64::from(node.safe[kind])) * u64::from(resource.weight);
         }
-        let left = |kind: usize| u64::from(node.capacity[kind]).saturating_sub(used[kind]);
+        let free = |kind: usize| u64::from(node.capacity[kind]).saturating_sub(used[kind]);
         for balance in &problem.balances {
-            let lacks = (u64::from(balance.target) * left(balance.of)).saturating_sub(left(balance.other));
-            costs.balance += lacks * u64::from(balance.weight);
+            let shortfall =
+                (u64::from(balance.target) * free(balance.resource)).saturating_sub(free(balance.other));
+            costs.balance += shortfall * u64::from(balance.weight);
         }
     }
     let mut moved = BTreeMap::<u32, u64>::new();

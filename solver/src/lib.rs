@@ -59,13 +59,13 @@ pub enum InvalidProblem {
         found: u32,
     },
     /// The delays do not meet the requirements of [`Problem::delays`].
-    #[error("delays are not those of {nodes} nodes, the same both ways and nothing inside a node")]
+    #[error("delays must be a symmetric matrix of {nodes} nodes with a zero diagonal")]
     Delays {
         /// Number of nodes.
         nodes: usize,
     },
     /// The cost of a placement could overflow.
-    #[error("weights are so large that costs could pass {}", i64::MAX / 16)]
+    #[error("weights are so large that costs could exceed {}", i64::MAX / 16)]
     Costs,
 }
 
@@ -77,14 +77,14 @@ pub struct Search {
     cold: f64,
     /// Steps per block, and their average number per replica.
     block: u32,
-    steps: f64,
+    steps_per_replica: f64,
     /// The restarts of the search, if there is time for several runs.
     runs: Runs,
     replicas: u32,
 }
 
 impl Search {
-    /// A search from `before`, the node of each replica.
+    /// Creates a search from `before`, the node of each replica.
     ///
     /// # Errors
     /// If `before` violates a constraint, or the problem's numbers are too large.
@@ -106,7 +106,7 @@ impl Search {
             schedule: Schedule::Anneal { hot, since: 0.0 },
             cold,
             block,
-            steps: f64::from(block) / f64::from(replicas),
+            steps_per_replica: f64::from(block) / f64::from(replicas),
             runs: Runs::new(replicas),
             replicas,
         })
@@ -122,16 +122,16 @@ impl Search {
         let schedule = Schedule::Quench { cost: f64::INFINITY };
         // The search starts near its goal, so one run is enough and the temperature may change in larger
         // increments.
-        let steps = search.steps * f64::from(BLOCK) / f64::from(search.block);
-        Ok(Self { schedule, block: BLOCK, steps, runs: Runs::single(), ..search })
+        let steps = search.steps_per_replica * f64::from(BLOCK) / f64::from(search.block);
+        Ok(Self { schedule, block: BLOCK, steps_per_replica: steps, runs: Runs::single(), ..search })
     }
 
     /// Runs one block of steps, which takes at most a few milliseconds. `progress` is the share of time
     /// elapsed, from 0 to 1.
     pub fn advance(&mut self, progress: f64) {
-        let stretch = self.runs.next(progress.clamp(0.0, 1.0), self.block);
-        self.walk.drain(stretch.drains);
-        match stretch.start {
+        let position = self.runs.next(progress.clamp(0.0, 1.0), self.block);
+        self.walk.set_draining(position.is_draining);
+        match position.start {
             Some(Start::Before) => self.walk.resume(None),
             Some(Start::Best) => {
                 let best = self.walk.best().0.to_vec();
@@ -140,11 +140,13 @@ impl Search {
             }
             None => {}
         }
-        if !self.runs.are_several() && self.schedule.may_settle(stretch.progress) && self.walk.settle() {
-            let times = self.runs.times_to_settle(stretch.progress, self.replicas);
-            self.schedule = self.schedule.settled(stretch.progress, self.cold, times);
+        // In a single run, switch to saving move costs once loads are nearly optimal.
+        if !self.runs.are_several() && self.schedule.may_settle(position.progress) && self.walk.settle() {
+            let passes = self.runs.times_to_settle(position.progress, self.replicas);
+            self.schedule = self.schedule.settled(position.progress, self.cold, passes);
         }
-        let temperature = self.schedule.next(stretch.progress, self.walk.cost(), self.cold, self.steps);
+        let temperature =
+            self.schedule.next(position.progress, self.walk.cost(), self.cold, self.steps_per_replica);
         self.walk.advance(self.block, temperature);
     }
 
@@ -160,8 +162,8 @@ impl Search {
         (placement, cost)
     }
 
-    /// Continues from the [`current`](Self::present) placement of another search of the same problem. Does
-    /// nothing if this search has several runs, which do better independently.
+    /// Continues from the `current` placement of another search of the same problem. Does nothing if this
+    /// search has several runs or settling passes, which do better independently.
     pub fn join(&mut self, placement: &[u32]) {
         if !self.runs.are_several() && !self.schedule.repeats() {
             self.walk.resume(Some(placement));
@@ -184,10 +186,12 @@ fn validate(problem: &Problem) -> Result<(), InvalidProblem> {
     if !problem.has_valid_delays() {
         return Err(InvalidProblem::Delays { nodes: problem.nodes.len() });
     }
-    let too_much = |node: &Node| node.capacity.iter().copied().find(|has| i32::try_from(*has).is_err());
-    let found = problem.nodes.iter().enumerate().find_map(|(node, there)| Some((node, too_much(there)?)));
+    let oversized_capacity =
+        |node: &Node| node.capacity.iter().copied().find(|capacity| i32::try_from(*capacity).is_err());
+    let found =
+        problem.nodes.iter().enumerate().find_map(|(node, spec)| Some((node, oversized_capacity(spec)?)));
     if let Some((node, found)) = found {
         return Err(InvalidProblem::Capacity { node, found });
     }
-    if problem.is_countable() { Ok(()) } else { Err(InvalidProblem::Costs) }
+    if problem.has_bounded_costs() { Ok(()) } else { Err(InvalidProblem::Costs) }
 }

@@ -13,14 +13,15 @@ use super::state::State;
 use super::tables::Tables;
 
 /// Maximum length of a chain of replicas that block each other.
-const DEPTH: usize = 4;
-/// Limits on the moves tried to unblock replicas: for one replica, in total, and the factor for one replica
-/// as a last resort.
-const TRIES: usize = 32;
-const ALL_TRIES: usize = 200_000;
-const HARDER: usize = 8;
+const CHAIN_MAX: usize = 4;
+/// Maximum number of moves tried to unblock one replica.
+const TRIES_PER_REPLICA: usize = 32;
+/// Maximum number of moves tried to unblock all replicas together.
+const TRIES_TOTAL: usize = 200_000;
+/// Factor on `TRIES_PER_REPLICA` in a last-resort attempt.
+const LAST_RESORT_FACTOR: usize = 8;
 /// Maximum number of blocked replicas tried before an unblocked one moves.
-const BLOCKED: usize = 8;
+const BLOCKED_TRIED_MAX: usize = 8;
 
 /// The move of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,23 +34,23 @@ pub struct Move {
     pub to: u32,
 }
 
-/// Returns at most `most` moves from `before` towards `after`, largest gain first. Carried out one by one,
-/// they never violate a hard constraint or overfill a node. The list ends at the cheapest placement reached;
-/// unreachable goals are dropped or replaced by the next best node.
+/// Returns at most `moves_max` moves from `before` towards `after`, largest gain first. Carried out one by
+/// one, they never violate a hard constraint or overfill a node. The list ends at the cheapest placement
+/// reached; unreachable goals are dropped or replaced by the next best node.
 ///
 /// Both placements must be valid, as those of a [`super::Search`] are. A problem that the search rejects has
 /// no moves.
 #[must_use]
-pub fn moves(problem: &Arc<Problem>, before: &[u32], after: &[u32], most: usize) -> Vec<Move> {
+pub fn moves(problem: &Arc<Problem>, before: &[u32], after: &[u32], moves_max: usize) -> Vec<Move> {
     if super::validate(problem).is_err() {
         return Vec::new();
     }
     match problem.resources.len() {
-        0..=4 => MovePlanner::<4>::new(problem, before, after).moves(most),
-        5..=8 => MovePlanner::<8>::new(problem, before, after).moves(most),
-        9..=12 => MovePlanner::<12>::new(problem, before, after).moves(most),
+        0..=4 => MovePlanner::<4>::new(problem, before, after).moves(moves_max),
+        5..=8 => MovePlanner::<8>::new(problem, before, after).moves(moves_max),
+        9..=12 => MovePlanner::<12>::new(problem, before, after).moves(moves_max),
         13..=super::RESOURCES_MAX => {
-            MovePlanner::<{ super::RESOURCES_MAX }>::new(problem, before, after).moves(most)
+            MovePlanner::<{ super::RESOURCES_MAX }>::new(problem, before, after).moves(moves_max)
         }
         _ => Vec::new(),
     }
@@ -64,7 +65,8 @@ struct Step {
     cost: i64,
 }
 
-/// The state of a replica that is not at its goal.
+/// The state of a replica that is not at its goal. `Open` sorts first, so the minimum is the more hopeful
+/// state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Mobility {
     /// The replica may be able to move now.
@@ -76,7 +78,7 @@ enum Mobility {
 struct MovePlanner<const W: usize> {
     tables: Arc<Tables<W>>,
     state: State<W>,
-    /// The goal of each replica, and the replicas expected on each node.
+    /// The goal node of each replica, and for each node the replicas that must move to it.
     goals: Vec<usize>,
     expected: Vec<Vec<u32>>,
     /// The current cost change of moving each replica to its goal; `None` if it is there.
@@ -84,28 +86,29 @@ struct MovePlanner<const W: usize> {
     /// The replicas not at their goal, one queue per `Mobility`, cheapest first. A replica that could not be
     /// unblocked is in neither until something around it changes.
     queues: [BTreeSet<(i64, usize)>; 2],
+    // Each replica's queue and its cost there.
     queued: Vec<Option<(Mobility, i64)>>,
     steps: Vec<Step>,
     /// Number of steps already reflected in `goal_costs`.
     steps_costed: usize,
     /// Number of steps at the time of the latest last-resort attempt.
-    last_chance: Option<usize>,
+    last_resort_at: Option<usize>,
     /// Remaining budget of moves tried to unblock replicas.
-    tries: usize,
+    tries_left: usize,
 }
 
 impl<const W: usize> MovePlanner<W> {
     fn new(problem: &Arc<Problem>, before: &[u32], after: &[u32]) -> Self {
         let tables = Arc::new(Tables::<W>::new(Arc::clone(problem), before));
         let goals: Vec<usize> =
-            tables.numbers.iter().map(|number| after[*number as usize] as usize).collect();
+            tables.problem_numbers.iter().map(|number| after[*number as usize] as usize).collect();
         let mut expected = vec![Vec::new(); problem.nodes.len()];
-        for ((number, there), goal) in (0..).zip(&tables.replicas).zip(&goals) {
-            if there.origin as usize != *goal {
+        for ((number, replica), goal) in (0..).zip(&tables.replicas).zip(&goals) {
+            if replica.origin as usize != *goal {
                 expected[*goal].push(number);
             }
         }
-        let mut order = Self {
+        let mut planner = Self {
             state: State::new(Arc::clone(&tables)),
             tables,
             goal_costs: vec![None; goals.len()],
@@ -113,31 +116,32 @@ impl<const W: usize> MovePlanner<W> {
             queued: vec![None; goals.len()],
             steps: Vec::new(),
             steps_costed: 0,
-            last_chance: None,
-            tries: ALL_TRIES,
+            last_resort_at: None,
+            tries_left: TRIES_TOTAL,
             expected,
             goals,
         };
-        for replica in 0..order.goals.len() {
-            order.requeue(replica, Some(Mobility::Open));
+        for replica in 0..planner.goals.len() {
+            planner.requeue(replica, Some(Mobility::Open));
         }
-        order
+        planner
     }
 
-    fn moves(mut self, most: usize) -> Vec<Move> {
-        let mut least = (self.state.cost(), 0);
-        while self.steps.len() < most && self.advance() {}
-        self.steps.truncate(most);
+    fn moves(mut self, moves_max: usize) -> Vec<Move> {
+        // The lowest cost along the way, and the number of steps that reach it.
+        let mut cheapest = (self.state.cost(), 0);
+        while self.steps.len() < moves_max && self.advance() {}
+        self.steps.truncate(moves_max);
         for (step, number) in self.steps.iter().zip(1..) {
-            least = least.min((step.cost, number));
+            cheapest = cheapest.min((step.cost, number));
         }
-        let number = |of: usize| u32::try_from(of).unwrap_or(u32::MAX);
-        let name = |step: &Step| Move {
-            replica: self.tables.numbers[step.replica],
-            from: number(step.from),
-            to: number(step.to),
+        let to_u32 = |index: usize| u32::try_from(index).unwrap_or(u32::MAX);
+        let to_move = |step: &Step| Move {
+            replica: self.tables.problem_numbers[step.replica],
+            from: to_u32(step.from),
+            to: to_u32(step.to),
         };
-        self.steps[..least.1].iter().map(name).collect()
+        self.steps[..cheapest.1].iter().map(to_move).collect()
     }
 
     /// Makes the best next move, or a chain of moves whose gain is worth its length. Returns `false` if none
@@ -150,31 +154,45 @@ impl<const W: usize> MovePlanner<W> {
     /// Makes the best move or chain of moves among the queued replicas.
     fn choose(&mut self) -> bool {
         let (start, before) = (self.steps.len(), self.state.cost());
-        let single = self.single();
-        let gained = if single.is_some() { self.state.cost() - before } else { i64::MAX };
+        // Try the best unblocked move to learn its cost change, which a chain must beat per move. Gains are
+        // negative.
+        let single = self.move_best_unblocked();
+        let single_change = if single.is_some() { self.state.cost() - before } else { i64::MAX };
         self.undo(start);
-        let most = if single.is_some() { BLOCKED } else { usize::MAX };
-        for _ in 0..most {
+        let attempts_max = if single.is_some() { BLOCKED_TRIED_MAX } else { usize::MAX };
+        for _ in 0..attempts_max {
             // A blocked move needs at least one move before it, which halves its gain per move.
             let next = self.queues[Mobility::Blocked as usize].first().copied();
-            let Some((_, replica)) = next.filter(|(cost, _)| *cost.max(&(cost / 2)) < gained) else { break };
-            let allowed = if self.last_chance.is_some() { TRIES * HARDER } else { TRIES }.min(self.tries);
+            let Some((_, replica)) = next.filter(|(cost, _)| *cost.max(&(cost / 2)) < single_change) else {
+                break;
+            };
+            let allowed = if self.last_resort_at.is_some() {
+                TRIES_PER_REPLICA * LAST_RESORT_FACTOR
+            } else {
+                TRIES_PER_REPLICA
+            }
+            .min(self.tries_left);
             let mut left = allowed;
-            let is_through = self.bring(replica, &mut Vec::new(), &mut left);
-            self.tries -= allowed - left;
-            let each = (self.state.cost() - before) / (self.steps.len() - start).max(1) as i64;
-            if is_through && each < gained {
+            let has_arrived = self.move_with_chain(replica, &mut Vec::new(), &mut left);
+            self.tries_left -= allowed - left;
+            let change_per_move = (self.state.cost() - before) / (self.steps.len() - start).max(1) as i64;
+            if has_arrived && change_per_move < single_change {
                 return true;
             }
             self.undo(start);
-            // Requeue the replica with its actual gain per move, for when nothing better is left.
-            self.queue(replica, is_through.then_some((Mobility::Blocked, each.min(each.saturating_mul(2)))));
+            // Requeue the replica, for when nothing better is left. A gain per move is doubled, because the
+            // test above halves it.
+            self.queue(
+                replica,
+                has_arrived
+                    .then_some((Mobility::Blocked, change_per_move.min(change_per_move.saturating_mul(2)))),
+            );
         }
         single.is_some_and(|replica| self.step(replica, self.goals[replica]))
     }
 
     /// Moves the replica with the largest gain among those that are not blocked.
-    fn single(&mut self) -> Option<usize> {
+    fn move_best_unblocked(&mut self) -> Option<usize> {
         while let Some((cost, replica)) = self.queues[Mobility::Open as usize].first().copied() {
             if self.step(replica, self.goals[replica]) {
                 return Some(replica);
@@ -186,10 +204,10 @@ impl<const W: usize> MovePlanner<W> {
 
     /// Requeues all remaining replicas for another attempt, unless the last one made no progress.
     fn try_harder(&mut self) -> bool {
-        if self.tries == 0 || self.last_chance == Some(self.steps.len()) {
+        if self.tries_left == 0 || self.last_resort_at == Some(self.steps.len()) {
             return false;
         }
-        self.last_chance = Some(self.steps.len());
+        self.last_resort_at = Some(self.steps.len());
         for replica in 0..self.goals.len() {
             self.requeue(replica, Some(Mobility::Blocked));
         }
@@ -216,82 +234,92 @@ impl<const W: usize> MovePlanner<W> {
     /// connected services.
     fn update_goal_costs(&mut self) {
         let mut changed = BTreeMap::new();
-        let mut note = |replica: usize, chance: Option<Mobility>| {
-            let known = changed.entry(replica).or_insert(chance);
-            *known = known.map_or(chance, |known| Some(chance.map_or(known, |chance| chance.min(known))));
+        let mut mark = |replica: usize, mobility: Option<Mobility>| {
+            let known = changed.entry(replica).or_insert(mobility);
+            // Keep the more hopeful of both states; `None` only asks for a new cost.
+            *known =
+                known.map_or(mobility, |known| Some(mobility.map_or(known, |mobility| mobility.min(known))));
         };
         for step in &self.steps[self.steps_costed..] {
-            note(step.replica, Some(Mobility::Open));
+            mark(step.replica, Some(Mobility::Open));
             for node in [step.from, step.to] {
-                self.state.on(node).iter().for_each(|replica| note(*replica as usize, None));
+                self.state.replicas_on(node).iter().for_each(|replica| mark(*replica as usize, None));
             }
-            self.expected[step.from].iter().for_each(|replica| note(*replica as usize, Some(Mobility::Open)));
+            // A replica bound for the vacated node may fit now. One bound for the filled node is at least
+            // worth a chain.
+            self.expected[step.from].iter().for_each(|replica| mark(*replica as usize, Some(Mobility::Open)));
             self.expected[step.to]
                 .iter()
-                .for_each(|replica| note(*replica as usize, Some(Mobility::Blocked)));
+                .for_each(|replica| mark(*replica as usize, Some(Mobility::Blocked)));
             let others = self.state.pairwise_partners(step.replica).chain(self.state.connected(step.replica));
-            others.for_each(|replica| note(replica, Some(Mobility::Open)));
+            others.for_each(|replica| mark(replica, Some(Mobility::Open)));
         }
         self.steps_costed = self.steps.len();
-        for (replica, chance) in changed {
-            self.requeue(replica, chance);
+        for (replica, mobility) in changed {
+            self.requeue(replica, mobility);
         }
     }
 
-    /// Recomputes the cost of a replica's move. It stays in its queue unless `chance` is better.
-    fn requeue(&mut self, replica: usize, chance: Option<Mobility>) {
+    /// Recomputes the cost of a replica's move. It stays in its queue unless `mobility` is more hopeful.
+    fn requeue(&mut self, replica: usize, mobility: Option<Mobility>) {
         let goal = self.goals[replica];
-        let cost = (self.state.at(replica) != goal).then(|| self.state.shift_cost(replica, goal));
+        let cost = (self.state.node_of(replica) != goal).then(|| self.state.shift_cost(replica, goal));
         self.goal_costs[replica] = cost;
-        let known = self.queued[replica].map(|(chance, _)| chance);
-        let chance = known.into_iter().chain(chance).min();
-        self.queue(replica, chance.zip(cost));
+        let current = self.queued[replica].map(|(mobility, _)| mobility);
+        let mobility = current.into_iter().chain(mobility).min();
+        self.queue(replica, mobility.zip(cost));
     }
 
+    /// Puts a replica into a queue with a cost, or removes it from the queues if `next` is `None`.
     fn queue(&mut self, replica: usize, next: Option<(Mobility, i64)>) {
         let before = std::mem::replace(&mut self.queued[replica], next);
         if before != next {
-            before.map(|(chance, cost)| self.queues[chance as usize].remove(&(cost, replica)));
-            next.map(|(chance, cost)| self.queues[chance as usize].insert((cost, replica)));
+            before.map(|(mobility, cost)| self.queues[mobility as usize].remove(&(cost, replica)));
+            next.map(|(mobility, cost)| self.queues[mobility as usize].insert((cost, replica)));
         }
     }
 
     /// Moves a replica to its goal, first moving the replicas that block it. `path` holds the replicas
     /// waiting for it.
-    fn bring(&mut self, replica: usize, path: &mut Vec<usize>, tries: &mut usize) -> bool {
+    fn move_with_chain(&mut self, replica: usize, path: &mut Vec<usize>, tries: &mut usize) -> bool {
         let to = self.goals[replica];
         if self.step(replica, to) {
             return true;
         }
-        if path.len() == DEPTH {
+        if path.len() == CHAIN_MAX {
             return false;
         }
         path.push(replica);
-        let mut is_through = false;
+        let mut has_arrived = false;
         for other in self.blockers(replica) {
-            if is_through || *tries == 0 {
+            if has_arrived || *tries == 0 {
                 break;
             }
             *tries -= 1;
             let start = self.steps.len();
-            let has_left =
-                if path.contains(&other) { self.park(other) } else { self.bring(other, path, tries) };
+            // A blocker that is itself waiting closes a cycle, so park it.
+            let has_left = if path.contains(&other) {
+                self.park(other)
+            } else {
+                self.move_with_chain(other, path, tries)
+            };
             if has_left {
-                is_through = self.step(replica, to);
+                has_arrived = self.step(replica, to);
             } else {
                 self.undo(start);
             }
         }
         path.pop();
-        is_through
+        has_arrived
     }
 
     /// Returns the replicas yet to move that may unblock `replica`: first those on its goal node, then those
     /// of services that rules connect with its own.
     fn blockers(&self, replica: usize) -> Vec<usize> {
-        let is_waiting = |other: &usize| *other != replica && self.state.at(*other) != self.goals[*other];
-        let there = self.state.on(self.goals[replica]).iter().map(|other| *other as usize);
-        let mut others: Vec<usize> = there.filter(is_waiting).collect();
+        let is_waiting =
+            |other: &usize| *other != replica && self.state.node_of(*other) != self.goals[*other];
+        let on_goal = self.state.replicas_on(self.goals[replica]).iter().map(|other| *other as usize);
+        let mut others: Vec<usize> = on_goal.filter(is_waiting).collect();
         others.sort_unstable_by_key(|other| (self.goal_costs[*other], *other));
         let on_node = others.len();
         for other in self.state.connected(replica).filter(is_waiting) {
@@ -311,14 +339,14 @@ impl<const W: usize> MovePlanner<W> {
     fn cheapest(&self, replica: usize) -> Option<usize> {
         let state = &self.state;
         let is_free = |to: &usize| {
-            *to != state.at(replica) && state.fits(replica, *to) && !state.is_barred(replica, *to)
+            *to != state.node_of(replica) && state.fits(replica, *to) && !state.is_barred(replica, *to)
         };
         (0..state.nodes()).filter(is_free).min_by_key(|to| state.shift_cost(replica, *to))
     }
 
     /// Moves a replica if that is allowed, and records the step.
     fn step(&mut self, replica: usize, to: usize) -> bool {
-        let from = self.state.at(replica);
+        let from = self.state.node_of(replica);
         let has_moved = step(&mut self.state, replica, to);
         if has_moved {
             self.steps.push(Step { replica, from, to, cost: self.state.cost() });
@@ -326,6 +354,7 @@ impl<const W: usize> MovePlanner<W> {
         has_moved
     }
 
+    /// Undoes all steps from number `start` on.
     fn undo(&mut self, start: usize) {
         for step in self.steps.drain(start..).rev() {
             self.state.apply(step.replica, step.from);
@@ -335,7 +364,7 @@ impl<const W: usize> MovePlanner<W> {
 
 /// Moves a replica if that is allowed. Returns `true` if it moved.
 pub(super) fn step<const W: usize>(state: &mut State<W>, replica: usize, to: usize) -> bool {
-    let from = state.at(replica);
+    let from = state.node_of(replica);
     if from == to || !state.fits(replica, to) || state.is_barred(replica, to) {
         return false;
     }
@@ -385,17 +414,17 @@ mod tests {
     }
 
     #[test]
-    fn offers_are_what_moves_cost_now() {
+    fn cached_goal_costs_match_the_actual_costs() {
         for (seed, nodes) in (0..20).zip((3..12).cycle()) {
             let (problem, before) = problem(seed, nodes, 40);
             let (after, _) = searched(&problem, &before, seed, 2);
-            let mut order = MovePlanner::<8>::new(&problem, &before, &after);
-            while order.advance() {
-                order.update_goal_costs();
-                for (replica, goal) in order.goals.iter().enumerate() {
-                    let is_there = order.state.at(replica) == *goal;
-                    let cost = (!is_there).then(|| order.state.shift_cost(replica, *goal));
-                    assert_eq!(order.goal_costs[replica], cost, "{seed}: {replica}");
+            let mut planner = MovePlanner::<8>::new(&problem, &before, &after);
+            while planner.advance() {
+                planner.update_goal_costs();
+                for (replica, goal) in planner.goals.iter().enumerate() {
+                    let is_there = planner.state.node_of(replica) == *goal;
+                    let cost = (!is_there).then(|| planner.state.shift_cost(replica, *goal));
+                    assert_eq!(planner.goal_costs[replica], cost, "{seed}: {replica}");
                 }
             }
         }
@@ -426,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_change_places_need_a_third_one() {
+    fn swap_of_two_replicas_needs_a_spare_node() {
         let problem = small(&[8, 6, 10], &[6, 8]);
         let moves = |most| moves(&problem, &[0, 1], &[1, 0], most);
         assert_eq!(replay(&problem, &[0, 1], &moves(3)).last(), Some(&0));

@@ -11,13 +11,13 @@ struct End {
     weight: u32,
     delay_max: u32,
     /// A delay threshold, and the extra cost per unit of delay above it.
-    late: (u32, u32),
+    soft_limit: (u32, u32),
 }
 
 impl End {
     #[inline(always)]
     fn cost(&self, delay: u32) -> u64 {
-        let late = u64::from(delay.saturating_sub(self.late.0)) * u64::from(self.late.1);
+        let late = u64::from(delay.saturating_sub(self.soft_limit.0)) * u64::from(self.soft_limit.1);
         u64::from(delay) * u64::from(self.weight) + late
     }
 }
@@ -26,6 +26,7 @@ impl End {
 pub(super) struct PairwiseTerms {
     /// The channel ends of each service.
     ends: Vec<Vec<End>>,
+    // For each service, the cost per pair of its replicas on one node.
     together: Vec<u32>,
     beside_max: Vec<u32>,
     barred: Vec<Vec<bool>>,
@@ -43,18 +44,24 @@ impl PairwiseTerms {
         for channel in &problem.channels {
             for (here, there) in [(channel.one, channel.other), (channel.other, channel.one)] {
                 let delay_max = channel.delay_max.unwrap_or(u32::MAX);
-                let late = channel.late.unwrap_or_default();
-                ends[here as usize].push(End { service: there, weight: channel.weight, delay_max, late });
+                let late = channel.soft_limit.unwrap_or_default();
+                ends[here as usize].push(End {
+                    service: there,
+                    weight: channel.weight,
+                    delay_max,
+                    soft_limit: late,
+                });
             }
         }
         let services = &problem.services;
         Self {
-            has_costs: !problem.channels.is_empty() || services.iter().any(|service| service.together > 0),
+            has_costs: !problem.channels.is_empty()
+                || services.iter().any(|service| service.sharing_cost > 0),
             has_constraints: problem.channels.iter().any(|channel| channel.delay_max.is_some())
                 || services.iter().any(|service| !service.nodes.is_empty()),
             ends,
-            together: services.iter().map(|service| service.together).collect(),
-            beside_max: services.iter().map(|service| service.beside_max).collect(),
+            together: services.iter().map(|service| service.sharing_cost).collect(),
+            beside_max: services.iter().map(|service| service.siblings_max).collect(),
             barred: services
                 .iter()
                 .map(|service| service.nodes.iter().map(|allowed| !allowed).collect())
@@ -77,7 +84,7 @@ impl PairwiseTerms {
     pub(super) fn cost<const W: usize>(
         &self,
         tables: &Tables<W>,
-        at: &[u32],
+        placement: &[u32],
         replica: usize,
         node: usize,
     ) -> i64 {
@@ -85,14 +92,14 @@ impl PairwiseTerms {
         let mut cost = 0;
         for end in &self.ends[service] {
             let others = tables.members(end.service);
-            cost += others.map(|other| end.cost(self.delay(node, at[other] as usize))).sum::<u64>();
+            cost += others.map(|other| end.cost(self.delay(node, placement[other] as usize))).sum::<u64>();
         }
         if self.together[service] > 0 {
-            let there = at[tables.members(tables.replicas[replica].service)]
+            let on_node = placement[tables.members(tables.replicas[replica].service)]
                 .iter()
                 .filter(|other| **other as usize == node)
                 .count();
-            let others = there - usize::from(at[replica] as usize == node);
+            let others = on_node - usize::from(placement[replica] as usize == node);
             cost += others as u64 * u64::from(self.together[service]);
         }
         cost.cast_signed()
@@ -105,11 +112,13 @@ impl PairwiseTerms {
         (one, here): (usize, usize),
         (other, there): (usize, usize),
     ) -> i64 {
-        let (service, others) = (tables.replicas[one].service, tables.replicas[other].service);
-        if service == others {
+        let (service, other_service) = (tables.replicas[one].service, tables.replicas[other].service);
+        // Each move counted the other replica as a new neighbour, but it has left.
+        if service == other_service {
             return -2 * i64::from(self.together[service as usize]);
         }
-        let ends = self.ends[service as usize].iter().filter(|end| end.service == others);
+        let ends = self.ends[service as usize].iter().filter(|end| end.service == other_service);
+        // Each move saw a delay of zero to the other replica, but they stay as far apart as before.
         2 * ends.map(|end| end.cost(self.delay(here, there)).cast_signed()).sum::<i64>()
     }
 
@@ -130,7 +139,7 @@ impl PairwiseTerms {
     pub(super) fn is_near<const W: usize>(
         &self,
         tables: &Tables<W>,
-        at: &[u32],
+        placement: &[u32],
         service: u32,
         node: usize,
     ) -> bool {
@@ -138,7 +147,7 @@ impl PairwiseTerms {
             end.delay_max == u32::MAX
                 || tables
                     .members(end.service)
-                    .all(|other| self.delay(node, at[other] as usize) <= end.delay_max)
+                    .all(|other| self.delay(node, placement[other] as usize) <= end.delay_max)
         })
     }
 }

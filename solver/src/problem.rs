@@ -9,7 +9,7 @@
 /// money and moves.
 ///
 /// Without network and power this is the machine reassignment problem of the ROADEF/EURO challenge 2012
-/// (Google, «Machine Reassignment», 2011). Its terms are given where ours differ.
+/// (Google, «Machine Reassignment», 2011). Where its names differ from ours, they are given in «».
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Problem {
     /// The kinds of resource that nodes have and replicas request.
@@ -79,9 +79,9 @@ pub struct Service {
     /// Services that must have a replica in each cluster where this one has any.
     pub needs: Vec<u32>,
     /// Maximum number of its other replicas that may share a node with one; 0 puts each on its own node.
-    pub beside_max: u32,
+    pub siblings_max: u32,
     /// Cost per pair of its replicas on the same node.
-    pub together: u32,
+    pub sharing_cost: u32,
     /// Maximum number of its replicas in one zone, if limited.
     pub per_zone: Option<u32>,
     /// For each node, true if the service is allowed there; empty allows all. Replicas already on a
@@ -101,7 +101,7 @@ pub struct Channel {
     /// Cost per unit of delay, for each pair of replicas.
     pub weight: u32,
     /// Optional soft limit on the delay, and the extra cost per unit above it.
-    pub late: Option<(u32, u32)>,
+    pub soft_limit: Option<(u32, u32)>,
 }
 
 /// A replica.
@@ -117,15 +117,15 @@ pub struct Replica {
     pub pinned: bool,
 }
 
-/// A balance target. Free capacity of one resource is useless without the other, so a node should have
-/// `target` times as much of `other` free as of `of`.
+/// A balance target. Free capacity of one resource is useless without the other, so for each free unit of
+/// `resource` a node should have `target` free units of `other`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Balance {
     /// Index of the first resource.
-    pub of: usize,
+    pub resource: usize,
     /// Index of the resource needed along with it.
     pub other: usize,
-    /// Units of `other` needed per unit of `of`.
+    /// Units of `other` needed per unit of `resource`.
     pub target: u32,
     /// Cost per missing unit.
     pub weight: u32,
@@ -138,9 +138,10 @@ impl Channel {
     /// Returns the cost of a delay on this channel.
     #[must_use]
     pub fn cost(&self, delay: u32) -> u64 {
-        let late =
-            self.late.map_or(0, |(from, weight)| u64::from(delay.saturating_sub(from)) * u64::from(weight));
-        u64::from(delay) * u64::from(self.weight) + late
+        let excess_cost = self
+            .soft_limit
+            .map_or(0, |(limit, weight)| u64::from(delay.saturating_sub(limit)) * u64::from(weight));
+        u64::from(delay) * u64::from(self.weight) + excess_cost
     }
 }
 
@@ -163,19 +164,19 @@ impl Problem {
         if self.delays.is_empty() {
             return self.channels.is_empty() || nodes < 2;
         }
-        let is_even = |one: usize| {
+        let is_valid_row = |one: usize| {
             (one..nodes).all(|other| {
-                let there = self.delays[one * nodes + other];
-                there == self.delays[other * nodes + one] && (one != other || there == 0)
+                let delay = self.delays[one * nodes + other];
+                delay == self.delays[other * nodes + one] && (one != other || delay == 0)
             })
         };
-        self.delays.len() == nodes * nodes && (0..nodes).all(is_even)
+        self.delays.len() == nodes * nodes && (0..nodes).all(is_valid_row)
     }
 
     /// Returns `true` if no placement's cost can overflow, even during a step that temporarily overfills
     /// nodes.
     #[must_use]
-    pub fn is_countable(&self) -> bool {
+    pub fn has_bounded_costs(&self) -> bool {
         self.worst_cost() <= i64::MAX as u128 / 16
     }
 
@@ -183,21 +184,22 @@ impl Problem {
     pub(super) fn least_load(&self) -> i64 {
         let loads = self.resources.iter().enumerate();
         let loads = loads.map(|(kind, resource)| (-self.spare(kind)).max(0) * i64::from(resource.weight));
-        let left = |kind: usize| self.all(|node| &node.capacity, kind) - self.demand(kind);
+        let free = |kind: usize| self.total_over_nodes(|node| &node.capacity, kind) - self.demand(kind);
         let balances = self.balances.iter().map(|balance| {
-            let lacks = i64::from(balance.target) * left(balance.of) - left(balance.other);
-            lacks.max(0) * i64::from(balance.weight)
+            let shortfall = i64::from(balance.target) * free(balance.resource) - free(balance.other);
+            shortfall.max(0) * i64::from(balance.weight)
         });
         loads.sum::<i64>() + balances.sum::<i64>()
     }
 
     /// Returns a resource's total safe capacity minus its total demand.
     pub(super) fn spare(&self, kind: usize) -> i64 {
-        self.all(|node| &node.safe, kind) - self.demand(kind)
+        self.total_over_nodes(|node| &node.safe, kind) - self.demand(kind)
     }
 
-    fn all(&self, of: fn(&Node) -> &Vec<u32>, kind: usize) -> i64 {
-        self.nodes.iter().map(|node| i64::from(of(node)[kind])).sum()
+    /// Returns the sum over all nodes of one resource's amount.
+    fn total_over_nodes(&self, amounts: fn(&Node) -> &Vec<u32>, kind: usize) -> i64 {
+        self.nodes.iter().map(|node| i64::from(amounts(node)[kind])).sum()
     }
 
     fn demand(&self, kind: usize) -> i64 {
@@ -210,17 +212,17 @@ impl Problem {
         let loads = self.nodes.iter().flat_map(|node| node.capacity.iter().zip(&self.resources));
         let balances = self.nodes.iter().flat_map(|node| {
             self.balances.iter().map(move |b| {
-                (weigh(node.capacity[b.of], b.target) + u128::from(node.capacity[b.other]))
+                (weigh(node.capacity[b.resource], b.target) + u128::from(node.capacity[b.other]))
                     * u128::from(b.weight)
             })
         });
         let moves = self.replicas.iter().map(|replica| weigh(replica.move_cost, self.replica_weight));
         let farthest = self.distances.iter().copied().max().unwrap_or(0);
-        let each = weigh(farthest, self.distance_weight) + u128::from(self.service_weight);
-        loads.map(|(has, resource)| weigh(*has, resource.weight)).sum::<u128>()
+        let per_replica = weigh(farthest, self.distance_weight) + u128::from(self.service_weight);
+        loads.map(|(capacity, resource)| weigh(*capacity, resource.weight)).sum::<u128>()
             + balances.sum::<u128>()
             + moves.sum::<u128>()
-            + each * self.replicas.len() as u128
+            + per_replica * self.replicas.len() as u128
             + self.worst_pairwise_cost()
             + self.worst_running_cost()
     }
@@ -234,11 +236,14 @@ impl Problem {
         let farthest = self.delays.iter().copied().max().unwrap_or(0);
         let channels = self.channels.iter().map(|channel| {
             let pairs = sizes[channel.one as usize] * sizes[channel.other as usize];
-            let late = channel.late.map_or(0, |(_, weight)| weight);
+            let late = channel.soft_limit.map_or(0, |(_, weight)| weight);
             pairs * u128::from(farthest) * (u128::from(channel.weight) + u128::from(late))
         });
-        let together =
-            self.services.iter().zip(&sizes).map(|(of, size)| size * size * u128::from(of.together));
+        let together = self
+            .services
+            .iter()
+            .zip(&sizes)
+            .map(|(service, size)| size * size * u128::from(service.sharing_cost));
         channels.sum::<u128>() + together.sum::<u128>()
     }
 
@@ -246,12 +251,12 @@ impl Problem {
     fn worst_running_cost(&self) -> u128 {
         // A step may try a replica on a node that is too small for it.
         let largest = self.replicas.iter().filter_map(|replica| replica.demand.first()).max();
-        let each = self.nodes.iter().map(|node| {
+        let per_node = self.nodes.iter().map(|node| {
             let used = u128::from(node.capacity.first().max(largest).copied().unwrap_or(0).max(1));
             let power = u128::from(node.idle) * (1 + PENALTY_MAX) + used * u128::from(node.draw);
             power * u128::from(self.power_weight)
                 + used * u128::from(node.price) * u128::from(self.price_weight)
         });
-        each.sum()
+        per_node.sum()
     }
 }

@@ -52,7 +52,7 @@ struct Repair<const W: usize> {
     room_tries_left: usize,
     comparisons_left: usize,
     /// A move counter, and its value at each node's last change and at each replica's last scan of all nodes.
-    moved: u32,
+    move_count: u32,
     changed_at: Vec<u32>,
     scanned_at: Vec<u32>,
 }
@@ -65,25 +65,25 @@ impl<const W: usize> Repair<W> {
             is_lost[*node as usize] = true;
         }
         let nodes: Vec<usize> = (0..is_lost.len()).filter(|node| !is_lost[*node]).collect();
-        let all = |kind: usize| {
+        let total_capacity = |kind: usize| {
             nodes
                 .iter()
                 .map(|node| u64::from(problem.nodes[*node].capacity.get(kind).copied().unwrap_or(0)))
                 .sum()
         };
-        let has: Vec<u64> = (0..problem.resources.len()).map(all).collect();
+        let totals: Vec<u64> = (0..problem.resources.len()).map(total_capacity).collect();
         // A replica's size is its largest share of any resource's total capacity.
         let size = |replica: &usize| {
-            let demand = tables.replicas[*replica].demand.iter().zip(&has);
-            demand.map(|(asks, has)| f64::from(*asks) / (*has).max(1) as f64).fold(0.0, f64::max)
+            let demand = tables.replicas[*replica].demand.iter().zip(&totals);
+            demand.map(|(demand, total)| f64::from(*demand) / (*total).max(1) as f64).fold(0.0, f64::max)
         };
-        let mut homeless: Vec<usize> = (0..tables.replicas.len())
+        let mut stranded: Vec<usize> = (0..tables.replicas.len())
             .filter(|replica| is_lost[tables.replicas[*replica].origin as usize])
             .collect();
-        homeless.sort_by(|one, other| size(other).total_cmp(&size(one)));
+        stranded.sort_by(|one, other| size(other).total_cmp(&size(one)));
         Self {
             state: State::new(Arc::clone(&tables)),
-            moved: 1,
+            move_count: 1,
             changed_at: vec![1; is_lost.len()],
             scanned_at: vec![0; tables.replicas.len()],
             leavers: Vec::new(),
@@ -91,7 +91,7 @@ impl<const W: usize> Repair<W> {
             comparisons_left: COMPARISONS_MAX,
             tables,
             nodes,
-            stranded: homeless,
+            stranded,
         }
     }
 
@@ -104,48 +104,49 @@ impl<const W: usize> Repair<W> {
                 break;
             }
         }
-        let again =
-            placed.iter().map(|replica| [*replica, self.state.origin(*replica), self.state.at(*replica)]);
-        let number = |of: usize| u32::try_from(of).unwrap_or(u32::MAX);
-        let name = |[replica, from, to]: [usize; 3]| Move {
-            replica: self.tables.numbers[replica],
-            from: number(from),
-            to: number(to),
+        let replacements = placed
+            .iter()
+            .map(|replica| [*replica, self.state.origin(*replica), self.state.node_of(*replica)]);
+        let to_u32 = |index: usize| u32::try_from(index).unwrap_or(u32::MAX);
+        let to_move = |[replica, from, to]: [usize; 3]| Move {
+            replica: self.tables.problem_numbers[replica],
+            from: to_u32(from),
+            to: to_u32(to),
         };
-        self.leavers.iter().copied().chain(again).map(name).collect()
+        self.leavers.iter().copied().chain(replacements).map(to_move).collect()
     }
 
     /// Moves a replica to its cheapest node. Returns `false` if it can go nowhere.
     fn place(&mut self, replica: usize) -> bool {
         let to = self.best(replica, i64::MAX, 0);
         let is_placed = to.is_some_and(|to| self.shift(replica, to));
-        self.scanned_at[replica] = self.moved;
+        self.scanned_at[replica] = self.move_count;
         is_placed
     }
 
-    /// Returns a replica's cheapest node, if moving there costs less than `least`. If its current node is
-    /// unchanged since the counter value `since`, other unchanged nodes are skipped: their costs are the same
-    /// as then.
-    fn best(&mut self, replica: usize, mut least: i64, since: u32) -> Option<usize> {
-        let (from, mut best) = (self.state.at(replica), None);
+    /// Returns a replica's cheapest node, if moving there costs less than `cost_to_beat`. If its current node
+    /// is unchanged since the counter value `since`, other unchanged nodes are skipped: their costs are the
+    /// same as then.
+    fn best(&mut self, replica: usize, mut cost_to_beat: i64, since: u32) -> Option<usize> {
+        let (from, mut best) = (self.state.node_of(replica), None);
         let since = if self.changed_at[from] > since { 0 } else { since };
-        let leaves = self.state.leave_cost(replica);
+        let leave_cost = self.state.leave_cost(replica);
         for node in &self.nodes {
             if self.changed_at[*node] <= since || *node == from || !self.state.fits(replica, *node) {
                 continue;
             }
-            let cost = leaves + self.state.arrive_cost(replica, *node);
+            let cost = leave_cost + self.state.arrive_cost(replica, *node);
             // The constraints can only be checked by making the move.
-            if cost < least && step(&mut self.state, replica, *node) {
+            if cost < cost_to_beat && step(&mut self.state, replica, *node) {
                 self.state.apply(replica, from);
-                (least, best) = (cost, Some(*node));
+                (cost_to_beat, best) = (cost, Some(*node));
             }
         }
         best
     }
 
     fn shift(&mut self, replica: usize, to: usize) -> bool {
-        let from = self.state.at(replica);
+        let from = self.state.node_of(replica);
         let has_moved = step(&mut self.state, replica, to);
         if has_moved {
             self.record_move(replica, from);
@@ -156,12 +157,13 @@ impl<const W: usize> Repair<W> {
     /// Records a replica's move, and marks as changed the nodes of connected replicas, whose options or costs
     /// may now differ.
     fn record_move(&mut self, replica: usize, from: usize) {
-        self.moved += 1;
-        self.changed_at[from] = self.moved;
-        self.changed_at[self.state.at(replica)] = self.moved;
+        self.move_count += 1;
+        self.changed_at[from] = self.move_count;
+        self.changed_at[self.state.node_of(replica)] = self.move_count;
         for other in self.state.pairwise_partners(replica).chain(self.state.connected(replica)) {
+            // A replica that was never scanned has no result to invalidate.
             if self.scanned_at[other] > 0 {
-                self.changed_at[self.state.at(other)] = self.moved;
+                self.changed_at[self.state.node_of(other)] = self.move_count;
             }
         }
     }
@@ -179,7 +181,7 @@ impl<const W: usize> Repair<W> {
             if let Some(to) = self.best(*replica, 0, since) {
                 self.shift(*replica, to);
             }
-            self.scanned_at[*replica] = self.moved;
+            self.scanned_at[*replica] = self.move_count;
             // Before the first round no swaps have been tried, so none may be skipped.
             let since = if is_first { 0 } else { since };
             for other in &placed[..number] {
@@ -192,10 +194,11 @@ impl<const W: usize> Repair<W> {
     /// Swaps two replicas if that lowers the cost and either node has changed since the counter value
     /// `since`.
     fn swap(&mut self, one: usize, other: usize, since: u32) {
-        let (here, there) = (self.state.at(one), self.state.at(other));
-        let is_new = self.changed_at[here].max(self.changed_at[there]) > since;
+        let (here, there) = (self.state.node_of(one), self.state.node_of(other));
+        let has_changed = self.changed_at[here].max(self.changed_at[there]) > since;
         let may_gain = || self.state.max_swap_gain(one) + self.state.max_swap_gain(other) > 0;
-        if here != there && is_new && may_gain() && self.state.try_swap(one, other, -1) {
+        // The limit -1 accepts only a strict improvement.
+        if here != there && has_changed && may_gain() && self.state.try_swap(one, other, -1) {
             self.record_move(one, here);
             self.record_move(other, there);
         }
@@ -208,23 +211,26 @@ impl<const W: usize> Repair<W> {
             return false;
         }
         self.room_tries_left -= 1;
-        let from = self.state.at(replica);
-        let mut rooms = Vec::new();
+        let from = self.state.node_of(replica);
+        // For each node: the cost of moving there, the node, and the smallest replica whose leaving would
+        // make room.
+        let mut options = Vec::new();
         for node in &self.nodes {
-            let there = self.state.on(*node).iter().map(|other| *other as usize);
-            let leavers = there.filter(|other| self.state.fits_without(replica, *node, *other));
+            let on_node = self.state.replicas_on(*node).iter().map(|other| *other as usize);
+            let leavers = on_node.filter(|other| self.state.fits_without(replica, *node, *other));
             let smallest = leavers.min_by_key(|other| self.tables.replicas[*other].demand);
-            rooms.extend(smallest.map(|leaver| (self.state.shift_cost(replica, *node), *node, leaver)));
+            options.extend(smallest.map(|leaver| (self.state.shift_cost(replica, *node), *node, leaver)));
         }
-        rooms.sort_unstable();
+        options.sort_unstable();
         let mut best = None;
-        for (_, node, leaver) in rooms.into_iter().take(MAKE_ROOM_TRIES.min(self.room_tries_left)) {
+        for (_, node, leaver) in options.into_iter().take(MAKE_ROOM_TRIES.min(self.room_tries_left)) {
             self.room_tries_left -= 1;
             let before = self.state.cost();
             let Some(to) = self.best(leaver, i64::MAX, 0) else { continue };
             self.state.apply(leaver, to);
             if step(&mut self.state, replica, node) {
                 let cost = self.state.cost() - before;
+                // `None` sorts below any `Some`, so `or` handles the first candidate.
                 best = best.min(Some((cost, node, leaver, to))).or(Some((cost, node, leaver, to)));
                 self.state.apply(replica, from);
             }
@@ -249,7 +255,7 @@ mod tests {
 
     #[test]
     fn replicas_of_a_lost_node_are_placed_by_all_rules_and_others_stay() {
-        let (mut placed, mut all) = (0, 0);
+        let (mut placed, mut stranded) = (0, 0);
         for (seed, nodes) in (0..20).zip((6..12).cycle()) {
             let (problem, before) = problem(seed, nodes, 40);
             let moves = repair(&problem, &before, &[1]);
@@ -260,10 +266,10 @@ mod tests {
             }
             check(&problem, &before, &after).unwrap_or_else(|broken| panic!("{seed}: {broken}"));
             placed += moves.iter().filter(|step| step.from == 1).count();
-            all += before.iter().filter(|node| **node == 1).count();
+            stranded += before.iter().filter(|node| **node == 1).count();
         }
         // Some replicas are pinned, and some services cannot meet their zone or dependency constraints again.
-        assert!(placed * 3 >= all, "{placed} of {all}");
+        assert!(placed * 3 >= stranded, "{placed} of {stranded}");
     }
 
     /// Returns a problem with one resource: nodes have 10, and replicas request `demands`.
@@ -280,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn another_one_makes_room_only_if_there_is_none() {
+    fn other_replica_moves_only_if_there_is_no_room() {
         let moves = |demands: &[u32]| repair(&small(3, demands), &[0, 1, 1, 2], &[0]);
         assert_eq!(moves(&[4, 5, 1, 7]), [Move { replica: 0, from: 0, to: 1 }]);
         let moves = moves(&[6, 3, 3, 7]);
@@ -289,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_nowhere_stays_lost() {
+    fn replica_that_fits_nowhere_gets_no_move() {
         assert_eq!(repair(&small(2, &[6, 5]), &[0, 1], &[0]), []);
     }
 }

@@ -10,11 +10,11 @@ struct Presence {
 }
 
 impl Presence {
-    fn new(services: usize, places: &[u32], counted: impl Fn(usize) -> bool) -> Self {
+    fn new(services: usize, places: &[u32], is_counted: impl Fn(usize) -> bool) -> Self {
         let width = places.iter().max().map_or(0, |last| *last + 1);
         let mut next = 0;
         let rows = (0..services).map(|service| {
-            if !counted(service) {
+            if !is_counted(service) {
                 return u32::MAX;
             }
             next += width;
@@ -24,19 +24,19 @@ impl Presence {
     }
 
     #[inline(always)]
-    fn of(&mut self, service: u32, place: u32) -> Option<&mut u32> {
+    fn count_mut(&mut self, service: u32, place: u32) -> Option<&mut u32> {
         let row = self.rows[service as usize];
         (row != u32::MAX).then(|| &mut self.counts[(row + place) as usize])
     }
 
     #[inline(always)]
-    fn counted(&self, service: u32, place: u32) -> u32 {
+    fn count(&self, service: u32, place: u32) -> u32 {
         self.counts[(self.rows[service as usize] + place) as usize]
     }
 
     #[inline(always)]
     fn is_empty(&self, service: u32, place: u32) -> bool {
-        self.counted(service, place) == 0
+        self.count(service, place) == 0
     }
 }
 
@@ -52,16 +52,18 @@ pub(super) struct Rules {
     needs: Vec<Vec<u32>>,
     needed_by: Vec<Vec<u32>>,
     /// For each service, the services it has channels with.
-    talks_to: Vec<Vec<u32>>,
-    /// Moved replicas per service, a histogram of those numbers, and their maximum.
+    channel_peers: Vec<Vec<u32>>,
+    /// The number of moved replicas of each service.
     moved: Vec<u32>,
-    services_with: Vec<u32>,
-    most: usize,
+    // For each number of moves, the number of services that have it.
+    services_by_moves: Vec<u32>,
+    // The largest number of moves in any service.
+    moves_max: usize,
     weight: i64,
 }
 
 impl Rules {
-    pub(super) fn new<const W: usize>(tables: &Tables<W>, at: &[u32]) -> Self {
+    pub(super) fn new<const W: usize>(tables: &Tables<W>, placement: &[u32]) -> Self {
         let services = &tables.problem.services;
         let mut needed_by = vec![Vec::new(); services.len()];
         for (service, rules) in (0..).zip(services) {
@@ -69,88 +71,94 @@ impl Rules {
                 needed_by[*needs as usize].push(service);
             }
         }
-        let mut talks_to = vec![Vec::new(); services.len()];
+        let mut channel_peers = vec![Vec::new(); services.len()];
         for channel in &tables.problem.channels {
-            talks_to[channel.one as usize].push(channel.other);
-            talks_to[channel.other as usize].push(channel.one);
+            channel_peers[channel.one as usize].push(channel.other);
+            channel_peers[channel.other as usize].push(channel.one);
         }
-        let depends = |service: usize| !services[service].needs.is_empty() || !needed_by[service].is_empty();
-        let largest = tables.first.windows(2).map(|ends| ends[1] - ends[0]).max().unwrap_or(0);
-        let mut services_with = vec![0; largest as usize + 1];
-        services_with[0] = u32::try_from(services.len()).unwrap_or(u32::MAX);
+        let has_dependencies =
+            |service: usize| !services[service].needs.is_empty() || !needed_by[service].is_empty();
+        let largest_service =
+            tables.service_starts.windows(2).map(|ends| ends[1] - ends[0]).max().unwrap_or(0);
+        let mut services_by_moves = vec![0; largest_service as usize + 1];
+        services_by_moves[0] = u32::try_from(services.len()).unwrap_or(u32::MAX);
         let mut rules = Self {
             in_zones: Presence::new(services.len(), &tables.zones, |service| {
                 services[service].zones_min > 1 || services[service].per_zone.is_some()
             }),
-            in_clusters: Presence::new(services.len(), &tables.clusters, depends),
+            in_clusters: Presence::new(services.len(), &tables.clusters, has_dependencies),
             node_zones: tables.zones.clone(),
             node_clusters: tables.clusters.clone(),
             zones: services.iter().map(|service| (0, service.zones_min)).collect(),
             zone_max: services.iter().map(|service| service.per_zone.unwrap_or(u32::MAX)).collect(),
-            talks_to,
+            channel_peers,
             needs: services.iter().map(|service| service.needs.clone()).collect(),
             needed_by,
             moved: vec![0; services.len()],
-            services_with,
-            most: 0,
+            services_by_moves,
+            moves_max: 0,
             weight: i64::from(tables.problem.service_weight),
         };
-        for (replica, node) in tables.replicas.iter().zip(at) {
+        for (replica, node) in tables.replicas.iter().zip(placement) {
             rules.add_replica(replica.service, *node as usize);
         }
         rules
     }
 
     pub(super) fn cost(&self) -> i64 {
-        i64::try_from(self.most).unwrap_or(i64::MAX) * self.weight
+        i64::try_from(self.moves_max).unwrap_or(i64::MAX) * self.weight
     }
 
     #[inline(always)]
     fn add_replica(&mut self, service: u32, node: usize) {
-        if let Some(count) = self.in_zones.of(service, self.node_zones[node]) {
+        if let Some(count) = self.in_zones.count_mut(service, self.node_zones[node]) {
             *count += 1;
             self.zones[service as usize].0 += u32::from(*count == 1);
         }
-        if let Some(count) = self.in_clusters.of(service, self.node_clusters[node]) {
+        if let Some(count) = self.in_clusters.count_mut(service, self.node_clusters[node]) {
             *count += 1;
         }
     }
 
     #[inline(always)]
     fn remove_replica(&mut self, service: u32, node: usize) {
-        if let Some(count) = self.in_zones.of(service, self.node_zones[node]) {
+        if let Some(count) = self.in_zones.count_mut(service, self.node_zones[node]) {
             *count -= 1;
             self.zones[service as usize].0 -= u32::from(*count == 0);
         }
-        if let Some(count) = self.in_clusters.of(service, self.node_clusters[node]) {
+        if let Some(count) = self.in_clusters.count_mut(service, self.node_clusters[node]) {
             *count -= 1;
         }
     }
 
+    /// Updates the counts for a replica's move.
     #[inline(always)]
-    pub(super) fn moved<const W: usize>(&mut self, replica: &Replica<W>, from: usize, to: usize) {
+    pub(super) fn record_move<const W: usize>(&mut self, replica: &Replica<W>, from: usize, to: usize) {
         self.remove_replica(replica.service, from);
         self.add_replica(replica.service, to);
-        let home = replica.origin as usize;
-        if (from == home) == (to == home) {
+        let origin = replica.origin as usize;
+        // The number of moved replicas changes only if this one leaves its origin or returns to it.
+        if (from == origin) == (to == origin) {
             return;
         }
         let moved = &mut self.moved[replica.service as usize];
-        self.services_with[*moved as usize] -= 1;
-        *moved = if from == home { *moved + 1 } else { *moved - 1 };
-        self.services_with[*moved as usize] += 1;
-        self.most = self.most.max(*moved as usize);
-        while self.most > 0 && self.services_with[self.most] == 0 {
-            self.most -= 1;
+        self.services_by_moves[*moved as usize] -= 1;
+        *moved = if from == origin { *moved + 1 } else { *moved - 1 };
+        self.services_by_moves[*moved as usize] += 1;
+        self.moves_max = self.moves_max.max(*moved as usize);
+        while self.moves_max > 0 && self.services_by_moves[self.moves_max] == 0 {
+            self.moves_max -= 1;
         }
     }
 
     /// Returns a random choice of this service or one that rules connect with it.
     pub(super) fn random_related(&self, service: u32, bits: u32) -> u32 {
-        let of = service as usize;
-        let (needs, needed_by, talks_to) = (&self.needs[of], &self.needed_by[of], &self.talks_to[of]);
-        let at = bits as usize % (1 + needs.len() + needed_by.len() + talks_to.len());
-        needs.iter().chain(needed_by).chain(talks_to).nth(at).copied().unwrap_or(service)
+        let index = service as usize;
+        let (needs, needed_by, channel_peers) =
+            (&self.needs[index], &self.needed_by[index], &self.channel_peers[index]);
+        // The last choice lies past the end of the lists, and means the service itself.
+        let choice = bits as usize % (1 + needs.len() + needed_by.len() + channel_peers.len());
+        needs.iter().chain(needed_by).chain(channel_peers).nth(choice).copied().unwrap_or(service)
     }
 
     /// Returns the services that a service depends on, and those that depend on it.
@@ -159,10 +167,12 @@ impl Rules {
     }
 
     /// Returns the services that a service has channels with.
-    pub(super) fn talks_to(&self, service: u32) -> &[u32] {
-        &self.talks_to[service as usize]
+    pub(super) fn channel_peers(&self, service: u32) -> &[u32] {
+        &self.channel_peers[service as usize]
     }
 
+    /// Returns `true` if the zone and dependency rules hold after a move, which the counts must already
+    /// include.
     #[inline(always)]
     pub(super) fn allows_move(&self, service: u32, from: usize, to: usize) -> bool {
         let (zones, min) = self.zones[service as usize];
@@ -170,18 +180,20 @@ impl Rules {
             return false;
         }
         if self.zone_max[service as usize] != u32::MAX
-            && self.in_zones.counted(service, self.node_zones[to]) > self.zone_max[service as usize]
+            && self.in_zones.count(service, self.node_zones[to]) > self.zone_max[service as usize]
         {
             return false;
         }
-        let (left, come) = (self.node_clusters[from], self.node_clusters[to]);
-        if left == come || self.in_clusters.rows[service as usize] == u32::MAX {
+        let (from_cluster, to_cluster) = (self.node_clusters[from], self.node_clusters[to]);
+        if from_cluster == to_cluster || self.in_clusters.rows[service as usize] == u32::MAX {
             return true;
         }
-        self.needs[service as usize].iter().all(|needed| !self.in_clusters.is_empty(*needed, come))
-            && (!self.in_clusters.is_empty(service, left)
+        // The new cluster must have all that the service needs. If the service has left the old cluster
+        // entirely, no service there may need it.
+        self.needs[service as usize].iter().all(|needed| !self.in_clusters.is_empty(*needed, to_cluster))
+            && (!self.in_clusters.is_empty(service, from_cluster)
                 || self.needed_by[service as usize]
                     .iter()
-                    .all(|other| self.in_clusters.is_empty(*other, left)))
+                    .all(|other| self.in_clusters.is_empty(*other, from_cluster)))
     }
 }

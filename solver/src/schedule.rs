@@ -3,7 +3,8 @@
 /// Progress after which the temperature drops quickly, until no step that costs more is accepted (costs are
 /// integers). Move costs only matter from then on. If they are all that is left to save, this starts earlier
 /// ([`Schedule::Settle`]).
-const FREEZING: f64 = 0.9;
+const FREEZING_FROM: f64 = 0.9;
+/// The final temperature.
 const FROZEN: f64 = 0.1;
 /// Earliest progress at which loads may be considered nearly optimal.
 const SETTLE_FROM: f64 = 0.1;
@@ -27,23 +28,23 @@ const SETTLE_STEPS_FACTOR: f64 = 0.02;
 /// Relative starting temperature of repeated settling: enough to find other moves, but not other loads.
 const AGAIN_HOT: f64 = 0.1;
 /// Maximum number of runs; more would be too short for problems that converge slowly.
-const RUNS: f64 = 20.0;
+const RUNS_MAX: f64 = 20.0;
 /// Share of the time for a final run from the best placement so far, and that run's relative starting
 /// temperature.
-const LAST: f64 = 0.3;
+const LAST_RUN_SHARE: f64 = 0.3;
 const LAST_HOT: f64 = 0.3;
 /// Share of each run, except the first and last, during which some nodes are being emptied.
-const DRAINS: f64 = 0.5;
+const DRAIN_SHARE: f64 = 0.5;
 
 /// Splits the time into as many restarts as the steps allow. If there are several runs, the last continues
 /// from the best placement, and the others except the first try to empty some nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Runs {
     /// Number of runs (excluding the final one) once estimated, and the index of the current run.
-    all: Option<f64>,
+    count: Option<f64>,
     run: f64,
     /// Steps taken so far, and steps needed per run.
-    taken: f64,
+    steps_taken: f64,
     steps_per_run: f64,
 }
 
@@ -55,7 +56,7 @@ pub(super) struct RunPosition {
     /// The starting point, if a new run has just begun.
     pub(super) start: Option<Start>,
     /// True if some nodes should be emptied.
-    pub(super) drains: bool,
+    pub(super) is_draining: bool,
 }
 
 /// The starting point of a run.
@@ -70,49 +71,56 @@ pub(super) enum Start {
 impl Runs {
     pub(super) fn new(replicas: u32) -> Self {
         Self {
-            all: None,
+            count: None,
             run: 0.0,
-            taken: 0.0,
+            steps_taken: 0.0,
             steps_per_run: RUN_STEPS_FACTOR * f64::from(replicas).powi(5),
         }
     }
 
     /// Returns a single run, however much time there is.
     pub(super) fn single() -> Self {
-        Self { all: Some(1.0), run: 0.0, taken: 0.0, steps_per_run: 0.0 }
+        Self { count: Some(1.0), run: 0.0, steps_taken: 0.0, steps_per_run: 0.0 }
     }
 
     /// Returns `true` if more than one run is planned so far.
     pub(super) fn are_several(&self) -> bool {
-        self.all.is_some_and(|all| all > 1.0)
+        self.count.is_some_and(|count| count > 1.0)
     }
 
     /// Returns the number of settling passes that fit in the remaining time, once only move costs are left to
     /// save.
     pub(super) fn times_to_settle(&self, progress: f64, replicas: u32) -> f64 {
-        let left = self.taken / progress.max(ESTIMATE_AT) * (1.0 - progress);
-        (left / (SETTLE_STEPS_FACTOR * f64::from(replicas).powi(3))).floor().clamp(1.0, RUNS)
+        let steps_left = self.steps_taken / progress.max(ESTIMATE_AT) * (1.0 - progress);
+        (steps_left / (SETTLE_STEPS_FACTOR * f64::from(replicas).powi(3))).floor().clamp(1.0, RUNS_MAX)
     }
 
     /// Returns the position in the current run. `progress` is the elapsed share of the total time, and
     /// `steps` are taken next.
     pub(super) fn next(&mut self, progress: f64, steps: u32) -> RunPosition {
-        if self.all.is_none() && progress >= ESTIMATE_AT {
-            self.all = Some((self.taken / progress / self.steps_per_run).floor().clamp(1.0, RUNS));
+        if self.count.is_none() && progress >= ESTIMATE_AT {
+            // Extrapolate the steps so far to the whole time, and divide them into runs.
+            self.count =
+                Some((self.steps_taken / progress / self.steps_per_run).floor().clamp(1.0, RUNS_MAX));
         }
-        self.taken += f64::from(steps);
-        let Some(all) = self.all.filter(|all| *all > 1.0) else {
-            return RunPosition { progress, start: None, drains: false };
+        self.steps_taken += f64::from(steps);
+        let Some(count) = self.count.filter(|count| *count > 1.0) else {
+            return RunPosition { progress, start: None, is_draining: false };
         };
-        let at = progress / (1.0 - LAST) * all;
-        let (run, is_last) = (at.floor().min(all), at >= all);
+        // The position in runs: the integer part is the run, and the fraction its progress.
+        let position = progress / (1.0 - LAST_RUN_SHARE) * count;
+        let (run, is_last) = (position.floor().min(count), position >= count);
         let is_new = run > self.run;
         self.run = run.max(self.run);
-        let progress = if is_last { (progress - (1.0 - LAST)) / LAST } else { (at - self.run).max(0.0) };
+        let progress = if is_last {
+            (progress - (1.0 - LAST_RUN_SHARE)) / LAST_RUN_SHARE
+        } else {
+            (position - self.run).max(0.0)
+        };
         RunPosition {
             progress,
             start: is_new.then_some(if is_last { Start::Best } else { Start::Before }),
-            drains: self.run > 0.0 && !is_last && progress < DRAINS,
+            is_draining: self.run > 0.0 && !is_last && progress < DRAIN_SHARE,
         }
     }
 }
@@ -159,7 +167,7 @@ impl Schedule {
     /// Returns `true` if it is time to check whether loads are nearly optimal. Early on, the placement may be
     /// as cheap as the initial one; near the end there is no time to sort nodes by distance.
     pub(super) fn may_settle(&self, progress: f64) -> bool {
-        matches!(self, Self::Anneal { .. }) && (SETTLE_FROM..FREEZING).contains(&progress)
+        matches!(self, Self::Anneal { .. }) && (SETTLE_FROM..FREEZING_FROM).contains(&progress)
     }
 
     /// Switches to settling at the current temperature. `cold` is as for [`Self::next`].
@@ -202,19 +210,20 @@ impl Schedule {
             Self::Quench { .. } => 0.0,
             Self::Warm { temperature, .. } => temperature,
             Self::Settle { hot, since, times } => {
-                let turns = (progress - since) / (1.0 - since) * times;
-                let time = if turns < times { turns.fract() } else { 1.0 };
-                let hot = if turns >= 1.0 { (hot * AGAIN_HOT).max(FROZEN) } else { hot };
-                hot * (FROZEN.min(hot) / hot).powf(time)
+                let passes_done = (progress - since) / (1.0 - since) * times;
+                let pass_progress = if passes_done < times { passes_done.fract() } else { 1.0 };
+                let hot = if passes_done >= 1.0 { (hot * AGAIN_HOT).max(FROZEN) } else { hot };
+                hot * (FROZEN.min(hot) / hot).powf(pass_progress)
             }
             Self::Anneal { hot, since } => {
-                let time = (progress - since) / (FREEZING - since);
-                let left = (1.0 - progress) / (1.0 - FREEZING);
+                // Cool geometrically from `hot` to `cold`; after `FREEZING_FROM`, on to `FROZEN`.
+                let cooling_progress = (progress - since) / (FREEZING_FROM - since);
+                let freezing_left = (1.0 - progress) / (1.0 - FREEZING_FROM);
                 let cold = cold.min(hot);
-                if time < 1.0 {
-                    hot * (cold / hot).powf(time.max(0.0))
+                if cooling_progress < 1.0 {
+                    hot * (cold / hot).powf(cooling_progress.max(0.0))
                 } else {
-                    cold * (FROZEN.min(cold) / cold).powf(1.0 - left)
+                    cold * (FROZEN.min(cold) / cold).powf(1.0 - freezing_left)
                 }
             }
         }
@@ -232,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn few_replicas_have_many_runs_of_which_the_last_begins_at_the_best_and_many_have_a_single_one() {
+    fn small_problems_get_many_runs_and_large_ones_a_single_run() {
         let mut many = vec![Start::Before; 19];
         many.push(Start::Best);
         assert_eq!(starts(50, 500), many);
@@ -240,10 +249,10 @@ mod tests {
     }
 
     #[test]
-    fn every_run_but_the_first_and_the_last_empties_nodes_and_then_has_them_back() {
+    fn every_middle_run_drains_nodes_for_a_while() {
         let mut runs = Runs::new(50);
         let drains: Vec<bool> =
-            (0..1_000).map(|look| runs.next(f64::from(look) / 1_000.0, 500).drains).collect();
+            (0..1_000).map(|block| runs.next(f64::from(block) / 1_000.0, 500).is_draining).collect();
         let changes = drains.windows(2).filter(|pair| pair[0] != pair[1]).count();
         assert_eq!((changes, drains[0], drains[999]), (2 * 19, false, false));
     }
@@ -261,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn settled_placement_goes_on_from_the_same_temperature_and_is_cold_in_the_end() {
+    fn settling_continues_from_the_current_temperature_and_ends_frozen() {
         let mut schedule = Schedule::Anneal { hot: 80.0, since: 0.0 };
         assert!(!schedule.may_settle(0.05) && schedule.may_settle(0.5) && !schedule.may_settle(0.95));
         let before = schedule.next(0.5, 0.0, 1.0, 1.0);
@@ -273,22 +282,22 @@ mod tests {
     }
 
     #[test]
-    fn fewest_moves_are_looked_for_as_often_as_there_is_time() {
+    fn settling_repeats_as_often_as_time_allows() {
         let mut runs = Runs::new(1_000);
-        for look in 0..500 {
-            runs.next(f64::from(look) / 1_000.0, 400_000);
+        for block in 0..500 {
+            runs.next(f64::from(block) / 1_000.0, 400_000);
         }
         assert!((runs.times_to_settle(0.5, 1_000) - 10.0).abs() < 1e-9);
         assert!((runs.times_to_settle(0.5, 5_000) - 1.0).abs() < 1e-9);
         let mut schedule = Schedule::Anneal { hot: 80.0, since: 0.0 }.settled(0.5, 1.0, 5.0);
         let temperatures: Vec<f64> =
-            (500..=1_000).map(|look| schedule.next(f64::from(look) / 1_000.0, 0.0, 1.0, 1.0)).collect();
+            (500..=1_000).map(|block| schedule.next(f64::from(block) / 1_000.0, 0.0, 1.0, 1.0)).collect();
         assert_eq!(temperatures.windows(2).filter(|pair| pair[1] > pair[0]).count(), 4);
         assert!(temperatures[500] <= FROZEN + 1e-9);
     }
 
     #[test]
-    fn good_placement_gets_as_warm_as_it_bears_and_is_cold_in_the_end() {
+    fn good_placement_is_warmed_only_until_its_cost_rises() {
         let (hottest, last) = temperatures(Schedule::Quench { cost: f64::INFINITY });
         assert!((5.0..5.0 * WARMER.powi(2)).contains(&hottest), "{hottest}");
         assert!(last < 2.0 * FROZEN, "{last}");

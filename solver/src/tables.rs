@@ -21,16 +21,16 @@ pub(super) struct Replica<const W: usize> {
 /// The data that stays constant during a search.
 pub(super) struct Tables<const W: usize> {
     /// For each replica here, its number in the problem.
-    pub(super) numbers: Vec<u32>,
+    pub(super) problem_numbers: Vec<u32>,
     pub(super) replicas: Vec<Replica<W>>,
     /// Index of each service's first replica, followed by the total number of replicas.
-    pub(super) first: Vec<u32>,
+    pub(super) service_starts: Vec<u32>,
     pub(super) load_weights: [u32; W],
     /// Load weights of the resources whose total demand exceeds the total safe capacity; zero for the others.
-    pub(super) scarce: [u32; W],
+    pub(super) scarce_weights: [u32; W],
     /// Mask with all ones for resources that are freed as soon as a replica leaves, and zero for transient
     /// ones.
-    pub(super) returned: Row<W>,
+    pub(super) freed_mask: Row<W>,
     /// For each node, its capacity above the safe level.
     pub(super) margins: Vec<Row<W>>,
     pub(super) zones: Vec<u32>,
@@ -48,13 +48,13 @@ pub(super) struct RunningCost {
     /// Cost as soon as the node has a replica.
     pub(super) idle: i64,
     /// Cost per unit used of the first resource.
-    pub(super) unit: i64,
+    pub(super) unit_cost: i64,
     /// Safe capacity of the first resource; the amount used is this minus the slack.
     pub(super) safe: i32,
 }
 
 impl<const W: usize> Tables<W> {
-    /// `before` is the node of each replica.
+    /// Builds the tables. `before` is the node of each replica.
     pub(super) fn new(problem: std::sync::Arc<Problem>, before: &[u32]) -> Self {
         let mut numbers: Vec<u32> = (0..).take(problem.replicas.len()).collect();
         numbers.sort_by_key(|number| problem.replicas[*number as usize].service);
@@ -77,13 +77,13 @@ impl<const W: usize> Tables<W> {
         });
         let mut load_weights = [0; W];
         let mut scarce = [0; W];
-        let mut returned = [!0; W];
+        let mut freed_mask = [!0; W];
         for (kind, resource) in problem.resources.iter().enumerate() {
             load_weights[kind] = resource.weight;
             scarce[kind] = if problem.spare(kind) < 0 { resource.weight } else { 0 };
-            returned[kind] = if resource.transient { 0 } else { !0 };
+            freed_mask[kind] = if resource.transient { 0 } else { !0 };
         }
-        let upkeep: Vec<RunningCost> =
+        let running_costs: Vec<RunningCost> =
             problem.nodes.iter().map(|node| RunningCost::of(node, &problem)).collect();
         let margins = problem.nodes.iter().map(|node| minus(&row(&node.capacity), &row(&node.safe)));
         Self {
@@ -91,21 +91,21 @@ impl<const W: usize> Tables<W> {
             margins: margins.collect(),
             zones: dense(problem.nodes.iter().map(|node| node.zone)),
             clusters: dense(problem.nodes.iter().map(|node| node.cluster)),
-            numbers,
-            first,
+            problem_numbers: numbers,
+            service_starts: first,
             load_weights,
-            scarce,
-            returned,
-            has_running_costs: upkeep.iter().any(|of| of.idle > 0 || of.unit > 0),
-            running_costs: upkeep,
+            scarce_weights: scarce,
+            freed_mask,
+            has_running_costs: running_costs.iter().any(|cost| cost.idle > 0 || cost.unit_cost > 0),
+            running_costs,
             problem,
         }
     }
 
-    /// The replicas of a service.
+    /// Returns the replicas of a service.
     #[inline(always)]
     pub(super) fn members(&self, service: u32) -> std::ops::Range<usize> {
-        self.first[service as usize] as usize..self.first[service as usize + 1] as usize
+        self.service_starts[service as usize] as usize..self.service_starts[service as usize + 1] as usize
     }
 }
 
@@ -114,7 +114,7 @@ impl RunningCost {
         let (power, price) = (i64::from(problem.power_weight), i64::from(problem.price_weight));
         Self {
             idle: i64::from(node.idle) * power,
-            unit: i64::from(node.draw) * power + i64::from(node.price) * price,
+            unit_cost: i64::from(node.draw) * power + i64::from(node.price) * price,
             safe: row::<1>(&node.safe)[0],
         }
     }
@@ -122,19 +122,19 @@ impl RunningCost {
 
 /// Maps zone or cluster ids to consecutive numbers from zero.
 fn dense(names: impl Iterator<Item = u32> + Clone) -> Vec<u32> {
-    let mut known: Vec<u32> = names.clone().collect();
-    known.sort_unstable();
-    known.dedup();
+    let mut distinct: Vec<u32> = names.clone().collect();
+    distinct.sort_unstable();
+    distinct.dedup();
     names
-        .map(|name| u32::try_from(known.partition_point(|other| *other < name)).unwrap_or(u32::MAX))
+        .map(|name| u32::try_from(distinct.partition_point(|other| *other < name)).unwrap_or(u32::MAX))
         .collect()
 }
 
 /// Converts amounts to a row; [`super::Search::new`] has checked that they are in range.
 pub(super) fn row<const W: usize>(amounts: &[u32]) -> Row<W> {
     let mut row = [0; W];
-    for (there, amount) in row.iter_mut().zip(amounts) {
-        *there = i32::try_from(*amount).unwrap_or(i32::MAX);
+    for (slot, amount) in row.iter_mut().zip(amounts) {
+        *slot = i32::try_from(*amount).unwrap_or(i32::MAX);
     }
     row
 }
@@ -157,6 +157,7 @@ pub(super) fn masked<const W: usize>(a: &Row<W>, mask: &Row<W>) -> Row<W> {
 /// Returns `true` if no amount is negative.
 #[inline(always)]
 pub(super) fn is_non_negative<const W: usize>(a: &Row<W>) -> bool {
+    // The sign bit of the OR is set if any amount is negative; this needs no branch.
     let mut signs = 0;
     for amount in a {
         signs |= amount;

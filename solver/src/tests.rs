@@ -18,7 +18,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
             .map(|kind| Resource { transient: kind % 2 == 1, weight: rng.u32(0..20) })
             .collect(),
         distances: (0..nodes * nodes)
-            .map(|at| if at % (nodes + 1) == 0 { 0 } else { rng.u32(0..30) })
+            .map(|index| if index % (nodes + 1) == 0 { 0 } else { rng.u32(0..30) })
             .collect(),
         replica_weight: rng.u32(0..3),
         service_weight: rng.u32(0..50),
@@ -26,8 +26,8 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
         ..Problem::default()
     };
     let mut before = Vec::new();
-    for at in 0..replicas {
-        let (service, demand) = (at / 2, (0..kinds).map(|_| rng.u32(1..100)).collect());
+    for index in 0..replicas {
+        let (service, demand) = (index / 2, (0..kinds).map(|_| rng.u32(1..100)).collect());
         problem.replicas.push(Replica {
             service: service as u32,
             demand,
@@ -35,12 +35,12 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
             pinned: rng.u8(..) < 16,
         });
         // Two replicas of a service never start on the same node.
-        before.push(((service + at % 2 * (1 + rng.usize(0..nodes - 1))) % nodes) as u32);
+        before.push(((service + index % 2 * (1 + rng.usize(0..nodes - 1))) % nodes) as u32);
     }
     for node in 0..nodes {
         let used = |kind: usize| -> u32 {
-            let there = problem.replicas.iter().zip(&before).filter(|(_, at)| **at as usize == node);
-            there.map(|(replica, _)| replica.demand[kind]).sum()
+            let on_node = problem.replicas.iter().zip(&before).filter(|(_, index)| **index as usize == node);
+            on_node.map(|(replica, _)| replica.demand[kind]).sum()
         };
         let capacity: Vec<u32> = (0..kinds).map(|kind| used(kind) + rng.u32(20..150)).collect();
         let safe = capacity.iter().map(|has| rng.u32(0..=*has)).collect();
@@ -54,16 +54,20 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
             price: rng.u32(0..5),
         });
     }
-    let places = |service: usize, place: &dyn Fn(&Node) -> u32| {
-        let there = problem.replicas.iter().zip(&before).filter(|(one, _)| one.service as usize == service);
-        there.map(|(_, at)| place(&problem.nodes[*at as usize])).collect::<std::collections::BTreeSet<_>>()
+    let places_of = |service: usize, place: &dyn Fn(&Node) -> u32| {
+        let own_replicas =
+            problem.replicas.iter().zip(&before).filter(|(one, _)| one.service as usize == service);
+        own_replicas
+            .map(|(_, index)| place(&problem.nodes[*index as usize]))
+            .collect::<std::collections::BTreeSet<_>>()
     };
     let rules = |service: usize| {
         let other = (service + 1) % services;
-        let is_beside = places(service, &|node| node.cluster).is_subset(&places(other, &|node| node.cluster));
+        let is_colocated =
+            places_of(service, &|node| node.cluster).is_subset(&places_of(other, &|node| node.cluster));
         Service {
-            zones_min: places(service, &|node| node.zone).len() as u32,
-            needs: if is_beside && other != service { vec![other as u32] } else { vec![] },
+            zones_min: places_of(service, &|node| node.zone).len() as u32,
+            needs: if is_colocated && other != service { vec![other as u32] } else { vec![] },
             ..Service::default()
         }
     };
@@ -71,12 +75,13 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
     problem.services = services;
     let mut rng = rng.fork();
     for (service, rules) in problem.services.iter_mut().enumerate() {
-        let at: Vec<u32> = before[service * 2..replicas.min(service * 2 + 2)].to_vec();
-        rules.beside_max = rng.u32(0..2);
-        rules.together = rng.u32(0..100);
+        // The initial nodes of the service's replicas, which must stay allowed.
+        let index: Vec<u32> = before[service * 2..replicas.min(service * 2 + 2)].to_vec();
+        rules.siblings_max = rng.u32(0..2);
+        rules.sharing_cost = rng.u32(0..100);
         rules.per_zone = rng.bool().then_some(2);
         if rng.u8(..) < 64 {
-            rules.nodes = (0..nodes as u32).map(|node| at.contains(&node) || rng.bool()).collect();
+            rules.nodes = (0..nodes as u32).map(|node| index.contains(&node) || rng.bool()).collect();
         }
     }
     problem.delays = vec![0; nodes * nodes];
@@ -89,21 +94,29 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
     }
     for service in (0..problem.services.len() - 1).filter(|_| !seed.is_multiple_of(3)) {
         let (one, other) = (service as u32, rng.u32(service as u32 + 1..problem.services.len() as u32));
-        let ends = |of: u32| before[of as usize * 2..replicas.min(of as usize * 2 + 2)].to_vec();
-        let pairs = ends(one).into_iter().flat_map(|a| ends(other).into_iter().map(move |b| (a, b)));
+        let nodes_of = |service_number: u32| {
+            before[service_number as usize * 2..replicas.min(service_number as usize * 2 + 2)].to_vec()
+        };
+        let pairs = nodes_of(one).into_iter().flat_map(|a| nodes_of(other).into_iter().map(move |b| (a, b)));
         let farthest = pairs.map(|(a, b)| problem.delay(a, b)).max().unwrap_or(0);
         let delay_max = rng.bool().then(|| farthest + rng.u32(0..20));
         let late = rng.bool().then(|| (rng.u32(0..50), rng.u32(0..5)));
-        problem.channels.push(Channel { one, other, delay_max, weight: rng.u32(0..5), late });
+        problem.channels.push(Channel { one, other, delay_max, weight: rng.u32(0..5), soft_limit: late });
     }
     problem.power_weight = rng.u32(0..2);
     problem.price_weight = rng.u32(0..5);
     if kinds > 1 {
-        problem.balances.push(Balance { of: 0, other: 1, target: rng.u32(1..4), weight: rng.u32(0..10) });
+        problem.balances.push(Balance {
+            resource: 0,
+            other: 1,
+            target: rng.u32(1..4),
+            weight: rng.u32(0..10),
+        });
     }
     (Arc::new(problem), before)
 }
 
+/// Returns the best placement and its cost after `blocks` blocks of steps.
 pub(super) fn searched(problem: &Arc<Problem>, before: &[u32], seed: u64, blocks: u32) -> (Vec<u32>, u64) {
     let mut search = Search::new(problem, before, seed).unwrap();
     for block in 0..blocks {
@@ -114,12 +127,13 @@ pub(super) fn searched(problem: &Arc<Problem>, before: &[u32], seed: u64, blocks
 }
 
 #[test]
-fn search_of_any_problem_keeps_all_rules_and_counts_as_the_judge_does() {
+fn search_keeps_all_rules_and_agrees_with_the_checker() {
     for seed in 0..20 {
         let (problem, before) = problem(seed, 3 + seed as usize % 9, 40);
         let (placement, cost) = searched(&problem, &before, seed, 16);
-        let judged = check(&problem, &before, &placement).unwrap_or_else(|broken| panic!("{seed}: {broken}"));
-        assert_eq!(judged.total(), cost, "{seed}: {judged:?}");
+        let checked =
+            check(&problem, &before, &placement).unwrap_or_else(|violation| panic!("{seed}: {violation}"));
+        assert_eq!(checked.total(), cost, "{seed}: {checked:?}");
         assert!(cost <= check(&problem, &before, &before).unwrap().total(), "{seed}");
     }
 }
@@ -148,19 +162,19 @@ fn search_with_the_same_seed_finds_the_same() {
 
 #[ignore = "full tier: .ci/run"]
 #[test]
-fn search_that_joins_another_goes_on_from_there_and_still_keeps_all_rules() {
+fn search_that_joins_another_continues_from_its_placement() {
     // Enough replicas that there is time for only one run.
     let (problem, before) = problem(2, 30, 300);
     let mut searches = [7, 8].map(|seed| Search::new(&problem, &before, seed).unwrap());
     searches.iter_mut().for_each(|search| (0..10).for_each(|block| search.advance(f64::from(block) / 20.0)));
-    let there = searches[0].current();
-    assert_ne!(searches[1].current(), there);
-    searches[1].join(&there.0);
-    assert_eq!(searches[1].current(), there);
+    let joined = searches[0].current();
+    assert_ne!(searches[1].current(), joined);
+    searches[1].join(&joined.0);
+    assert_eq!(searches[1].current(), joined);
     (10..20).for_each(|block| searches[1].advance(f64::from(block) / 20.0));
     let (placement, cost) = searches[1].best();
     assert_eq!(check(&problem, &before, placement).unwrap().total(), cost);
-    assert!(cost <= there.1);
+    assert!(cost <= joined.1);
 }
 
 #[test]
@@ -183,7 +197,7 @@ fn small() -> Problem {
 }
 
 #[test]
-fn replica_may_stay_where_its_service_may_no_longer_be_but_none_may_come() {
+fn replica_may_stay_on_a_disallowed_node_but_not_move_to_one() {
     let mut problem = small();
     problem.nodes[0].safe = vec![0];
     problem.services[0].nodes = vec![true, false];
@@ -195,7 +209,7 @@ fn replica_may_stay_where_its_service_may_no_longer_be_but_none_may_come() {
 }
 
 #[test]
-fn judge_asks_for_nothing_where_there_are_no_replicas_and_takes_nothing_for_granted() {
+fn checker_ignores_empty_services_and_treats_missing_capacity_as_zero() {
     let mut problem = small();
     problem.services.push(Service { zones_min: 1, ..Service::default() });
     assert!(check(&problem, &[0], &[0]).is_ok());
@@ -207,7 +221,7 @@ fn judge_asks_for_nothing_where_there_are_no_replicas_and_takes_nothing_for_gran
 }
 
 #[test]
-fn problem_that_cannot_be_counted_is_refused_and_has_no_moves() {
+fn problem_whose_costs_could_overflow_is_refused_and_has_no_moves() {
     let mut problem = small();
     problem.nodes.push(Node { capacity: vec![0], safe: vec![0], draw: u32::MAX, ..Node::default() });
     problem.power_weight = u32::MAX;

@@ -22,11 +22,11 @@ use crate::{FleetJournals, LedgerJournal, Promise, TestError, WorkloadProcess, w
 /// [`TestError`]: a journal cannot be read.
 pub fn audit(state: &Path) -> Result<(FleetJournals, Vec<String>), TestError> {
     let before = FleetJournals::read(state)?;
-    let processes = workloads(|mark| before.node_of(mark).is_some());
+    let processes = workloads(|guard_id| before.node_of(guard_id).is_some());
     let after = FleetJournals::read(state)?;
-    let mut found = unpromised_processes(&processes, &before, &after);
-    found.extend(duplicate_promises(&after));
-    Ok((after, found))
+    let mut violations = unpromised_processes(&processes, &before, &after);
+    violations.extend(duplicate_promises(&after));
+    Ok((after, violations))
 }
 
 /// Finds processes that no journal accounts for. `before` must be read before the process scan and `after`
@@ -38,39 +38,41 @@ pub fn unpromised_processes(
     before: &FleetJournals,
     after: &FleetJournals,
 ) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut violations = Vec::new();
     for process in processes {
         let WorkloadProcess { replica, token, pid, .. } = process;
-        let (Some((node, old)), Some((_, new))) =
+        let (Some((node, ledger_before)), Some((_, ledger_after))) =
             (before.node_of(&process.guard), after.node_of(&process.guard))
         else {
-            found.push(format!("process {pid} of {replica} under {token} belongs to no node of this fleet"));
+            violations
+                .push(format!("process {pid} of {replica} under {token} belongs to no node of this fleet"));
             continue;
         };
-        if !has(&new.committed(), replica, token) {
-            found.push(format!(
+        if !contains_promise(&ledger_after.committed(), replica, token) {
+            violations.push(format!(
                 "{node} runs process {pid} of {replica} under {token}, which it never promised"
             ));
         }
-        if has(&old.closed(), replica, token) {
-            found.push(format!("{node} runs process {pid} of {replica} under {token}, which it had closed"));
+        if contains_promise(&ledger_before.closed(), replica, token) {
+            violations
+                .push(format!("{node} runs process {pid} of {replica} under {token}, which it had closed"));
         }
     }
-    found
+    violations
 }
 
-fn has(promises: &BTreeSet<Promise>, replica: &str, token: &str) -> bool {
+fn contains_promise(promises: &BTreeSet<Promise>, replica: &str, token: &str) -> bool {
     promises.iter().any(|promise| promise.replica == replica && promise.token.to_string() == token)
 }
 
 /// Finds promises made twice: after their token was closed, or by two nodes under one token.
 #[must_use]
-pub fn duplicate_promises(books: &FleetJournals) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut makers: BTreeMap<Promise, &str> = BTreeMap::new();
-    for (node, book) in &books.ledgers {
+pub fn duplicate_promises(journals: &FleetJournals) -> Vec<String> {
+    let mut violations = Vec::new();
+    let mut promised_by: BTreeMap<Promise, &str> = BTreeMap::new();
+    for (node, ledger) in &journals.ledgers {
         let mut closed = BTreeSet::new();
-        for record in &book.records {
+        for record in &ledger.records {
             match record {
                 LedgerRecord::Closed { replica, token } => {
                     closed.insert(promise(replica, *token));
@@ -78,147 +80,164 @@ pub fn duplicate_promises(books: &FleetJournals) -> Vec<String> {
                 LedgerRecord::Committed { replica, token, .. }
                     if closed.contains(&promise(replica, *token)) =>
                 {
-                    found.push(format!("{node} promised {replica} under {token} after it had closed that"));
+                    violations
+                        .push(format!("{node} promised {replica} under {token} after it had closed that"));
                 }
                 _ => {}
             }
         }
-        for promise in book.committed() {
+        for promise in ledger.committed() {
             let (replica, token) = (promise.replica.clone(), promise.token);
-            if let Some(other) = makers.insert(promise, node) {
-                found.push(format!("{other} and {node} both promised {replica} under {token}"));
+            if let Some(other) = promised_by.insert(promise, node) {
+                violations.push(format!("{other} and {node} both promised {replica} under {token}"));
             }
         }
     }
-    found
+    violations
 }
 
 /// Finds lost records: every journal must begin with all the records that it held earlier.
 #[must_use]
 pub fn lost_records(earlier: &FleetJournals, now: &FleetJournals) -> Vec<String> {
-    let lost = |node: &String, old: &LedgerJournal| {
-        let kept = now.ledgers.get(node).is_some_and(|new| new.records.starts_with(&old.records));
-        (!kept).then(|| format!("the journal of {node} has lost some of its {} records", old.records.len()))
+    let check_ledger = |node: &String, old: &LedgerJournal| {
+        let is_intact = now.ledgers.get(node).is_some_and(|new| new.records.starts_with(&old.records));
+        (!is_intact)
+            .then(|| format!("the journal of {node} has lost some of its {} records", old.records.len()))
     };
-    earlier.ledgers.iter().filter_map(|(node, old)| lost(node, old)).collect()
+    earlier.ledgers.iter().filter_map(|(node, old)| check_ledger(node, old)).collect()
 }
 
 /// Finds copies that were closed although their replica is wanted and has no newer token. Valid only for a
 /// settled fleet; before that, the newer decision may still be in flight.
 #[must_use]
-pub fn unexplained_closes(books: &FleetJournals) -> Vec<String> {
-    let mut kept: BTreeMap<&str, Token> = BTreeMap::new();
-    for (replica, (token, _)) in books.ledgers.values().flat_map(|book| &book.held) {
-        let newest = kept.entry(replica).or_insert(*token);
+pub fn unexplained_closes(journals: &FleetJournals) -> Vec<String> {
+    let mut newest_held: BTreeMap<&str, Token> = BTreeMap::new();
+    for (replica, (token, _)) in journals.ledgers.values().flat_map(|ledger| &ledger.held) {
+        let newest = newest_held.entry(replica).or_insert(*token);
         *newest = (*newest).max(*token);
     }
-    let mut found = Vec::new();
-    for (node, book) in &books.ledgers {
-        let closed = book.closed();
-        for ended in book.committed().intersection(&closed) {
+    let mut violations = Vec::new();
+    for (node, ledger) in &journals.ledgers {
+        let closed = ledger.closed();
+        for ended in ledger.committed().intersection(&closed) {
             let Promise { replica, token } = ended;
-            let newer = kept.get(replica.as_str()).is_some_and(|newest| newest > token);
-            if books.home.replicas.contains_key(replica) && !newer {
-                found.push(format!(
+            let has_newer_token = newest_held.get(replica.as_str()).is_some_and(|newest| newest > token);
+            if journals.home.replicas.contains_key(replica) && !has_newer_token {
+                violations.push(format!(
                     "{node} ended {replica} under {token}: the home wants it, and nothing newer is kept"
                 ));
             }
         }
     }
-    found
+    violations
 }
 
 /// Finds leftovers and new promises of an application whose deletion was complete in `earlier`.
 #[must_use]
 pub fn resurrected(earlier: &FleetJournals, now: &FleetJournals, app_uid: &str) -> Vec<String> {
     let is_of_app = |replica: &str| replica.rsplit_once('/').is_some_and(|(uid, _)| uid == app_uid);
-    let mut found = Vec::new();
-    for (node, book) in &now.ledgers {
-        let known = earlier.ledgers.get(node).map(LedgerJournal::committed).unwrap_or_default();
-        let again = book.committed().into_iter().filter(|p| is_of_app(&p.replica) && !known.contains(p));
-        found.extend(again.map(|p| format!("{node} promised {} of a deleted application", p.replica)));
-        let held = book.held.keys().filter(|replica| is_of_app(replica));
-        found.extend(held.map(|replica| format!("{node} keeps {replica} of a deleted application")));
+    let mut violations = Vec::new();
+    for (node, ledger) in &now.ledgers {
+        let earlier_promises = earlier.ledgers.get(node).map(LedgerJournal::committed).unwrap_or_default();
+        let new_promises =
+            ledger.committed().into_iter().filter(|p| is_of_app(&p.replica) && !earlier_promises.contains(p));
+        violations
+            .extend(new_promises.map(|p| format!("{node} promised {} of a deleted application", p.replica)));
+        let held = ledger.held.keys().filter(|replica| is_of_app(replica));
+        violations.extend(held.map(|replica| format!("{node} keeps {replica} of a deleted application")));
     }
     for (cluster, mandates) in &now.leads {
-        let left = mandates.keys().filter(|replica| is_of_app(replica));
-        found.extend(left.map(|r| format!("the lead of {cluster} keeps {r} of a deleted application")));
+        let leftovers = mandates.keys().filter(|replica| is_of_app(replica));
+        violations
+            .extend(leftovers.map(|r| format!("the lead of {cluster} keeps {r} of a deleted application")));
     }
     let wanted = now.home.replicas.keys().filter(|replica| is_of_app(replica));
-    found.extend(wanted.map(|replica| format!("the home wants {replica} of a deleted application")));
-    found
+    violations.extend(wanted.map(|replica| format!("the home wants {replica} of a deleted application")));
+    violations
 }
 
 /// Finds mismatches in a settled fleet. The home's mandates, the leads' mandates, the promises and the
 /// process groups must correspond one to one.
 #[must_use]
-pub fn mismatches(books: &FleetJournals, processes: &[WorkloadProcess]) -> Vec<String> {
-    let mut found = Vec::new();
-    if books.home.leaving > 0 {
-        found.push(format!("{} mandates are still to come back to the home", books.home.leaving));
+pub fn mismatches(journals: &FleetJournals, processes: &[WorkloadProcess]) -> Vec<String> {
+    let mut violations = Vec::new();
+    if journals.home.recalling > 0 {
+        violations.push(format!("{} mandates are still being recalled by the home", journals.home.recalling));
     }
     let mut holders: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (node, book) in &books.ledgers {
-        for (replica, (token, phase)) in &book.held {
+    // Each promise that a node holds is committed and has exactly one process group.
+    for (node, ledger) in &journals.ledgers {
+        for (replica, (token, phase)) in &ledger.held {
             holders.entry(replica).or_default().push(node);
             if *phase != HeldPhase::Committed {
-                found.push(format!("{node} holds {replica} under {token} as {phase:?}"));
+                violations.push(format!("{node} holds {replica} under {token} as {phase:?}"));
             }
             let groups: BTreeSet<u32> = processes
                 .iter()
-                .filter(|p| p.guard == book.mark && p.replica == *replica && p.token == token.to_string())
+                .filter(|p| {
+                    p.guard == ledger.guard_id && p.replica == *replica && p.token == token.to_string()
+                })
                 .map(|process| process.group)
                 .collect();
             if groups.len() != 1 {
-                found
+                violations
                     .push(format!("{node} promised {replica} under {token} and runs {} of it", groups.len()));
             }
         }
     }
-    for (replica, (epoch, mandate)) in &books.home.replicas {
+    // Each wanted replica has a mandate that its lead knows, and exactly one node holds it under that
+    // mandate.
+    for (replica, (epoch, mandate)) in &journals.home.replicas {
         let Some((mandate, cluster)) = mandate else {
-            found.push(format!("no cluster has a mandate for {replica}"));
+            violations.push(format!("no cluster has a mandate for {replica}"));
             continue;
         };
-        if books.leads.get(cluster).and_then(|lead| lead.get(replica)) != Some(&(*epoch, *mandate)) {
-            found.push(format!("the lead of {cluster} does not know mandate {} of {replica}", mandate.0));
+        if journals.leads.get(cluster).and_then(|lead| lead.get(replica)) != Some(&(*epoch, *mandate)) {
+            violations
+                .push(format!("the lead of {cluster} does not know mandate {} of {replica}", mandate.0));
         }
-        let keepers = holders.remove(replica.as_str()).unwrap_or_default();
-        let &[keeper] = keepers.as_slice() else {
-            found.push(format!("{replica} is promised by {keepers:?}, expected by one node of {cluster}"));
+        let holding_nodes = holders.remove(replica.as_str()).unwrap_or_default();
+        let &[holder] = holding_nodes.as_slice() else {
+            violations.push(format!(
+                "{replica} is promised by {holding_nodes:?}, expected by one node of {cluster}"
+            ));
             continue;
         };
-        let held = books.ledgers.get(keeper).and_then(|book| Some((book, book.held.get(replica)?)));
-        if !held.is_some_and(|(book, (token, _))| {
-            book.cluster == *cluster && token.mandate == *mandate && token.epoch == *epoch
+        let held = journals.ledgers.get(holder).and_then(|ledger| Some((ledger, ledger.held.get(replica)?)));
+        if !held.is_some_and(|(ledger, (token, _))| {
+            ledger.cluster == *cluster && token.mandate == *mandate && token.epoch == *epoch
         }) {
-            found.push(format!(
-                "{keeper} promised {replica} under another mandate than {} of {cluster}",
+            violations.push(format!(
+                "{holder} promised {replica} under another mandate than {} of {cluster}",
                 mandate.0
             ));
         }
     }
-    found.extend(
+    // The loop above removed the wanted replicas from `holders`.
+    violations.extend(
         holders.keys().map(|replica| format!("{replica} is promised, and the home does not want it")),
     );
-    for (cluster, mandates) in &books.leads {
+    // Each mandate at a lead is one that the home gave to that cluster.
+    for (cluster, mandates) in &journals.leads {
         for replica in mandates.keys() {
-            let wanted = books.home.replicas.get(replica).and_then(|(_, mandate)| mandate.as_ref());
-            if wanted.is_none_or(|(_, given)| given != cluster) {
-                found.push(format!(
+            let wanted = journals.home.replicas.get(replica).and_then(|(_, mandate)| mandate.as_ref());
+            if wanted.is_none_or(|(_, mandated_cluster)| mandated_cluster != cluster) {
+                violations.push(format!(
                     "the lead of {cluster} keeps a mandate for {replica} that the home did not give"
                 ));
             }
         }
     }
+    // Each process runs under the token that its node holds.
     for process in processes {
-        let book = books.node_of(&process.guard).and_then(|(_, book)| book.held.get(&process.replica));
-        if book.is_none_or(|(token, _)| token.to_string() != process.token) {
-            found.push(format!(
+        let promised =
+            journals.node_of(&process.guard).and_then(|(_, ledger)| ledger.held.get(&process.replica));
+        if promised.is_none_or(|(token, _)| token.to_string() != process.token) {
+            violations.push(format!(
                 "process {} of {} under {} belongs to nothing that is promised",
                 process.pid, process.replica, process.token
             ));
         }
     }
-    found
+    violations
 }

@@ -72,16 +72,15 @@ impl TestError {
         move |source| Self::File { path: path.to_owned(), source }
     }
 
-    /// Returns `Ok` if `found` lists no violations. Otherwise records them, which fails the story without a
-    /// rerun.
+    /// Returns `Ok` if `violations` is empty. Otherwise records them, which fails the story without a rerun.
     ///
     /// # Errors
     /// [`TestError::Accounts`] otherwise.
-    pub fn unless_empty(found: Vec<String>) -> Result<(), Self> {
-        if found.is_empty() {
+    pub fn from_violations(violations: Vec<String>) -> Result<(), Self> {
+        if violations.is_empty() {
             return Ok(());
         }
-        record_violation(format!("the accounts do not balance: {found:#?}"));
-        Err(Self::Accounts(found))
+        record_violation(format!("the accounts do not balance: {violations:#?}"));
+        Err(Self::Accounts(violations))
     }
 }

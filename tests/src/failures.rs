@@ -9,7 +9,7 @@ fn docs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
 }
 
-/// Text and target of each link.
+/// Returns the text and target of each Markdown link.
 fn links(text: &str) -> Vec<(&str, &str)> {
     let pieces: Vec<&str> = text.split("](").collect();
     pieces
@@ -25,11 +25,12 @@ fn links(text: &str) -> Vec<(&str, &str)> {
 /// Returns `true` if `source` defines a test called `name`.
 fn has_test(source: &str, name: &str) -> bool {
     let lines: Vec<&str> = source.lines().map(str::trim).collect();
-    let is_it = |line: &str| {
+    let defines_function = |line: &str| {
         let rest = line.strip_prefix("async ").unwrap_or(line).strip_prefix("fn ");
         rest.and_then(|rest| rest.strip_prefix(name)).is_some_and(|rest| rest.starts_with('('))
     };
-    lines.windows(2).any(|pair| is_it(pair[1]) && pair[0].starts_with("#[") && pair[0].contains("test"))
+    // An ordinary test is a function below a test attribute.
+    lines.windows(2).any(|pair| defines_function(pair[1]) && pair[0].starts_with("#[") && pair[0].contains("test"))
         // Stories are listed in the table of their module.
         || lines.concat().contains(&format!("story!({name},"))
         // Macro-generated tests are listed as `name: "target"`.
@@ -38,36 +39,39 @@ fn has_test(source: &str, name: &str) -> bool {
 
 /// Returns the problems found in a page.
 fn problems(page: &str) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut errors = Vec::new();
     let rows = page.lines().filter(|line| line.starts_with('|') && !line.starts_with("|---"));
+    // Skip the header rows.
     for row in rows.filter(|row| !row.starts_with("| What fails |")) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         if cells.len() != COLUMNS {
-            found.push(format!("{row:?} has {} columns", cells.len()));
+            errors.push(format!("{row:?} has {} columns", cells.len()));
             continue;
         }
         let tests: Vec<_> =
             links(cells[3]).into_iter().filter(|(_, target)| target.ends_with(".rs")).collect();
         if tests.is_empty() {
-            found.push(format!("{:?} names no test", cells[0]));
+            errors.push(format!("{:?} names no test", cells[0]));
         }
+        // The second column must say whether the system keeps working.
         if !["✅", "🟨", "❌", "as above"].iter().any(|mark| cells[1].contains(mark)) {
-            found.push(format!("{:?} does not say what goes on", cells[0]));
+            errors.push(format!("{:?} does not say what goes on", cells[0]));
         }
         for (name, target) in tests {
             match fs::read_to_string(docs().join(target)) {
                 Ok(source) if has_test(&source, name) => {}
-                Ok(_) => found.push(format!("{:?}: {target} has no test {name}", cells[0])),
-                Err(error) => found.push(format!("{:?}: {target}: {error}", cells[0])),
+                Ok(_) => errors.push(format!("{:?}: {target} has no test {name}", cells[0])),
+                Err(error) => errors.push(format!("{:?}: {target}: {error}", cells[0])),
             }
         }
     }
+    // All other links must point to existing files.
     for (_, target) in links(page).into_iter().filter(|(_, target)| !target.ends_with(".rs")) {
         if !docs().join(target).exists() {
-            found.push(format!("{target} does not exist"));
+            errors.push(format!("{target} does not exist"));
         }
     }
-    found
+    errors
 }
 
 #[test]
@@ -79,10 +83,10 @@ fn failures_each_name_tests_that_exist() {
 }
 
 #[test]
-fn failures_without_a_test_or_with_one_that_is_gone_are_found() {
+fn failures_page_check_finds_bad_rows_and_links() {
     let good = "| x | ✅ y | – | [failures_each_name_tests_that_exist](../tests/src/failures.rs) |";
     assert_eq!(problems(good), Vec::<String>::new());
-    for (wrong, why) in [
+    for (bad_row, expected) in [
         ("| x | ✅ y | – | – |", "names no test"),
         ("| x | y | – | [failures_each_name_tests_that_exist](../tests/src/failures.rs) |", "what goes on"),
         ("| x | ✅ y | – | [failures_each](../tests/src/failures.rs) |", "has no test failures_each"),
@@ -91,7 +95,7 @@ fn failures_without_a_test_or_with_one_that_is_gone_are_found() {
         ("| x | ✅ y | – |", "columns"),
         ("[a](gone.md)", "does not exist"),
     ] {
-        let told = problems(wrong).join("; ");
-        assert!(told.contains(why), "{wrong}: {told}");
+        let reported = problems(bad_row).join("; ");
+        assert!(reported.contains(expected), "{bad_row}: {reported}");
     }
 }

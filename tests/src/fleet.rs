@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::accounts::{audit, mismatches};
 use crate::story::is_story;
-use crate::{FleetJournals, Lease, TestError, host, mentioning, until, workloads};
+use crate::{FleetJournals, Lease, TestError, host, processes_mentioning, until, workloads};
 
 /// Environment variable with the path of the program under test.
 pub(crate) const PROGRAM_VARIABLE: &str = "CODECO_PROGRAM";
@@ -99,14 +99,15 @@ impl Fleet {
         let began = Instant::now();
         local.start_hub()?;
         local.wait_hub()?;
+        // The hub's startup time serves as a measure of the machine's speed.
         let lease = shape.lease.scaled(began.elapsed());
         println!("hub ready after {:?}: leases of {lease:?}", began.elapsed());
-        for at in 0..local.agents().len() {
-            local.add_agent_args(at, ["--lease-ms".to_owned(), lease.as_millis().to_string()]);
-            local.start_agent(at)?;
+        for agent in 0..local.agents().len() {
+            local.add_agent_args(agent, ["--lease-ms".to_owned(), lease.as_millis().to_string()]);
+            local.start_agent(agent)?;
         }
-        for at in 0..local.agents().len() {
-            local.wait_agent(at)?;
+        for agent in 0..local.agents().len() {
+            local.wait_agent(agent)?;
         }
         let mut fleet = Self {
             api: api(&local)?,
@@ -132,9 +133,9 @@ impl Fleet {
         self.until(&format!("every cluster has {wanted} voters"), |fleet| {
             let clusters: Vec<ClusterView> = fleet.get("clusters").map_err(|e| e.to_string())?;
             let voters = |cluster: &ClusterView| cluster.electorate.as_ref().map_or(0, |e| e.voters.len());
-            let all = clusters.iter().filter(|cluster| voters(cluster) == wanted).count();
+            let complete = clusters.iter().filter(|cluster| voters(cluster) == wanted).count();
             let counts: Vec<usize> = clusters.iter().map(voters).collect();
-            if u32::try_from(all) == Ok(shape.clusters) { Ok(()) } else { Err(format!("{counts:?}")) }
+            if u32::try_from(complete) == Ok(shape.clusters) { Ok(()) } else { Err(format!("{counts:?}")) }
         })
     }
 
@@ -206,6 +207,7 @@ impl Fleet {
     /// [`TestError::Command`].
     pub fn codeco_at(&self, agent: usize, arguments: &[&str]) -> Result<String, TestError> {
         let api = format!("https://{}", self.local.agents()[agent].api());
+        // Nothing listens on the discard port, so the command falls back to the agent.
         self.codeco_via("https://127.0.0.1:9", &[api], arguments)
     }
 
@@ -217,6 +219,7 @@ impl Fleet {
         self.codeco_via(&self.local.access()?.server, &[], arguments)
     }
 
+    /// Runs `codeco` with a context that knows only `server` and `members`.
     fn codeco_via(&self, server: &str, members: &[String], arguments: &[&str]) -> Result<String, TestError> {
         let access = self.local.access()?;
         let context = serde_json::json!({
@@ -232,8 +235,8 @@ impl Fleet {
         let output = command.env("CODECO_CONFIG", &path).stdin(Stdio::null()).output();
         let output = output.map_err(|e| failed(e.to_string()))?;
         if !output.status.success() {
-            let printed = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            return Err(failed(format!("{}: {printed}", output.status)));
+            let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            return Err(failed(format!("{}: {stderr}", output.status)));
         }
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
@@ -271,8 +274,8 @@ impl Fleet {
         self.until("every ready replica's process is known", |fleet| {
             let mut replicas = fleet.replicas().map_err(|e| e.to_string())?;
             replicas.retain(|replica| replica.ready);
-            let known = replicas.iter().all(|replica| replica.pid.is_some());
-            if known { Ok(replicas) } else { Err(format!("{replicas:#?}")) }
+            let has_all_pids = replicas.iter().all(|replica| replica.pid.is_some());
+            if has_all_pids { Ok(replicas) } else { Err(format!("{replicas:#?}")) }
         })
     }
 
@@ -285,8 +288,8 @@ impl Fleet {
             let text = fleet.codeco(&["plan", "-f", file, "-o", "json"]).map_err(|e| e.to_string())?;
             let mut plans: Vec<PlanView> = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
             let plan = plans.pop().filter(|_| plans.is_empty()).ok_or("not one plan")?;
-            let late = plan.warnings.iter().any(|warning| warning.contains("did not bid in time"));
-            if late { Err(text) } else { Ok(plan) }
+            let has_late_bid = plan.warnings.iter().any(|warning| warning.contains("did not bid in time"));
+            if has_late_bid { Err(text) } else { Ok(plan) }
         })
     }
 
@@ -317,7 +320,7 @@ impl Fleet {
         what: &str,
         mut poll: impl FnMut(&Self) -> Result<T, String>,
     ) -> Result<T, TestError> {
-        until(what, || poll(self)).map_err(|trouble| match trouble {
+        until(what, || poll(self)).map_err(|error| match error {
             TestError::Timeout { what, seconds, last, .. } => {
                 TestError::Timeout { what, seconds, last, logs: self.logs() }
             }
@@ -334,22 +337,24 @@ impl Fleet {
     pub fn settle(&self, wanted: &[(String, u32)]) -> Result<FleetJournals, TestError> {
         self.until("every application is ready", |fleet| {
             let apps = fleet.apps().map_err(|e| e.to_string())?;
-            let mut found: Vec<(String, u32)> = apps
+            let mut ready: Vec<(String, u32)> = apps
                 .iter()
                 .map(|app| (app.name.to_string(), app.replicas_ready.min(app.replicas_wanted)))
                 .collect();
-            found.sort();
-            let settled = found == wanted && apps.iter().all(|a| a.generation == a.observed_generation);
-            if settled { Ok(()) } else { Err(format!("{found:?} ready, expected {wanted:?}")) }
+            ready.sort();
+            let settled = ready == wanted && apps.iter().all(|a| a.generation == a.observed_generation);
+            if settled { Ok(()) } else { Err(format!("{ready:?} ready, expected {wanted:?}")) }
         })?;
+        // The outer `Err` means "poll again". The inner one is a safety violation, which ends the wait at
+        // once.
         self.until("the accounts balance", |fleet| {
-            let (books, found) = audit(fleet.state()).map_err(|e| e.to_string())?;
-            if let Err(trouble) = TestError::unless_empty(found) {
-                return Ok(Err(trouble));
+            let (journals, violations) = audit(fleet.state()).map_err(|e| e.to_string())?;
+            if let Err(error) = TestError::from_violations(violations) {
+                return Ok(Err(error));
             }
-            let processes = workloads(|mark| books.node_of(mark).is_some());
-            let found = mismatches(&books, &processes);
-            if found.is_empty() { Ok(Ok(books)) } else { Err(found.join("\n  ")) }
+            let processes = workloads(|guard_id| journals.node_of(guard_id).is_some());
+            let remaining = mismatches(&journals, &processes);
+            if remaining.is_empty() { Ok(Ok(journals)) } else { Err(remaining.join("\n  ")) }
         })?
     }
 
@@ -372,8 +377,12 @@ impl Fleet {
     #[must_use]
     pub fn guards(&self) -> Vec<u32> {
         let agents = self.state.join("agents").display().to_string();
-        let of_guard = |line: &str| line.contains("/guard ");
-        mentioning(&agents).into_iter().filter(|(_, line)| of_guard(line)).map(|(pid, _)| pid).collect()
+        let is_guard = |line: &str| line.contains("/guard ");
+        processes_mentioning(&agents)
+            .into_iter()
+            .filter(|(_, line)| is_guard(line))
+            .map(|(pid, _)| pid)
+            .collect()
     }
 
     /// Kills all guards. The kernel then kills their workloads.
@@ -385,7 +394,7 @@ impl Fleet {
         guards.iter().copied().for_each(kill);
         self.until("the guards are gone", |fleet| {
             let left = fleet.guards();
-            if left.is_empty() { Ok(()) } else { Err(format!("{left:?} are there")) }
+            if left.is_empty() { Ok(()) } else { Err(format!("{left:?} still run")) }
         })
     }
 
@@ -395,13 +404,15 @@ impl Fleet {
     /// [`TestError`]: the journals cannot be read.
     pub fn stop(&mut self) -> Result<Vec<String>, TestError> {
         let killed = self.local.stop();
-        let books = FleetJournals::read(&self.state)?;
-        let mut left: Vec<String> =
+        let journals = FleetJournals::read(&self.state)?;
+        let mut leftovers: Vec<String> =
             killed.iter().map(|name| format!("{name} did not stop in time")).collect();
-        left.extend(mentioning(&self.state.display().to_string()).into_iter().map(|(_, line)| line));
-        let workloads = workloads(|mark| books.node_of(mark).is_some());
-        left.extend(workloads.into_iter().map(|process| format!("{process:?}")));
-        Ok(left)
+        leftovers.extend(
+            processes_mentioning(&self.state.display().to_string()).into_iter().map(|(_, line)| line),
+        );
+        let workloads = workloads(|guard_id| journals.node_of(guard_id).is_some());
+        leftovers.extend(workloads.into_iter().map(|process| format!("{process:?}")));
+        Ok(leftovers)
     }
 }
 
@@ -410,14 +421,16 @@ impl Drop for Fleet {
     /// running.
     fn drop(&mut self) {
         self.local.stop();
-        let marks = FleetJournals::read(&self.state).map(|books| {
-            let marks = books.ledgers.into_values().map(|book| book.mark);
-            marks.collect::<Vec<_>>()
+        let guard_ids = FleetJournals::read(&self.state).map(|journals| {
+            let guard_ids = journals.ledgers.into_values().map(|ledger| ledger.guard_id);
+            guard_ids.collect::<Vec<_>>()
         });
         for pid in self.guards() {
             kill(pid);
         }
-        for process in workloads(|mark| marks.as_ref().is_ok_and(|marks| marks.iter().any(|m| m == mark))) {
+        for process in workloads(|guard_id| {
+            guard_ids.as_ref().is_ok_and(|guard_ids| guard_ids.iter().any(|m| m == guard_id))
+        }) {
             kill(process.pid);
         }
     }

@@ -51,11 +51,11 @@ spec:
 
 /// One line of the history: the start or end of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub struct HistoryEntry {
     /// Time in hundredths of a second since boot.
     pub at: u64,
     /// True for a start, false for an end.
-    pub begins: bool,
+    pub is_start: bool,
     /// The copy's service.
     pub service: String,
     /// The copy's replica index.
@@ -68,45 +68,48 @@ pub struct Line {
 ///
 /// # Errors
 /// If the file cannot be read.
-pub fn history(path: &Path) -> Result<Vec<Line>, TestError> {
+pub fn history(path: &Path) -> Result<Vec<HistoryEntry>, TestError> {
     let text =
         fs::read_to_string(path).map_err(|source| TestError::File { path: path.to_owned(), source })?;
-    Ok(text.lines().filter_map(line).collect())
+    Ok(text.lines().filter_map(parse_entry).collect())
 }
 
-fn line(text: &str) -> Option<Line> {
+fn parse_entry(text: &str) -> Option<HistoryEntry> {
     let words: Vec<&str> = text.split(' ').collect();
-    let [at, what, service, index, version] = words[..] else { return None };
-    Some(Line {
+    let [at, event, service, index, version] = words[..] else { return None };
+    Some(HistoryEntry {
         at: at.parse().ok()?,
-        begins: what == "begins",
+        is_start: event == "begins",
         service: service.to_owned(),
         index: index.parse().ok()?,
         version: version.parse().ok()?,
     })
 }
 
-/// Returns the minimum number of replicas of a service that ran after all three had started, and the maximum
-/// number of simultaneous copies of one replica. Events within one clock tick are ordered so that they cause
-/// no violation.
+/// Returns two numbers for a service: the fewest replicas that ran after all three had started, and the most
+/// simultaneous copies of one replica. The order of events within one clock tick is unknown, so each number
+/// assumes the order that causes no violation.
 #[must_use]
-pub fn extremes(lines: &[Line], service: &str) -> (usize, i32) {
-    let mut lines: Vec<&Line> = lines.iter().filter(|line| line.service == service).collect();
-    lines.sort_by_key(|line| (line.at, !line.begins));
-    let (mut there, mut complete, mut fewest) = (BTreeMap::<u32, i32>::new(), false, usize::MAX);
-    for Line { begins, index, .. } in &lines {
-        *there.entry(*index).or_default() += if *begins { 1 } else { -1 };
-        let present = there.values().filter(|count| **count > 0).count();
-        complete |= present == 3;
-        if complete {
+pub fn extremes(lines: &[HistoryEntry], service: &str) -> (usize, i32) {
+    let mut lines: Vec<&HistoryEntry> = lines.iter().filter(|line| line.service == service).collect();
+    // For the minimum, starts come before ends within a tick.
+    lines.sort_by_key(|line| (line.at, !line.is_start));
+    let (mut copies_by_index, mut have_all_started, mut fewest) =
+        (BTreeMap::<u32, i32>::new(), false, usize::MAX);
+    for HistoryEntry { is_start: begins, index, .. } in &lines {
+        *copies_by_index.entry(*index).or_default() += if *begins { 1 } else { -1 };
+        let present = copies_by_index.values().filter(|count| **count > 0).count();
+        have_all_started |= present == 3;
+        if have_all_started {
             fewest = fewest.min(present);
         }
     }
-    lines.sort_by_key(|line| (line.at, line.begins));
-    let (mut there, mut most) = (BTreeMap::<u32, i32>::new(), 0);
-    for Line { begins, index, .. } in &lines {
-        *there.entry(*index).or_default() += if *begins { 1 } else { -1 };
-        most = most.max(there.values().copied().max().unwrap_or(0));
+    // For the maximum, ends come before starts.
+    lines.sort_by_key(|line| (line.at, line.is_start));
+    let (mut copies_by_index, mut most) = (BTreeMap::<u32, i32>::new(), 0);
+    for HistoryEntry { is_start: begins, index, .. } in &lines {
+        *copies_by_index.entry(*index).or_default() += if *begins { 1 } else { -1 };
+        most = most.max(copies_by_index.values().copied().max().unwrap_or(0));
     }
     (fewest, most)
 }

@@ -1,4 +1,4 @@
-//! The persisted state of a fleet's members, read from copies of their journals.
+//! The persisted state of a fleet's members, read from temporary clones of their journal files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -34,8 +34,8 @@ pub struct Promise {
 pub struct LedgerJournal {
     /// Cluster of the node.
     pub cluster: String,
-    /// Id that its guard marks processes with; empty until the guard has first run.
-    pub mark: String,
+    /// The id with which the node's guard marks its processes; empty until the guard has first run.
+    pub guard_id: String,
     /// All records.
     pub records: Vec<LedgerRecord>,
     /// The replicas that the node holds, as the product's own recovery code computes them.
@@ -48,7 +48,7 @@ pub struct HomeJournals {
     /// By replica: the home's epoch, and the mandate with the cluster that holds it.
     pub replicas: BTreeMap<String, (Epoch, Option<(MandateId, String)>)>,
     /// Number of mandates that are being recalled.
-    pub leaving: usize,
+    pub recalling: usize,
     /// By replica: the number of keepers whose backup contains a mandate for it.
     pub backups: BTreeMap<String, usize>,
 }
@@ -70,7 +70,7 @@ impl LedgerJournal {
     /// # Errors
     /// [`TestError`]: the journal is corrupt.
     pub fn read(folder: &Path, cluster: String) -> Result<Self, TestError> {
-        ledger(folder, cluster)
+        read_ledger(folder, cluster)
     }
 
     /// All promises ever committed.
@@ -105,13 +105,13 @@ impl FleetJournals {
     /// [`TestError`]: a journal is missing or corrupt.
     pub fn read(state: &Path) -> Result<Self, TestError> {
         let (mut ledgers, mut leads) = (BTreeMap::new(), BTreeMap::new());
-        let mut book = HomeJournals::default();
+        let mut homes = HomeJournals::default();
         // A hub that lost its disk has no journal until it has something to record.
         let hub = state.join("hub").join("home.journal");
         if hub.exists() {
-            note_home(&read_copy(&hub)?, &mut book);
+            merge_home(&read_clone(&hub)?, &mut homes);
         }
-        let mut furthest: BTreeMap<String, Position> = BTreeMap::new();
+        let mut latest_positions: BTreeMap<String, Position> = BTreeMap::new();
         let agents = state.join("agents");
         for entry in fs::read_dir(&agents).map_err(TestError::file(&agents))? {
             let folder = entry.map_err(TestError::file(&agents))?.path();
@@ -119,44 +119,48 @@ impl FleetJournals {
             let cluster = name.rsplit_once("-node-").map_or(name.as_str(), |(cluster, _)| cluster).to_owned();
             let election = folder.join("election.journal");
             if election.exists() {
-                let records: Vec<ElectionRecord> = read_copy(&election)?;
-                let written = RecoveredJournal::read(&records)
+                let records: Vec<ElectionRecord> = read_clone(&election)?;
+                let recovered = RecoveredJournal::read(&records)
                     .map_err(|e| TestError::Accounts(vec![format!("{name}: {e}")]))?;
                 // The member with the latest log position is or was the lead.
-                let known = furthest.entry(cluster.clone()).or_default();
-                if written.last >= *known {
-                    *known = written.last;
-                    leads.insert(cluster.clone(), lead_mandates(&written.records));
+                let latest = latest_positions.entry(cluster.clone()).or_default();
+                if recovered.last >= *latest {
+                    *latest = recovered.last;
+                    leads.insert(cluster.clone(), lead_mandates(&recovered.records));
                 }
             }
             let home = folder.join("home.journal");
             if home.exists() {
-                note_home(&read_copy(&home)?, &mut book);
+                merge_home(&read_clone(&home)?, &mut homes);
             }
-            ledgers.insert(name, ledger(&folder, cluster)?);
+            ledgers.insert(name, read_ledger(&folder, cluster)?);
         }
-        Ok(Self { ledgers, leads, home: book })
+        Ok(Self { ledgers, leads, home: homes })
     }
 
-    /// The node whose guard has this mark.
+    /// Returns the name and ledger of the node whose guard has this id.
     #[must_use]
-    pub fn node_of(&self, mark: &str) -> Option<(&str, &LedgerJournal)> {
-        self.ledgers.iter().find(|(_, book)| book.mark == mark).map(|(name, book)| (name.as_str(), book))
+    pub fn node_of(&self, guard_id: &str) -> Option<(&str, &LedgerJournal)> {
+        self.ledgers
+            .iter()
+            .find(|(_, ledger)| ledger.guard_id == guard_id)
+            .map(|(name, ledger)| (name.as_str(), ledger))
     }
 }
 
-/// Reads a copy of a journal, because opening a journal truncates a torn tail.
-fn read_copy<R: WireMessage>(path: &Path) -> Result<Vec<R>, TestError> {
+/// Reads a clone of a journal file, because opening a journal truncates a torn tail.
+fn read_clone<R: WireMessage>(path: &Path) -> Result<Vec<R>, TestError> {
     let folder = tempfile::tempdir().map_err(TestError::file(path))?;
-    let to = folder.path().join("journal");
-    fs::copy(path, &to).map_err(TestError::file(path))?;
-    Ok(Journal::open(&to, WRITER)?.records)
+    let clone = folder.path().join("journal");
+    fs::copy(path, &clone).map_err(TestError::file(path))?;
+    Ok(Journal::open(&clone, WRITER)?.records)
 }
 
-fn ledger(folder: &Path, cluster: String) -> Result<LedgerJournal, TestError> {
+fn read_ledger(folder: &Path, cluster: String) -> Result<LedgerJournal, TestError> {
     let path = folder.join("ledger.journal");
-    let records: Vec<LedgerRecord> = if path.exists() { read_copy(&path)? } else { Vec::new() };
+    let records: Vec<LedgerRecord> = if path.exists() { read_clone(&path)? } else { Vec::new() };
     let name = NodeName::new("books").map_err(|e| TestError::Accounts(vec![e.to_string()]))?;
+    // Only the recovered promises are used, so the configuration consists of placeholders.
     let config = LedgerConfig {
         id: MemberId(0),
         name,
@@ -169,10 +173,11 @@ fn ledger(folder: &Path, cluster: String) -> Result<LedgerJournal, TestError> {
     let (ledger, _) = Ledger::recover(config, &records, Incarnation(0));
     let held = ledger.held_briefs().into_iter();
     let held = held.map(|brief| (replica_label(&brief.replica), (brief.token, brief.phase))).collect();
-    let mark = fs::read_to_string(folder.join("guard").join("guard.id")).unwrap_or_default();
-    Ok(LedgerJournal { cluster, mark: mark.trim().to_owned(), records, held })
+    let guard_id = fs::read_to_string(folder.join("guard").join("guard.id")).unwrap_or_default();
+    Ok(LedgerJournal { cluster, guard_id: guard_id.trim().to_owned(), records, held })
 }
 
+/// Replays a lead's records and returns the mandates that it still holds, by replica.
 fn lead_mandates(records: &[LeadRecord]) -> BTreeMap<String, (Epoch, MandateId)> {
     let mut mandates = BTreeMap::new();
     for record in records {
@@ -192,13 +197,14 @@ fn lead_mandates(records: &[LeadRecord]) -> BTreeMap<String, (Epoch, MandateId)>
     mandates
 }
 
-/// Adds the replicas that one home wants. If two homes claim an application, the later epoch wins.
-fn note_home(records: &[HomeRecord], book: &mut HomeJournals) {
+/// Adds one home's wanted replicas and its backups to `homes`. If two homes claim an application, the later
+/// epoch wins.
+fn merge_home(records: &[HomeRecord], homes: &mut HomeJournals) {
     let home = Home::recover(HomeConfig::new(MemberId(0), 0), records);
-    for (uid, app) in home.backups().filter_map(|(uid, copy)| Some((uid, copy.app(uid)?))) {
+    for (uid, app) in home.backups().filter_map(|(uid, backup)| Some((uid, backup.app(uid)?))) {
         for ((service, index), _) in app.replicas.iter().filter(|(_, entry)| entry.mandate.is_some()) {
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
-            *book.backups.entry(replica_label(&replica)).or_default() += 1;
+            *homes.backups.entry(replica_label(&replica)).or_default() += 1;
         }
     }
     for (uid, app) in home.apps() {
@@ -207,13 +213,13 @@ fn note_home(records: &[HomeRecord], book: &mut HomeJournals) {
             let mandate = entry.mandate.as_ref();
             if !app.wants(service, *index) || mandate.is_some_and(|mandate| mandate.recalling) {
                 // An unwanted replica keeps an entry, so that its last mandate number is never reused.
-                book.leaving += usize::from(mandate.is_some());
+                homes.recalling += usize::from(mandate.is_some());
                 continue;
             }
             let mandate = mandate.map(|mandate| (mandate.id, mandate.cluster.to_string()));
             let label = replica_label(&replica);
-            if book.replicas.get(&label).is_none_or(|(epoch, _)| *epoch <= app.epoch) {
-                book.replicas.insert(label, (app.epoch, mandate));
+            if homes.replicas.get(&label).is_none_or(|(epoch, _)| *epoch <= app.epoch) {
+                homes.replicas.insert(label, (app.epoch, mandate));
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::TestError;
 #[derive(Debug)]
 pub struct FakeKepler {
     address: SocketAddr,
-    ended: Arc<AtomicBool>,
+    should_stop: Arc<AtomicBool>,
     server: Option<JoinHandle<()>>,
 }
 
@@ -27,18 +27,18 @@ impl FakeKepler {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
         let failed = TestError::file(std::path::Path::new("a port of Kepler"));
         let address = listener.local_addr().map_err(failed)?;
-        let ended = Arc::new(AtomicBool::new(false));
-        let until = Arc::clone(&ended);
+        let should_stop = Arc::new(AtomicBool::new(false));
+        let stop_flag = Arc::clone(&should_stop);
         let server = std::thread::spawn(move || {
             for stream in listener.incoming().filter_map(Result::ok) {
-                if until.load(Ordering::Relaxed) {
+                if stop_flag.load(Ordering::Relaxed) {
                     return;
                 }
                 // The client may have disconnected.
                 let _ = answer(&stream, &metrics());
             }
         });
-        Ok(Self { address, ended, server: Some(server) })
+        Ok(Self { address, should_stop, server: Some(server) })
     }
 
     /// Starts a server for a node that draws `watts` at full load and a quarter of that when idle, all in the
@@ -67,15 +67,18 @@ impl FakeKepler {
 /// Mean busy seconds per CPU since boot, from `/proc/stat`; see proc(5).
 fn busy_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+    // The first `cpu` line is the sum over all CPUs.
     let processors = stat.lines().filter(|line| line.starts_with("cpu")).skip(1).map(|_| 1.0).sum::<f64>();
     let fields = stat.split_whitespace().skip(1).take(8).enumerate();
     // Skip idle and iowait, which may decrease.
-    let busy =
-        fields.filter(|(at, _)| ![3, 4].contains(at)).filter_map(|(_, count)| count.parse::<f64>().ok());
+    let busy = fields
+        .filter(|(column, _)| ![3, 4].contains(column))
+        .filter_map(|(_, count)| count.parse::<f64>().ok());
     let jiffies_per_second = 100.0;
     busy.sum::<f64>() / jiffies_per_second / processors.max(1.0)
 }
 
+/// Reads the request head, ignores it, and replies with `text`.
 fn answer(mut stream: &TcpStream, text: &str) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream).lines();
     while lines.next().transpose()?.is_some_and(|line| !line.is_empty()) {}
@@ -88,7 +91,7 @@ fn answer(mut stream: &TcpStream, text: &str) -> std::io::Result<()> {
 
 impl Drop for FakeKepler {
     fn drop(&mut self) {
-        self.ended.store(true, Ordering::Relaxed);
+        self.should_stop.store(true, Ordering::Relaxed);
         // Connect to wake the server thread; a failure means that it has already exited.
         let _ = TcpStream::connect(self.address);
         if let Some(server) = self.server.take() {

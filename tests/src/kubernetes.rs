@@ -11,7 +11,7 @@ use crate::fleet::folder;
 /// If they cannot be built.
 #[must_use]
 pub fn kubernetes() -> Tools {
-    Tools::find_or_build(&mut |what| eprintln!("{what}")).expect("Kubernetes' programs")
+    Tools::find_or_build(&mut |progress| eprintln!("{progress}")).expect("Kubernetes' programs")
 }
 
 /// Starts a cluster with the application CRD installed.
@@ -22,6 +22,6 @@ pub fn kubernetes() -> Tools {
 pub fn cluster() -> (TempDir, Cluster) {
     let folder = folder("codeco-kubernetes-").expect("a folder");
     let cluster = Cluster::start(&kubernetes(), folder.path(), "test").expect("a cluster");
-    cluster.install_crds().expect("a cluster that knows applications");
+    cluster.install_crds().expect("the CRDs are installed");
     (folder, cluster)
 }

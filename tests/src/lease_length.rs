@@ -20,12 +20,12 @@ impl Lease {
     /// Returns the lease length on a machine where a hub took `hub_ready` to start.
     #[must_use]
     pub fn scaled(self, hub_ready: Duration) -> Duration {
-        let pace = (hub_ready.as_secs_f64() / REFERENCE.as_secs_f64()).clamp(1.0, SLOWEST);
-        let quiet = match self {
+        let slowdown = (hub_ready.as_secs_f64() / REFERENCE.as_secs_f64()).clamp(1.0, SLOWEST);
+        let base_length = match self {
             Self::Long => Duration::from_secs(12),
             Self::Short => Duration::from_secs(5),
         };
-        quiet.mul_f64(pace)
+        base_length.mul_f64(slowdown)
     }
 }
 
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lease_follows_the_pace_within_bounds() {
+    fn lease_scales_with_slowdown_within_bounds() {
         assert_eq!(Lease::Short.scaled(Duration::from_millis(5)), Duration::from_secs(5));
         assert_eq!(Lease::Short.scaled(REFERENCE * 3), Duration::from_secs(15));
         assert_eq!(Lease::Long.scaled(Duration::from_secs(60)), Duration::from_secs(72));

@@ -37,7 +37,7 @@ pub use manifest::{FENCED, app};
 pub use needs::{CONTAINERS, FAKETIME, KUBERNETES, NETWORKS, PROMETHEUS};
 pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};
-pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, mentioning, workloads};
+pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, processes_mentioning, workloads};
 pub use real_node::{Containers, IMAGE, RealNode};
 pub use story::{Story, host, never};
 pub use watch::{Watch, WatchReport};

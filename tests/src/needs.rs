@@ -9,12 +9,13 @@ use crate::real_node::missing_for_containers;
 use crate::story::Need;
 
 /// Network namespaces with packet filters, queues and TUN devices.
-pub static NETWORKS: Need = Need::of(missing);
+pub static NETWORKS: Need = Need::without_preparation(missing);
 
 /// Network namespaces, and libfaketime to give a process its own wall clock.
-pub static FAKETIME: Need = Need::of(|| {
-    let lacks = || faketime().is_none().then(|| "libfaketime: apt-get install libfaketime".to_owned());
-    missing().or_else(lacks)
+pub static FAKETIME: Need = Need::without_preparation(|| {
+    let missing_faketime =
+        || faketime().is_none().then(|| "libfaketime: apt-get install libfaketime".to_owned());
+    missing().or_else(missing_faketime)
 });
 
 /// The Kubernetes binaries.
@@ -25,17 +26,17 @@ pub static CONTAINERS: Need =
     Need { missing: || Tools::missing().or_else(missing_for_containers), prepare: build };
 
 /// Prometheus and promtool.
-pub static PROMETHEUS: Need = Need::of(|| {
-    let is_there = |program| {
-        let mut asked = Command::new(program);
-        asked.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-        asked.status().is_ok_and(|status| status.success())
+pub static PROMETHEUS: Need = Need::without_preparation(|| {
+    let is_installed = |program| {
+        let mut command = Command::new(program);
+        command.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
+        command.status().is_ok_and(|status| status.success())
     };
-    let there = ["prometheus", "promtool"].into_iter().all(is_there);
-    (!there).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
+    let are_installed = ["prometheus", "promtool"].into_iter().all(is_installed);
+    (!are_installed).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
 });
 
 /// Builds the Kubernetes binaries, unless they exist.
 fn build() -> Result<(), String> {
-    Tools::find_or_build(&mut |what| println!("{what}")).map(drop).map_err(|e| e.to_string())
+    Tools::find_or_build(&mut |progress| println!("{progress}")).map(drop).map_err(|e| e.to_string())
 }

@@ -12,12 +12,12 @@ use serde_json::Value;
 use crate::TestError;
 
 /// User agents of programs other than CODECO.
-const OTHERS: [&str; 4] = ["kubectl", "kube-controller-manager", "kube-scheduler", "kwok"];
+const FOREIGN_USER_AGENTS: [&str; 4] = ["kubectl", "kube-controller-manager", "kube-scheduler", "kwok"];
 
 /// The relevant fields of an audit log entry.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Line {
+struct AuditEntry {
     verb: String,
     #[serde(rename = "requestURI")]
     uri: String,
@@ -84,8 +84,9 @@ fn micros(text: &str) -> Option<u64> {
     let (hours, minutes) = (clock.next()?.parse::<u64>().ok()?, clock.next()?.parse::<u64>().ok()?);
     let (seconds, fraction) = clock.next()?.split_once('.')?;
     // Days since the epoch, by Hinnant's algorithm.
-    let (year, shifted) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * shifted + 2) / 5 + day - 719_469;
+    let (year, months_since_march) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
+    let days =
+        year * 365 + year / 4 - year / 100 + year / 400 + (153 * months_since_march + 2) / 5 + day - 719_469;
     let seconds = ((days * 24 + hours) * 60 + minutes) * 60 + seconds.parse::<u64>().ok()?;
     Some(seconds * 1_000_000 + format!("{fraction:0<6}").get(..6)?.parse::<u64>().ok()?)
 }
@@ -97,23 +98,23 @@ impl PodLog {
     /// [`TestError::File`].
     pub fn read(path: &Path) -> Result<Self, TestError> {
         let text = std::fs::read_to_string(path).map_err(TestError::file(path))?;
-        let mut all: Vec<(u64, String, PodEvent)> = text
+        let mut events: Vec<(u64, String, PodEvent)> = text
             .lines()
             .filter(|line| line.contains("\"pods\""))
-            .filter_map(|line| serde_json::from_str::<Line>(line).ok())
+            .filter_map(|line| serde_json::from_str::<AuditEntry>(line).ok())
             .filter_map(|line| {
                 let event = event_of(&line)?;
                 let ObjectRef { namespace, name, .. } = &line.object_ref;
                 Some((micros(&line.stage_timestamp)?, format!("{namespace}/{name}"), event))
             })
             .collect();
-        all.sort_by_key(|(at, ..)| *at);
-        Ok(Self(all))
+        events.sort_by_key(|(at, ..)| *at);
+        Ok(Self(events))
     }
 
     /// Pods whose deletion agents have requested, starting at event index `from`.
     #[must_use]
-    pub fn ended_since(&self, from: usize) -> BTreeSet<String> {
+    pub fn delete_requested_since(&self, from: usize) -> BTreeSet<String> {
         let since = self.0.iter().skip(from);
         since
             .filter(|(.., event)| *event == PodEvent::DeleteRequested)
@@ -121,45 +122,50 @@ impl PodLog {
             .collect()
     }
 
-    /// Finds our pods that did not fit on their node when they were created. Each node has `cpu`. Each
-    /// foreign pod takes `foreign`, and counts once it has been bound for `lag` microseconds.
+    /// Finds our pods that did not fit on their node when they were created. Each node has `capacity`. Each
+    /// foreign pod requests `foreign_request`, and counts once it has been bound for `lag` microseconds.
     #[must_use]
-    pub fn overcommitted(&self, cpu: MilliCpu, foreign: MilliCpu, lag: u64) -> Vec<String> {
+    pub fn overcommitted(&self, capacity: MilliCpu, foreign_request: MilliCpu, lag: u64) -> Vec<String> {
         // By pod: its node, its CPU request and, for a foreign pod, the time of binding.
-        let mut there: BTreeMap<&str, (&str, MilliCpu, Option<u64>)> = BTreeMap::new();
-        let mut found = Vec::new();
-        for (at, pod, event) in &self.0 {
+        let mut live_pods: BTreeMap<&str, (&str, MilliCpu, Option<u64>)> = BTreeMap::new();
+        let mut violations = Vec::new();
+        for (time, pod, event) in &self.0 {
             match event {
                 PodEvent::Created { node, cpu: wanted } => {
-                    there.insert(pod, (node, *wanted, None));
-                    let is_known = |since: &Option<u64>| since.is_none_or(|since| since + lag <= *at);
-                    let known = there.values().filter(|(on, _, since)| on == node && is_known(since));
+                    live_pods.insert(pod, (node, *wanted, None));
+                    let is_known =
+                        |bound_at: &Option<u64>| bound_at.is_none_or(|bound_at| bound_at + lag <= *time);
+                    let known = live_pods
+                        .values()
+                        .filter(|(pod_node, _, bound_at)| pod_node == node && is_known(bound_at));
                     let taken: u64 = known.map(|(_, taken, _)| taken.0).sum();
-                    if taken > cpu.0 {
-                        found.push(format!("{pod} on {node}: {taken}m of {cpu}"));
+                    if taken > capacity.0 {
+                        violations.push(format!("{pod} on {node}: {taken}m of {capacity}"));
                     }
                 }
                 PodEvent::Bound { node } => {
-                    there.insert(pod, (node, foreign, Some(*at)));
+                    live_pods.insert(pod, (node, foreign_request, Some(*time)));
                 }
                 PodEvent::Gone => {
-                    there.remove(pod.as_str());
+                    live_pods.remove(pod.as_str());
                 }
                 PodEvent::DeleteRequested => {}
             }
         }
-        found
+        violations
     }
 }
 
-fn event_of(line: &Line) -> Option<PodEvent> {
-    if !(200..300).contains(&line.response_status.code) || line.object_ref.resource != "pods" {
+/// Maps an audit entry to a pod event. Failed requests and other resources yield `None`.
+fn event_of(entry: &AuditEntry) -> Option<PodEvent> {
+    if !(200..300).contains(&entry.response_status.code) || entry.object_ref.resource != "pods" {
         return None;
     }
-    let is_ours = !OTHERS.iter().any(|other| line.user_agent.starts_with(other));
-    let body = &line.request_object;
-    match (line.verb.as_str(), line.object_ref.subresource.as_str()) {
-        ("patch", "") if line.uri.contains("fieldManager=codeco") && line.response_status.code == 201 => {
+    let is_ours = !FOREIGN_USER_AGENTS.iter().any(|other| entry.user_agent.starts_with(other));
+    let body = &entry.request_object;
+    match (entry.verb.as_str(), entry.object_ref.subresource.as_str()) {
+        // A server-side apply that created the pod.
+        ("patch", "") if entry.uri.contains("fieldManager=codeco") && entry.response_status.code == 201 => {
             let containers = body["spec"]["containers"].as_array()?.iter();
             let cpu = containers.filter_map(|c| c["resources"]["requests"]["cpu"].as_str());
             let cpu = cpu.filter_map(|text| MilliCpu::parse_quantity(text).ok()).map(|cpu| cpu.0).sum();
@@ -169,8 +175,10 @@ fn event_of(line: &Line) -> Option<PodEvent> {
             })
         }
         ("create", "binding") => Some(PodEvent::Bound { node: body["target"]["name"].as_str()?.to_owned() }),
-        ("patch", "status") if line.user_agent.starts_with("kubectl") => Some(PodEvent::Gone),
+        // A story marks the pod as failed, as a kubelet would.
+        ("patch", "status") if entry.user_agent.starts_with("kubectl") => Some(PodEvent::Gone),
         ("delete", "") if is_ours => Some(PodEvent::DeleteRequested),
+        // The final deletion by another program, after the containers have stopped.
         ("delete", "") if body["gracePeriodSeconds"] == 0 => Some(PodEvent::Gone),
         _ => None,
     }
@@ -181,24 +189,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_of_a_log_is_that_of_the_epoch() {
+    fn audit_timestamps_parse_to_epoch_microseconds() {
         assert_eq!(micros("1970-01-02T00:00:01.500000Z"), Some(86_401_500_000));
         assert_eq!(micros("2026-03-01T00:00:00.000001Z"), Some(1_772_323_200_000_001));
         assert_eq!(micros("yesterday"), None);
     }
 
     #[test]
-    fn promise_beyond_what_was_known_to_be_free_is_found_and_one_made_before_is_none() {
-        let made = |node: &str| PodEvent::Created { node: node.into(), cpu: MilliCpu(600) };
+    fn overcommitment_counts_foreign_pods_only_after_the_lag() {
+        let created = |node: &str| PodEvent::Created { node: node.into(), cpu: MilliCpu(600) };
         let bound = PodEvent::Bound { node: "a".into() };
         let log = |events: Vec<(u64, &str, PodEvent)>| {
             PodLog(events.into_iter().map(|(at, pod, event)| (at, pod.to_owned(), event)).collect())
         };
-        let of = |log: &PodLog| log.overcommitted(MilliCpu(1_000), MilliCpu(500), 10).len();
-        assert_eq!(of(&log(vec![(1, "f", bound.clone()), (5, "p", made("a"))])), 0, "nobody knew of it yet");
-        assert_eq!(of(&log(vec![(1, "f", bound.clone()), (50, "p", made("a"))])), 1);
-        assert_eq!(of(&log(vec![(1, "f", bound.clone()), (50, "p", made("b"))])), 0);
-        assert_eq!(of(&log(vec![(1, "f", bound), (2, "f", PodEvent::Gone), (50, "p", made("a"))])), 0);
-        assert_eq!(of(&log(vec![(1, "p", made("a")), (2, "q", made("a"))])), 1);
+        let violations = |log: &PodLog| log.overcommitted(MilliCpu(1_000), MilliCpu(500), 10).len();
+        assert_eq!(
+            violations(&log(vec![(1, "f", bound.clone()), (5, "p", created("a"))])),
+            0,
+            "the foreign pod is not known yet"
+        );
+        assert_eq!(violations(&log(vec![(1, "f", bound.clone()), (50, "p", created("a"))])), 1);
+        assert_eq!(violations(&log(vec![(1, "f", bound.clone()), (50, "p", created("b"))])), 0);
+        assert_eq!(
+            violations(&log(vec![(1, "f", bound), (2, "f", PodEvent::Gone), (50, "p", created("a"))])),
+            0
+        );
+        assert_eq!(violations(&log(vec![(1, "p", created("a")), (2, "q", created("a"))])), 1);
     }
 }

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use crate::TestError;
-use crate::story::check;
+use crate::story::panic_on_violation;
 
 /// Timeout of every wait, sized for a busy machine. It is not an assertion on timing; it only ends a story
 /// that would hang.
@@ -22,12 +22,12 @@ thread_local! {
 
 /// Installs a panic hook that saves panics inside a poll for the timeout message, instead of printing them.
 pub(crate) fn capture_poll_panics() {
-    let usual = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if IN_POLL.get() {
             LAST_PANIC.set(panic.to_string());
         } else {
-            usual(panic);
+            previous_hook(panic);
         }
     }));
 }
@@ -43,18 +43,18 @@ pub(crate) fn capture_poll_panics() {
 pub fn until<T>(what: &str, mut poll: impl FnMut() -> Result<T, String>) -> Result<T, TestError> {
     let began = Instant::now();
     loop {
-        let asked = Instant::now();
-        let outer = IN_POLL.replace(true);
-        let looked = catch_unwind(AssertUnwindSafe(&mut poll));
-        IN_POLL.set(outer);
-        check();
-        match looked.unwrap_or_else(|_| Err(LAST_PANIC.take())) {
+        let poll_start = Instant::now();
+        let was_in_poll = IN_POLL.replace(true);
+        let result = catch_unwind(AssertUnwindSafe(&mut poll));
+        IN_POLL.set(was_in_poll);
+        panic_on_violation();
+        match result.unwrap_or_else(|_| Err(LAST_PANIC.take())) {
             Ok(found) => return Ok(found),
             Err(last) if began.elapsed() > WAIT_TIMEOUT => {
                 let (what, logs) = (what.to_owned(), String::new());
                 return Err(TestError::Timeout { what, seconds: WAIT_TIMEOUT.as_secs(), last, logs });
             }
-            Err(_) => std::thread::sleep((asked.elapsed() * 2).clamp(PAUSE_MIN, PAUSE_MAX)),
+            Err(_) => std::thread::sleep((poll_start.elapsed() * 2).clamp(PAUSE_MIN, PAUSE_MAX)),
         }
     }
 }
@@ -64,13 +64,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn look_that_panics_is_taken_again() {
+    fn poll_that_panics_is_retried() {
         capture_poll_panics();
-        let mut looks = 0;
-        let found = until("the third look", || {
-            looks += 1;
-            assert!(looks > 1, "too early");
-            if looks > 2 { Ok(looks) } else { Err("early".into()) }
+        let mut polls = 0;
+        let found = until("the third poll", || {
+            polls += 1;
+            assert!(polls > 1, "too early");
+            if polls > 2 { Ok(polls) } else { Err("early".into()) }
         });
         assert_eq!(found.unwrap(), 3);
     }

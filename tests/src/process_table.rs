@@ -30,7 +30,7 @@ pub fn workloads(ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
 /// read again.
 #[derive(Debug, Default)]
 pub(crate) struct ProcessScanner {
-    number: u32,
+    scan_number: u32,
     /// Processes of the last scan, sorted by id.
     known: Vec<ScannedProcess>,
 }
@@ -39,29 +39,32 @@ pub(crate) struct ProcessScanner {
 struct ScannedProcess {
     pid: u32,
     /// Number of the scan that found it.
-    since: u32,
+    first_scan: u32,
     workload: Option<WorkloadProcess>,
 }
 
-/// A new process is read in each of its first this many scans, because it gets its environment only at
-/// `exec`. Later it is read once in this many scans.
+/// A new process is read in each of its first `REREAD_SCANS` scans, because it gets its environment only at
+/// `exec`. Later it is read once every `REREAD_SCANS` scans.
 const REREAD_SCANS: u32 = 16;
 
 impl ProcessScanner {
     /// Like [`workloads`], but an exited process may be listed until its parent reaps it.
     pub(crate) fn workloads(&mut self, ours: impl Fn(&str) -> bool) -> Vec<WorkloadProcess> {
-        self.number += 1;
+        self.scan_number += 1;
         let mut found = Vec::new();
-        let mut known = std::mem::take(&mut self.known).into_iter().peekable();
+        let mut previous = std::mem::take(&mut self.known).into_iter().peekable();
         let mut pids: Vec<u32> = pids().collect();
         pids.sort_unstable();
         for pid in pids {
-            while known.next_if(|gone| gone.pid < pid).is_some() {}
-            let new = ScannedProcess { pid, since: self.number, workload: None };
-            let mut process = known.next_if(|known| known.pid == pid).unwrap_or(new);
-            let is_early = process.workload.is_none() && self.number - process.since < REREAD_SCANS;
-            if is_early || self.number.wrapping_add(pid).is_multiple_of(REREAD_SCANS) {
-                process.workload = read(pid);
+            // Both lists are sorted by id, so known processes with a smaller id have exited.
+            while previous.next_if(|gone| gone.pid < pid).is_some() {}
+            let new = ScannedProcess { pid, first_scan: self.scan_number, workload: None };
+            let mut process = previous.next_if(|known| known.pid == pid).unwrap_or(new);
+            let may_still_exec =
+                process.workload.is_none() && self.scan_number - process.first_scan < REREAD_SCANS;
+            // Adding the id spreads the rereads evenly over the scans.
+            if may_still_exec || self.scan_number.wrapping_add(pid).is_multiple_of(REREAD_SCANS) {
+                process.workload = read_workload(pid);
             }
             found.extend(process.workload.as_ref().filter(|workload| ours(&workload.guard)).cloned());
             self.known.push(process);
@@ -73,7 +76,7 @@ impl ProcessScanner {
 /// Returns `true` if this same process still runs.
 #[must_use]
 pub fn is_alive(process: &WorkloadProcess) -> bool {
-    read(process.pid).is_some_and(|now| now == *process)
+    read_workload(process.pid).is_some_and(|now| now == *process)
 }
 
 /// Returns `true` if the process is stopped (SIGSTOP), and so executes nothing until continued.
@@ -85,14 +88,14 @@ pub fn is_stopped(process: &WorkloadProcess) -> bool {
 
 /// Processes with `text` in their command line. A fleet's hub, agents and guards have its folder there.
 #[must_use]
-pub fn mentioning(text: &str) -> Vec<(u32, String)> {
+pub fn processes_mentioning(text: &str) -> Vec<(u32, String)> {
     let command = |pid: u32| {
         let bytes = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&bytes).replace('\0', " ");
         line.contains(text).then_some((pid, line))
     };
-    let own = std::process::id();
-    pids().filter(|pid| *pid != own).filter_map(command).collect()
+    let own_pid = std::process::id();
+    pids().filter(|pid| *pid != own_pid).filter_map(command).collect()
 }
 
 /// The direct children of a process.
@@ -112,7 +115,7 @@ fn pids() -> impl Iterator<Item = u32> {
 }
 
 /// Reads a workload process. Returns `None` for other processes and for zombies.
-fn read(pid: u32) -> Option<WorkloadProcess> {
+fn read_workload(pid: u32) -> Option<WorkloadProcess> {
     let environ = fs::read(format!("/proc/{pid}/environ")).ok()?;
     // Search as text: the standard library is optimised even in a debug build, but a byte loop here is not.
     let environ = String::from_utf8_lossy(&environ);
@@ -145,25 +148,27 @@ mod tests {
     use crate::until;
 
     #[test]
-    fn stranger_that_becomes_a_workload_is_found_soon() {
-        let run =
+    fn scanner_finds_a_known_process_that_becomes_a_workload() {
+        let script =
             "read line; exec env CODECO_GUARD=ours CODECO_REPLICA=a/b-0 CODECO_FENCING_TOKEN=1 sleep 60";
-        let mut child = Command::new("sh").args(["-c", run]).stdin(Stdio::piped()).spawn().unwrap();
+        let mut child = Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).spawn().unwrap();
         let pid = child.id();
-        let mut looks = ProcessScanner::default();
-        let mut found = |times: u32| {
-            (0..times)
-                .flat_map(|_| looks.workloads(|guard| guard == "ours"))
+        let mut scanner = ProcessScanner::default();
+        let mut is_found_within = |scans: u32| {
+            (0..scans)
+                .flat_map(|_| scanner.workloads(|guard| guard == "ours"))
                 .any(|process| process.pid == pid)
         };
-        let before = found(3 * REREAD_SCANS);
+        let found_before = is_found_within(3 * REREAD_SCANS);
         child.stdin.take().unwrap().write_all(b"\n").unwrap();
-        let runs = until("it to be a workload", || read(pid).ok_or_else(|| "a stranger".to_owned()));
-        let after = found(REREAD_SCANS);
+        let exec_result = until("the process is a workload", || {
+            read_workload(pid).ok_or_else(|| "not a workload".to_owned())
+        });
+        let found_after = is_found_within(REREAD_SCANS);
         child.kill().unwrap();
         child.wait().unwrap();
-        runs.unwrap();
-        assert!(!found(1), "a process that is gone is forgotten at once");
-        assert!(!before && after, "{before} {after}");
+        exec_result.unwrap();
+        assert!(!is_found_within(1), "a process that is gone is forgotten at once");
+        assert!(!found_before && found_after, "{found_before} {found_after}");
     }
 }

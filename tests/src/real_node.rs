@@ -19,7 +19,7 @@ const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("ctr", "containerd"), ("busybox", "busybox-static")];
 
 /// Shell script that builds an archive of [`IMAGE`] in the folder given as its first argument.
-const PACK: &str = r#"set -e
+const PACK_SCRIPT: &str = r#"set -e
 cd "$1"
 mkdir -p root/bin
 cp "$(command -v busybox)" root/bin/busybox
@@ -65,12 +65,13 @@ impl Drop for KillOnDrop {
 #[must_use]
 pub(crate) fn missing_for_containers() -> Option<String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = |program: &str| std::env::split_paths(&path).any(|folder| folder.join(program).is_file());
+    let is_installed =
+        |program: &str| std::env::split_paths(&path).any(|folder| folder.join(program).is_file());
     if !rustix::process::geteuid().is_root() {
         return Some("containers need root".into());
     }
     let missing: Vec<&str> =
-        PROGRAMS.iter().filter(|(program, _)| !is_there(program)).map(|(_, package)| *package).collect();
+        PROGRAMS.iter().filter(|(program, _)| !is_installed(program)).map(|(_, package)| *package).collect();
     (!missing.is_empty()).then(|| format!("on Debian: apt-get install {}", missing.join(" ")))
 }
 
@@ -81,7 +82,7 @@ impl Containers {
     /// [`TestError`].
     pub fn start(folder: &Path) -> Result<Self, TestError> {
         fs::create_dir_all(folder).map_err(TestError::file(folder))?;
-        let at = folder.display();
+        let root = folder.display();
         // A node without a network configuration never becomes ready. The plugin is never called.
         let network = r#"{"cniVersion": "0.4.0", "name": "none", "plugins": [{"type": "loopback"}]}"#;
         let networks = folder.join("net");
@@ -92,20 +93,21 @@ impl Containers {
             folder,
             "containerd.toml",
             &format!(
-                "version = 2\nroot = \"{at}/root\"\nstate = \"{at}/run\"\n[grpc]\naddress = \"{at}/cri.sock\"\n\
+                "version = 2\nroot = \"{root}/root\"\nstate = \"{root}/run\"\n[grpc]\naddress = \"{root}/cri.sock\"\n\
                  [plugins.\"io.containerd.grpc.v1.cri\"]\nsandbox_image = \"{IMAGE}\"\n\
                  restrict_oom_score_adj = true\n\
                  [plugins.\"io.containerd.grpc.v1.cri\".containerd]\nsnapshotter = \"native\"\n\
-                 [plugins.\"io.containerd.grpc.v1.cri\".cni]\nconf_dir = \"{at}/net\"\n"
+                 [plugins.\"io.containerd.grpc.v1.cri\".cni]\nconf_dir = \"{root}/net\"\n"
             ),
         )?;
         let process = spawn(Path::new("containerd"), &[format!("--config={}", config.display())], folder)?;
         let this = Self { folder: folder.to_owned(), process };
         until("containerd answers", || this.ctr(&["version"]).map(drop))?;
-        let pack = ["-c", PACK, "pack", &folder.display().to_string(), IMAGE];
-        run(Command::new("sh").args(pack)).map_err(|said| trouble("pack an image", said))?;
+        let pack = ["-c", PACK_SCRIPT, "pack", &folder.display().to_string(), IMAGE];
+        run(Command::new("sh").args(pack)).map_err(|stderr| tool_error("pack an image", stderr))?;
         let archive = folder.join("image.tar").display().to_string();
-        this.ctr(&["images", "import", &archive]).map_err(|said| trouble("ctr images import", said))?;
+        this.ctr(&["images", "import", &archive])
+            .map_err(|stderr| tool_error("ctr images import", stderr))?;
         Ok(this)
     }
 
@@ -135,8 +137,8 @@ impl Drop for Containers {
         signal(&self.process, Signal::TERM);
         let _ = self.process.wait();
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-        let ours = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-        for mount in ours.filter(|mount| Path::new(mount).starts_with(&self.folder)) {
+        let mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+        for mount in mount_points.filter(|mount| Path::new(mount).starts_with(&self.folder)) {
             let _ = run(Command::new("umount").arg(mount));
         }
     }
@@ -150,12 +152,12 @@ impl RealNode {
     pub fn start(tools: &Tools, cluster: &Cluster, folder: &Path, name: &str) -> Result<Self, TestError> {
         let folder = folder.join(name);
         let containers = Containers::start(&folder)?;
-        let at = folder.display();
+        let root = folder.display();
         let port = free_address()?.port();
         let settings = serde_json::json!({
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
-            "containerRuntimeEndpoint": format!("unix://{at}/cri.sock"),
+            "containerRuntimeEndpoint": format!("unix://{root}/cri.sock"),
             "cgroupDriver": "cgroupfs",
             "cgroupsPerQOS": false,
             "enforceNodeAllocatable": [],
@@ -167,8 +169,8 @@ impl RealNode {
             "port": port,
             "healthzPort": 0,
             "resolvConf": "",
-            "podLogsDir": format!("{at}/logs"),
-            "volumePluginDir": format!("{at}/plugins"),
+            "podLogsDir": format!("{root}/logs"),
+            "volumePluginDir": format!("{root}/plugins"),
             "localStorageCapacityIsolation": false,
             "evictionHard": { "memory.available": "1Mi" },
         });
@@ -176,19 +178,19 @@ impl RealNode {
         let arguments = [
             format!("--config={}", settings.display()),
             format!("--kubeconfig={}", cluster.kubeconfig().display()),
-            format!("--root-dir={at}/kubelet"),
-            format!("--cert-dir={at}/kubelet/pki"),
+            format!("--root-dir={root}/kubelet"),
+            format!("--cert-dir={root}/kubelet/pki"),
             format!("--hostname-override={name}"),
         ];
         let kubelet = KillOnDrop(spawn(&tools.program("kubelet"), &arguments, &folder)?);
         until("the kubelet says that its node is ready", || {
             let path = "-o=jsonpath={.status.conditions[?(@.type==\"Ready\")].message}{.spec.taints}";
-            let said =
+            let status =
                 cluster.kubectl(&["get", "node", name, path], "").map_err(|error| error.to_string())?;
-            if said == "kubelet is posting ready status" {
+            if status == "kubelet is posting ready status" {
                 Ok(())
             } else {
-                Err(format!("{said}; see {at}/kubelet.log"))
+                Err(format!("{status}; see {root}/kubelet.log"))
             }
         })?;
         Ok(Self { _kubelet: kubelet, containers })
@@ -227,6 +229,6 @@ fn run(command: &mut Command) -> Result<String, String> {
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-fn trouble(command: &str, said: String) -> TestError {
+fn tool_error(command: &str, said: String) -> TestError {
     TestError::Tool { command: command.to_owned(), said }
 }

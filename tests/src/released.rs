@@ -20,19 +20,20 @@ const REPLICAS_OF_9B392F5: [(&str, &str, &str); 9] = [
 ];
 
 #[test]
-fn journals_of_9b392f5_give_homes_leads_and_nodes_the_replicas_that_ran() {
-    let books = FleetJournals::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("released/9b392f5")).unwrap();
+fn journals_of_release_9b392f5_recover_all_replicas() {
+    let journals =
+        FleetJournals::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("released/9b392f5")).unwrap();
     let mut held = BTreeSet::new();
-    for (node, ledger) in &books.ledgers {
+    for (node, ledger) in &journals.ledgers {
         for (replica, (token, _)) in &ledger.held {
-            let (epoch, mandate) = books.leads[&ledger.cluster][replica];
+            let (epoch, mandate) = journals.leads[&ledger.cluster][replica];
             assert_eq!((epoch, mandate), (token.epoch, token.mandate), "{replica} at its lead");
             let wanted = (epoch, Some((mandate, ledger.cluster.clone())));
-            assert_eq!(books.home.replicas[replica], wanted, "{replica} at its home");
-            assert_eq!(books.home.backups[replica], 2, "keepers of {replica}");
+            assert_eq!(journals.home.replicas[replica], wanted, "{replica} at its home");
+            assert_eq!(journals.home.backups[replica], 2, "keepers of {replica}");
             held.insert((replica.split_once('/').unwrap().1, node.as_str(), token.to_string()));
         }
     }
     assert_eq!(held, REPLICAS_OF_9B392F5.map(|(name, node, token)| (name, node, token.to_owned())).into());
-    assert_eq!((books.home.replicas.len(), books.home.leaving), (held.len(), 0));
+    assert_eq!((journals.home.replicas.len(), journals.home.recalling), (held.len(), 0));
 }

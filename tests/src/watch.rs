@@ -32,7 +32,7 @@ pub struct WatchReport {
 #[derive(Debug)]
 pub struct Watch {
     stop: Arc<AtomicBool>,
-    watched: Arc<Mutex<WatchReport>>,
+    report: Arc<Mutex<WatchReport>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -40,16 +40,16 @@ impl Watch {
     /// Watches the fleet in `state`.
     #[must_use]
     pub fn start(state: &Path) -> Self {
-        let (stop, watched) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::default()));
-        let (stop_flag, seen, state) = (Arc::clone(&stop), Arc::clone(&watched), state.to_owned());
-        let thread = std::thread::spawn(move || watch(&state, &stop_flag, &seen));
-        Self { stop, watched, thread: Some(thread) }
+        let (stop, report) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::default()));
+        let (stop_flag, thread_report, state) = (Arc::clone(&stop), Arc::clone(&report), state.to_owned());
+        let thread = std::thread::spawn(move || watch(&state, &stop_flag, &thread_report));
+        Self { stop, report, thread: Some(thread) }
     }
 
     /// Returns the findings so far.
     #[must_use]
     pub fn so_far(&self) -> WatchReport {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Ends the watch.
@@ -65,8 +65,8 @@ impl Watch {
 }
 
 impl Drop for Watch {
-    /// Records any double run as a violation. Otherwise a story that fails for another reason, before
-    /// checking its watch, could be excused.
+    /// Records any double run as a violation if the story is panicking. Otherwise the runner could blame the
+    /// failure on machine load and pass the story, although it never got to check its watch.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
         let doubles = self.so_far().doubles;
@@ -76,28 +76,29 @@ impl Drop for Watch {
     }
 }
 
-fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<WatchReport>) {
-    let (mut marks, mut scanner) = (BTreeSet::new(), ProcessScanner::default());
+fn watch(state: &Path, stop: &AtomicBool, report: &Mutex<WatchReport>) {
+    let (mut guard_ids, mut scanner) = (BTreeSet::new(), ProcessScanner::default());
     let mut scan: u64 = 0;
     while !stop.load(Ordering::Acquire) {
         if scan.is_multiple_of(SCANS_PER_LISTING) {
-            marks = guard_marks(state);
+            guard_ids = read_guard_ids(state);
         }
         scan += 1;
         let mut by_replica: BTreeMap<String, Vec<WorkloadProcess>> = BTreeMap::new();
         let mut seen = 0;
-        for process in scanner.workloads(|mark| marks.contains(mark)) {
+        for process in scanner.workloads(|guard_id| guard_ids.contains(guard_id)) {
             if is_fenced(&process.replica) {
                 seen += 1;
                 by_replica.entry(process.replica.clone()).or_default().push(process);
             }
         }
-        let doubles: Vec<String> = by_replica.values().filter_map(|processes| double(processes)).collect();
+        let doubles: Vec<String> =
+            by_replica.values().filter_map(|processes| find_double_run(processes)).collect();
         {
-            let mut watched = watched.lock().unwrap_or_else(PoisonError::into_inner);
-            watched.scans = scan;
-            watched.seen += seen;
-            watched.doubles.extend(doubles);
+            let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+            report.scans = scan;
+            report.seen += seen;
+            report.doubles.extend(doubles);
         }
         std::thread::sleep(PAUSE);
     }
@@ -105,9 +106,10 @@ fn watch(state: &Path, stop: &AtomicBool, watched: &Mutex<WatchReport>) {
 
 /// Finds two processes with different tokens or guards that are both still alive after both were found. That
 /// proves that they ran at the same moment.
-fn double(processes: &[WorkloadProcess]) -> Option<String> {
+fn find_double_run(processes: &[WorkloadProcess]) -> Option<String> {
     // A stopped process does not count: it executes nothing, and a paused machine cannot end it.
     let runs = |process| !is_stopped(process) && is_alive(process);
+    // The filter visits each pair once. `other` is checked before and after `one`, so their lives overlap.
     let (one, other) = processes
         .iter()
         .flat_map(|one| processes.iter().map(move |other| (one, other)))
@@ -122,10 +124,10 @@ fn is_fenced(replica: &str) -> bool {
     service.is_some_and(|(service, _)| service == FENCED)
 }
 
-fn guard_marks(state: &Path) -> BTreeSet<String> {
+fn read_guard_ids(state: &Path) -> BTreeSet<String> {
     let folders = fs::read_dir(state.join("agents")).into_iter().flatten().flatten();
-    let mark = |folder: PathBuf| fs::read_to_string(folder.join("guard").join("guard.id")).ok();
-    folders.filter_map(|entry| mark(entry.path())).map(|mark| mark.trim().to_owned()).collect()
+    let read_id = |folder: PathBuf| fs::read_to_string(folder.join("guard").join("guard.id")).ok();
+    folders.filter_map(|entry| read_id(entry.path())).map(|mark| mark.trim().to_owned()).collect()
 }
 
 #[cfg(test)]
@@ -134,29 +136,30 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::story::check;
+    use crate::story::panic_on_violation;
 
     /// Set when the test runs in its own process, which it needs because a recorded violation would end the
     /// polls of all other tests.
-    const APART: &str = "TEST_APART";
+    const OWN_PROCESS_VARIABLE: &str = "TEST_APART";
 
     #[test]
-    fn double_seen_before_a_story_fails_otherwise_is_a_broken_promise() {
-        if std::env::var_os(APART).is_none() {
-            let mut apart = Command::new(std::env::current_exe().unwrap());
-            let ran = apart.arg("double_seen_before_a_story").env(APART, "1").output().unwrap();
-            let said = String::from_utf8_lossy(&ran.stdout);
-            return assert!(said.contains("ok. 1 passed"), "{said}");
+    fn double_seen_before_a_story_panics_is_a_violation() {
+        if std::env::var_os(OWN_PROCESS_VARIABLE).is_none() {
+            let mut command = Command::new(std::env::current_exe().unwrap());
+            let output =
+                command.arg("double_seen_before_a_story").env(OWN_PROCESS_VARIABLE, "1").output().unwrap();
+            let stdout = String::from_utf8_lossy(&output.stdout);
+            return assert!(stdout.contains("ok. 1 passed"), "{stdout}");
         }
-        let is_broken_after = |doubles: BTreeSet<String>| {
-            let watched = Arc::new(Mutex::new(WatchReport { doubles, ..WatchReport::default() }));
+        let records_violation = |doubles: BTreeSet<String>| {
+            let report = Arc::new(Mutex::new(WatchReport { doubles, ..WatchReport::default() }));
             let story = || {
-                let _watch = Watch { stop: Arc::default(), watched, thread: None };
+                let _watch = Watch { stop: Arc::default(), report, thread: None };
                 panic!("waited in vain");
             };
-            catch_unwind(story).is_err() && catch_unwind(check).is_err()
+            catch_unwind(story).is_err() && catch_unwind(panic_on_violation).is_err()
         };
-        assert!(!is_broken_after([].into()));
-        assert!(is_broken_after(["db-0 ran twice".to_owned()].into()));
+        assert!(!records_violation([].into()));
+        assert!(records_violation(["db-0 ran twice".to_owned()].into()));
     }
 }

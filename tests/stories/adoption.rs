@@ -6,22 +6,20 @@ use codeco_protocol::api::{AppView, EventView};
 use codeco_tests::{Fleet, FleetJournals, FleetShape, Lease, app};
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(
-    application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_home_when_the_old_one_returns,
-    5
-)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(adopted_application_stays_with_its_new_home_when_the_old_one_returns, 5)];
 
-/// A manifest that allows adoption and has no fenced service.
-fn adoptable(name: &str, one: u32, other: u32) -> String {
-    with_adoption(&app(name, one, other)).replace("partitionPolicy: fence", "partitionPolicy: autonomous")
+/// A manifest that allows adoption. Both its services, `single` and `free`, are autonomous.
+fn adoptable(name: &str, single_replicas: u32, free_replicas: u32) -> String {
+    with_adoption(&app(name, single_replicas, free_replicas))
+        .replace("partitionPolicy: fence", "partitionPolicy: autonomous")
 }
 
 fn with_adoption(manifest: &str) -> String {
     manifest.replace("  placement:\n", "  placement:\n    adoptAfter: 10s\n")
 }
 
-/// Cluster and token of each ready replica of the application. An agent knows all of them only if it is the
-/// home.
+/// Cluster and token of each ready replica of `alpha`. An agent knows all of them only if it is the home.
 fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> {
     let replicas = fleet.replicas().map_err(|e| e.to_string())?.into_iter();
     let replicas = replicas.filter(|row| row.ready && row.app.as_str() == "alpha");
@@ -51,7 +49,8 @@ fn until_running(fleet: &Fleet, wanted: usize) -> BTreeMap<String, (String, Stri
     all.unwrap()
 }
 
-fn event(fleet: &Fleet, reason: &str, object: &str) -> EventView {
+/// Waits for an event with this reason about the object.
+fn wait_for_event(fleet: &Fleet, reason: &str, object: &str) -> EventView {
     fleet
         .until(&format!("{reason} of {object}"), |fleet| {
             let events: Vec<EventView> = fleet.get("events").map_err(|e| e.to_string())?;
@@ -62,16 +61,16 @@ fn event(fleet: &Fleet, reason: &str, object: &str) -> EventView {
         .unwrap()
 }
 
+/// Lists the applications by name, and asserts that none appears twice.
 fn apps(fleet: &Fleet) -> BTreeMap<String, AppView> {
     let apps = fleet.apps().unwrap();
     let count = apps.len();
     let by_name: BTreeMap<String, AppView> = apps.into_iter().map(|a| (a.name.to_string(), a)).collect();
-    assert_eq!(by_name.len(), count, "each has one home: {by_name:#?}");
+    assert_eq!(by_name.len(), count, "each application has one home: {by_name:#?}");
     by_name
 }
 
-fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_home_when_the_old_one_returns()
-{
+fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Short }).unwrap();
     let alpha = fleet.write_manifest("alpha", &adoptable("alpha", 2, 2)).unwrap();
     let beta = fleet.write_manifest("beta", &with_adoption(&app("beta", 1, 1))).unwrap();
@@ -80,26 +79,27 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
         assert!(printed.contains("created"), "{printed}");
     }
     let before = until_running(&fleet, 4);
-    let processes = pids(&fleet);
+    let pids_before = pids(&fleet);
     // State that only the hub has is lost with it, so wait until the keepers' backups have every mandate.
     fleet
-        .until("two members keep copies with all mandates", |fleet| {
+        .until("two keepers have backups with all mandates", |fleet| {
             let home = FleetJournals::read(fleet.state()).map_err(|e| e.to_string())?.home;
-            let known = home.backups.values().filter(|count| **count >= 2).count();
-            if known == home.replicas.len() { Ok(()) } else { Err(format!("{home:#?}")) }
+            let backed_up = home.backups.values().filter(|count| **count >= 2).count();
+            if backed_up == home.replicas.len() { Ok(()) } else { Err(format!("{home:#?}")) }
         })
         .unwrap();
 
+    // Kill the hub.
     fleet.local.kill(None);
-    let adopted = event(&fleet, "AppAdopted", "alpha");
-    let refused = event(&fleet, "NotAdopted", "beta");
+    let adopted = wait_for_event(&fleet, "AppAdopted", "alpha");
+    let refused = wait_for_event(&fleet, "NotAdopted", "beta");
     assert!(refused.message.contains("fenced"), "{refused:?}");
-    let heir = fleet.local.agents().iter().position(|agent| {
+    let adopter = fleet.local.agents().iter().position(|agent| {
         adopted.member.ends_with(&agent.name) && adopted.member.starts_with(agent.cluster.as_str())
     });
-    let heir = heir.unwrap_or_else(|| panic!("{adopted:?} at none of the agents"));
+    let adopter = adopter.unwrap_or_else(|| panic!("{adopted:?} at none of the agents"));
     let more = fleet.write_manifest("more", &adoptable("alpha", 2, 4)).unwrap();
-    let printed = fleet.codeco_at(heir, &["apply", "-f", &more]).unwrap();
+    let printed = fleet.codeco_at(adopter, &["apply", "-f", &more]).unwrap();
     assert!(printed.contains("configured"), "{printed}");
     let grown = until_running(&fleet, 6);
     for (replica, found) in &before {
@@ -109,10 +109,10 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
     fleet.local.start_hub().unwrap();
     fleet.local.wait_hub().unwrap();
     fleet.write_context().unwrap();
-    let gave_up = event(&fleet, "HomeGaveUp", "alpha");
+    let gave_up = wait_for_event(&fleet, "HomeGaveUp", "alpha");
     assert!(gave_up.member.contains("hub"), "{gave_up:?}");
     fleet
-        .until("the hub shows both with all their copies", |fleet| {
+        .until("the hub shows both applications as fully ready", |fleet| {
             let apps = apps(fleet);
             let ready: BTreeMap<&str, u32> =
                 apps.iter().map(|(name, app)| (name.as_str(), app.replicas_ready)).collect();
@@ -124,13 +124,13 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
         })
         .unwrap();
     assert_eq!(until_running(&fleet, 6), grown, "nothing was touched by the return");
-    let now = pids(&fleet);
-    for (replica, pid) in &processes {
-        assert_eq!(now.get(replica), Some(pid), "{replica} was started again");
+    let pids_after = pids(&fleet);
+    for (replica, pid) in &pids_before {
+        assert_eq!(pids_after.get(replica), Some(pid), "{replica} was started again");
     }
     let elsewhere = fleet.codeco(&["apply", "-f", &alpha]).unwrap_err().to_string();
     assert!(elsewhere.contains("app-elsewhere"), "{elsewhere}");
-    let fewer = fleet.codeco_at(heir, &["apply", "-f", &alpha]).unwrap();
+    let fewer = fleet.codeco_at(adopter, &["apply", "-f", &alpha]).unwrap();
     assert!(fewer.contains("configured"), "{fewer}");
     let after = until_running(&fleet, 4);
     for (replica, found) in &before {
@@ -145,9 +145,9 @@ fn application_whose_home_is_killed_is_adopted_changed_and_stays_with_its_new_ho
             if ready == 3 { Ok(()) } else { Err(format!("{ready} of 3")) }
         })
         .unwrap();
-    fleet.codeco_at(heir, &["delete", "app/alpha"]).unwrap();
+    fleet.codeco_at(adopter, &["delete", "app/alpha"]).unwrap();
     fleet
-        .until("alpha is gone for good", |fleet| {
+        .until("alpha is deleted", |fleet| {
             let apps = apps(fleet);
             if apps.contains_key("alpha") { Err(format!("{apps:#?}")) } else { Ok(()) }
         })

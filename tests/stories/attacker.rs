@@ -14,7 +14,7 @@ use codeco_protocol::wire;
 use codeco_session::{Binding, Limits, Sessions};
 use codeco_tests::WAIT_TIMEOUT;
 use codeco_transport::identity::{
-    ALPN_JOIN, CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, ExpectedPeer, JoinReply, JoinRequest,
+    ALPN_JOIN, CERTIFICATE_LIFETIME, Ca, Credentials, CredentialsSlot, ExpectedPeer, JoinReply, JoinRequest,
     JoinToken, MemberKey, SpiffeId, TrustClock, TrustDomain, Validity, join_client_config,
 };
 use codeco_transport::{PeerConnection, StreamKind, Transport, TransportConfig};
@@ -26,7 +26,7 @@ pub(crate) fn loopback() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
-pub(crate) fn node_of(cluster: &str) -> Role {
+pub(crate) fn node_role(cluster: &str) -> Role {
     Role::Node(ClusterName::new(cluster).unwrap())
 }
 
@@ -36,15 +36,16 @@ pub(crate) fn authority(hub_state: &Path) -> Ca {
 }
 
 /// Creates another CA with the same trust domain as `ca`.
-pub(crate) fn foreign(ca: &Ca) -> Ca {
+pub(crate) fn foreign_ca(ca: &Ca) -> Ca {
     let domain = TrustDomain::new(ca.trust_domain().as_str()).unwrap();
     Ca::create(&domain, TrustClock::system().now()).unwrap()
 }
 
+/// Issues credentials for a new member with this role.
 pub(crate) fn credentials(ca: &Ca, role: Role) -> Credentials {
     let key = MemberKey::generate().unwrap();
     let identity = Identity { role, id: MemberId::random() };
-    let validity = Validity::starting(TrustClock::system().now(), CERTIFICATE_LIFE);
+    let validity = Validity::starting(TrustClock::system().now(), CERTIFICATE_LIFETIME);
     let issued = ca.issue(&key.signing_request().unwrap(), &identity, validity).unwrap();
     Credentials::new(&key, &issued.der, ca.certificate()).unwrap()
 }
@@ -54,42 +55,53 @@ pub(crate) async fn listen(address: SocketAddr, credentials: &Credentials) -> Tr
     Transport::bind(TransportConfig::new(address), credentials).unwrap()
 }
 
-/// A client that trusts any member of the fleet of `ca`, and presents `shown` as its certificate.
-fn client(ca: &Ca, alpn: &[u8], shown: Option<&Credentials>) -> (quinn::Endpoint, quinn::ClientConfig) {
+/// A client that trusts any member of the fleet of `ca`, and presents `presented` as its certificate.
+fn client(ca: &Ca, alpn: &[u8], presented: Option<&Credentials>) -> (quinn::Endpoint, quinn::ClientConfig) {
     let mut tls = join_client_config(ca.key_hash(), TrustClock::system(), ExpectedPeer::Any).unwrap();
     tls.alpn_protocols = vec![alpn.to_vec()];
-    if let Some(shown) = shown {
-        tls.client_auth_cert_resolver = CredentialsSlot::new(shown.clone());
+    if let Some(presented) = presented {
+        tls.client_auth_cert_resolver = CredentialsSlot::new(presented.clone());
     }
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()));
     (quinn::Endpoint::client(loopback()).unwrap(), config)
 }
 
 /// Dials as a member and returns the reason why the peer closed the connection, which it must do.
-pub(crate) async fn knock(ca: &Ca, to: SocketAddr, alpn: &[u8], shown: Option<&Credentials>) -> String {
-    let (endpoint, config) = client(ca, alpn, shown);
-    let end = async {
+pub(crate) async fn dial_until_closed(
+    ca: &Ca,
+    to: SocketAddr,
+    alpn: &[u8],
+    presented: Option<&Credentials>,
+) -> String {
+    let (endpoint, config) = client(ca, alpn, presented);
+    let close_reason = async {
         match endpoint.connect_with(config, to, "codeco").unwrap().await {
             Ok(connection) => connection.closed().await,
             Err(error) => error,
         }
     };
-    timeout(WAIT_TIMEOUT, end).await.expect("the stranger is shown the door").to_string()
+    timeout(WAIT_TIMEOUT, close_reason).await.expect("the peer closes the connection").to_string()
 }
 
 /// Opens a connection with valid member credentials.
-pub(crate) async fn connected(as_whom: &Credentials, to: SocketAddr) -> (Transport, PeerConnection) {
-    let transport = Transport::bind(TransportConfig::new(loopback()), as_whom).unwrap();
+pub(crate) async fn connected(credentials: &Credentials, to: SocketAddr) -> (Transport, PeerConnection) {
+    let transport = Transport::bind(TransportConfig::new(loopback()), credentials).unwrap();
     let connection = transport.connect(to, ExpectedPeer::Any).await.unwrap();
     (transport, connection)
 }
 
 /// Announces a 4 GiB message on a stream of this kind, and waits until the peer closes the connection or the
 /// stream.
-pub(crate) async fn oversized(as_whom: &Credentials, to: SocketAddr, kind: StreamKind, message_kind: u16) {
-    let (_transport, connection) = connected(as_whom, to).await;
+pub(crate) async fn send_oversized(
+    credentials: &Credentials,
+    to: SocketAddr,
+    kind: StreamKind,
+    message_kind: u16,
+) {
+    let (_transport, connection) = connected(credentials, to).await;
     let (mut send, mut receive) = connection.open_bi(kind).await.unwrap();
     let kind = message_kind.to_le_bytes();
+    // A frame header: the message kind, two zero bytes, and a length of `u32::MAX`.
     let header = [kind[0], kind[1], 0, 0, 0xff, 0xff, 0xff, 0xff];
     // The peer may refuse before the whole header is sent.
     let _ = send.write_all(&header).await;
@@ -99,8 +111,8 @@ pub(crate) async fn oversized(as_whom: &Credentials, to: SocketAddr, kind: Strea
 }
 
 /// Sends the messages to `to` on a new gossip stream, waits until they are read, and disconnects.
-pub(crate) async fn gossip(as_whom: &Credentials, to: SocketAddr, messages: &[GossipMessage]) {
-    let (_transport, connection) = connected(as_whom, to).await;
+pub(crate) async fn gossip(credentials: &Credentials, to: SocketAddr, messages: &[GossipMessage]) {
+    let (_transport, connection) = connected(credentials, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
     for message in messages {
         // The peer may have closed the stream.
@@ -110,17 +122,17 @@ pub(crate) async fn gossip(as_whom: &Credentials, to: SocketAddr, messages: &[Go
     }
     let _ = send.finish();
     // Wait until the data is acknowledged or the connection is refused.
-    let _ = timeout(WAIT_TIMEOUT, send.stopped()).await.expect("the peer reads what it is told");
+    let _ = timeout(WAIT_TIMEOUT, send.stopped()).await.expect("the peer reads the messages");
     connection.close(codeco_transport::CloseReason::Unneeded);
 }
 
 /// Obtains from `to` the relayed facts of another member of its cluster, from version zero and with the
 /// owner's signatures.
-pub(crate) async fn fetch_relayed_facts(as_whom: &Credentials, to: SocketAddr) -> SealedDelta {
-    let (_transport, connection) = connected(as_whom, to).await;
+pub(crate) async fn fetch_relayed_facts(credentials: &Credentials, to: SocketAddr) -> SealedDelta {
+    let (_transport, connection) = connected(credentials, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
     codeco_transport::write_frame(&mut send, &GossipMessage::Offer(Vec::new()), WAIT_TIMEOUT).await.unwrap();
-    let heard = async {
+    let relayed = async {
         loop {
             let (kind, _send, mut receive) = connection.accept_bi().await.unwrap();
             if kind != StreamKind::Gossip {
@@ -130,9 +142,11 @@ pub(crate) async fn fetch_relayed_facts(as_whom: &Credentials, to: SocketAddr) -
                 match codeco_transport::read_frame::<GossipMessage>(&mut receive, WAIT_TIMEOUT).await.unwrap()
                 {
                     GossipMessage::Sealed(sealed) if sealed.owner != *connection.identity() => return sealed,
-                    GossipMessage::Offer(marks) => {
-                        let nothing = marks.into_iter().map(|(owner, _)| (owner, Default::default()));
-                        let ask = GossipMessage::Have(nothing.collect());
+                    // Claim to have nothing of the offered owners, so that the peer sends all their facts.
+                    GossipMessage::Offer(versions) => {
+                        let zero_versions =
+                            versions.into_iter().map(|(owner, _)| (owner, Default::default()));
+                        let ask = GossipMessage::Have(zero_versions.collect());
                         codeco_transport::write_frame(&mut send, &ask, WAIT_TIMEOUT).await.unwrap();
                     }
                     _ => {}
@@ -140,14 +154,14 @@ pub(crate) async fn fetch_relayed_facts(as_whom: &Credentials, to: SocketAddr) -
             }
         }
     };
-    let sealed = timeout(WAIT_TIMEOUT, heard).await.expect("facts are passed on within a cluster");
+    let sealed = timeout(WAIT_TIMEOUT, relayed).await.expect("facts are passed on within a cluster");
     connection.close(codeco_transport::CloseReason::Unneeded);
     sealed
 }
 
 /// Sends `count` probes as fast as possible.
-pub(crate) async fn flood_of_probes(as_whom: &Credentials, to: SocketAddr, count: u32) {
-    let (_transport, connection) = connected(as_whom, to).await;
+pub(crate) async fn flood_of_probes(credentials: &Credentials, to: SocketAddr, count: u32) {
+    let (_transport, connection) = connected(credentials, to).await;
     for sequence in 0..count {
         let probe = wire::encode(&Probe::Ping { sequence, reverse_path_ok: true, view: 0 }).unwrap();
         if connection.send_datagram_wait(probe.into()).await.is_err() {
@@ -161,15 +175,16 @@ pub(crate) async fn flood_of_probes(as_whom: &Credentials, to: SocketAddr, count
 /// Sends control messages over a new actor session, as a real member does. Returns the number of messages in
 /// the reply.
 pub(crate) async fn send_control(
-    as_whom: &Credentials,
+    credentials: &Credentials,
     to: SocketAddr,
     messages: Vec<ControlMessage>,
 ) -> usize {
-    let (_transport, connection) = connected(as_whom, to).await;
+    let (_transport, connection) = connected(credentials, to).await;
     let (send, receive) = connection.open_bi(StreamKind::ActorSession).await.unwrap();
     let handler =
         |_, _| -> std::pin::Pin<Box<dyn Future<Output = Vec<u8>> + Send>> { Box::pin(async { Vec::new() }) };
-    let (sessions, _events) = Sessions::start(as_whom.identity(), Limits::default(), handler).await.unwrap();
+    let (sessions, _events) =
+        Sessions::start(credentials.identity(), Limits::default(), handler).await.unwrap();
     let peer = connection.identity().clone();
     let binding = Binding(connection.binding());
     sessions.attach(peer.clone(), binding, send, receive, false).await.unwrap();
@@ -188,9 +203,9 @@ pub(crate) async fn join(
     requested_name: &str,
 ) -> Result<Identity, String> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
-    let mut wishes = rcgen::CertificateParams::default();
-    wishes.subject_alt_names = vec![rcgen::SanType::URI(requested_name.try_into().unwrap())];
-    let request = wishes.serialize_request(&key).unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.subject_alt_names = vec![rcgen::SanType::URI(requested_name.try_into().unwrap())];
+    let request = params.serialize_request(&key).unwrap();
     let (endpoint, config) = client(ca, ALPN_JOIN, None);
     let connection = endpoint.connect_with(config, to, "codeco").unwrap().await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
@@ -207,11 +222,12 @@ pub(crate) async fn join(
     }
 }
 
-/// Sends one API request over TLS, with any token or none. Returns the status and the body.
+/// Sends one API request over TLS, with any token or none. `method_and_path` begins the request line. Returns
+/// the status and the body.
 pub(crate) fn ask_api(
     ca: &Ca,
     api: SocketAddr,
-    line: &str,
+    method_and_path: &str,
     token: Option<&str>,
     body: &str,
 ) -> (u16, String) {
@@ -226,7 +242,7 @@ pub(crate) fn ask_api(
     let length = body.len();
     write!(
         stream,
-        "{line} HTTP/1.1\r\nhost: hub\r\n{token}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
+        "{method_and_path} HTTP/1.1\r\nhost: hub\r\n{token}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
     )
     .unwrap();
     let mut answer = Vec::new();

@@ -6,10 +6,8 @@ use codeco_protocol::api::{ClusterView, Condition, EventView};
 use codeco_tests::{FENCED, Fleet, FleetShape, Lease, Watch, app, never};
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(
-    cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an_operator_says_so,
-    8
-)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(brake_holds_until_the_nodes_return_or_an_operator_releases_it, 8)];
 
 const NODES: u32 = 7;
 
@@ -18,13 +16,14 @@ fn cluster(fleet: &Fleet) -> Result<ClusterView, String> {
     clusters.into_iter().next().ok_or_else(|| "no cluster is known".to_owned())
 }
 
-fn braked(fleet: &Fleet, wanted: bool) -> Option<Condition> {
+/// Waits until the brake is engaged or released, as `engaged` says. Returns the `Braked` condition, if any.
+fn wait_for_brake(fleet: &Fleet, engaged: bool) -> Option<Condition> {
     let poll = |fleet: &Fleet| {
         let cluster = cluster(fleet)?;
         let found = cluster.conditions.iter().find(|condition| condition.kind == "Braked").cloned();
-        if found.is_some() == wanted { Ok(found) } else { Err(format!("{cluster:?}")) }
+        if found.is_some() == engaged { Ok(found) } else { Err(format!("{cluster:?}")) }
     };
-    fleet.until(if wanted { "the brake" } else { "the end of the brake" }, poll).unwrap()
+    fleet.until(if engaged { "the brake" } else { "the end of the brake" }, poll).unwrap()
 }
 
 fn events(fleet: &Fleet, reason: &str) -> Vec<EventView> {
@@ -52,12 +51,12 @@ fn victims(fleet: &Fleet) -> Vec<(usize, String)> {
         .unwrap();
     let agents = fleet.local.agents().iter().enumerate();
     let found: Vec<_> =
-        agents.filter(|(_, a)| !voters.contains(&a.name)).map(|(at, a)| (at, a.name.clone())).collect();
+        agents.filter(|(_, a)| !voters.contains(&a.name)).map(|(index, a)| (index, a.name.clone())).collect();
     assert_eq!(found.len(), 4, "{voters:?}");
     found
 }
 
-fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an_operator_says_so() {
+fn brake_holds_until_the_nodes_return_or_an_operator_releases_it() {
     // The brake lasts a little longer than a lease; four agents must restart within that time.
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: NODES, lease: Lease::Short }).unwrap();
     let victims = victims(&fleet);
@@ -66,49 +65,49 @@ fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an
     fleet.settle(&[("alpha".to_owned(), 10)]).unwrap();
     let watch = Watch::start(fleet.state());
     let before = autonomous(&fleet);
-    let away: BTreeSet<&String> = before
+    let on_victims: BTreeSet<&String> = before
         .iter()
         .filter(|(_, (node, _))| victims.iter().any(|(_, name)| name == node))
         .map(|(replica, _)| replica)
         .collect();
-    assert!(!away.is_empty(), "{before:?} on none of {victims:?}");
+    assert!(!on_victims.is_empty(), "{before:?} on none of {victims:?}");
 
-    for (at, _) in &victims {
-        fleet.local.kill(Some(*at));
+    for (index, _) in &victims {
+        fleet.local.kill(Some(*index));
     }
-    let condition = braked(&fleet, true).unwrap();
+    let condition = wait_for_brake(&fleet, true).unwrap();
     assert!(condition.message.contains("4 of 7 nodes"), "{condition:?}");
     let name = cluster(&fleet).unwrap().name.to_string();
     let table = fleet.codeco(&["get", "clusters"]).unwrap();
     assert!(table.contains("Degraded,Braked"), "{table}");
     let described = fleet.codeco(&["describe", "cluster", &name]).unwrap();
     assert!(described.contains("Braked=True") && described.contains("BrakeEngaged"), "{described}");
-    let why = fleet
-        .until("explain tells of the brake", |fleet| {
+    let brake_explanation = fleet
+        .until("`explain` mentions the brake", |fleet| {
             let explanation = fleet.codeco(&["explain", "app/alpha"]).map_err(|e| e.to_string())?;
             if explanation.contains("the brake is engaged") { Ok(explanation) } else { Err(explanation) }
         })
         .unwrap();
-    assert!(why.contains(&format!("codeco brake release {name}")), "{why}");
+    assert!(brake_explanation.contains(&format!("codeco brake release {name}")), "{brake_explanation}");
 
-    for (at, _) in &victims {
-        fleet.local.start_agent(*at).unwrap();
+    for (index, _) in &victims {
+        fleet.local.start_agent(*index).unwrap();
     }
-    for (at, _) in &victims {
-        fleet.local.wait_agent(*at).unwrap();
+    for (index, _) in &victims {
+        fleet.local.wait_agent(*index).unwrap();
     }
-    braked(&fleet, false);
+    wait_for_brake(&fleet, false);
     fleet.settle(&[("alpha".to_owned(), 10)]).unwrap();
-    assert_eq!(autonomous(&fleet), before, "what ran on runs on, where it was");
+    assert_eq!(autonomous(&fleet), before, "autonomous copies were not restarted or moved");
     let released = events(&fleet, "BrakeReleased");
     assert!(released.iter().any(|event| event.message.contains("enough nodes are back")), "{released:?}");
 
     // This time the operator considers the nodes permanently gone, and releases the brake at a member that is
     // not the lead.
-    for (at, _) in &victims {
-        fleet.local.kill(Some(*at));
+    for (index, _) in &victims {
+        fleet.local.kill(Some(*index));
     }
-    braked(&fleet, true);
+    wait_for_brake(&fleet, true);
     let lead = cluster(&fleet).unwrap().lead.unwrap().to_string();
     let other = fleet
         .local
@@ -117,23 +116,23 @@ fn cluster_that_misses_most_of_its_nodes_moves_nothing_until_they_are_back_or_an
         .position(|agent| agent.name != lead && victims.iter().all(|(_, name)| *name != agent.name));
     let printed = fleet.codeco_at(other.unwrap(), &["brake", "release", &name]).unwrap();
     assert!(printed.contains("brake released"), "{printed}");
-    braked(&fleet, false);
+    wait_for_brake(&fleet, false);
     fleet
         .until("all replicas are ready on the nodes that are left", |fleet| {
             let replicas = fleet.replicas().map_err(|e| e.to_string())?;
-            let left = |node: &str| victims.iter().all(|(_, name)| name != node);
+            let is_survivor = |node: &str| victims.iter().all(|(_, name)| name != node);
             let ready = |r: &&codeco_protocol::api::ReplicaView| {
-                r.ready && r.node.as_ref().is_some_and(|node| left(node.as_str()))
+                r.ready && r.node.as_ref().is_some_and(|node| is_survivor(node.as_str()))
             };
             let count = replicas.iter().filter(ready).count();
             if count == 10 { Ok(()) } else { Err(format!("{count} of 10: {replicas:?}")) }
         })
         .unwrap();
-    let again = fleet.codeco(&["brake", "release", &name]).unwrap_err().to_string();
-    assert!(again.contains("brake-not-engaged"), "{again}");
+    let second_release = fleet.codeco(&["brake", "release", &name]).unwrap_err().to_string();
+    assert!(second_release.contains("brake-not-engaged"), "{second_release}");
 
-    for (at, _) in &victims {
-        fleet.local.start_agent(*at).unwrap();
+    for (index, _) in &victims {
+        fleet.local.start_agent(*index).unwrap();
     }
     fleet.settle(&[("alpha".to_owned(), 10)]).unwrap();
     let watched = watch.end();

@@ -5,28 +5,29 @@ use std::fs;
 use std::path::Path;
 
 use codeco_tests::history::{app, extremes, history};
-use codeco_tests::{Fleet, FleetShape, Lease, Story, Watch, mentioning, never, story};
+use codeco_tests::{Fleet, FleetShape, Lease, Story, Watch, never, processes_mentioning, story};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothing, 4)];
+pub(crate) const STORIES: &[Story] = &[story!(rapid_good_and_bad_changes_respect_the_disruption_budget, 4)];
 
 const CHANGES: u32 = 117;
 
 /// Builds a version of the manifest. A bad version only records that it was tried, and then fails.
 fn manifest(history_file: &Path, version: u32, is_bad: bool) -> String {
-    let fails = format!("echo {version} > {}.bad; exit 1; tell() {{", history_file.display());
-    let text = app(history_file, version).replace("tell() {", if is_bad { &fails } else { "tell() {" });
+    // The failing commands go in front of the script's first line, which defines `tell`.
+    let failing_start = format!("echo {version} > {}.bad; exit 1; tell() {{", history_file.display());
+    let text =
+        app(history_file, version).replace("tell() {", if is_bad { &failing_start } else { "tell() {" });
     // A copy may be stopped before it has logged its start.
     text.replace("trap 'ends;", "trap '[ -z \"$begun\" ] || ends;")
         .replace("\"$1\" begins", "\"$1\" begins; begun=yes")
 }
 
-fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothing() {
+fn rapid_good_and_bad_changes_respect_the_disruption_budget() {
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Long }).unwrap();
     let (watch, history_file) = (Watch::start(fleet.state()), fleet.state().join("history"));
-    let apply = |fleet: &Fleet, version, is_bad, further: &[&str]| {
+    let apply = |fleet: &Fleet, version, is_bad, extra_args: &[&str]| {
         let file = fleet.write_manifest("next", &manifest(&history_file, version, is_bad)).unwrap();
-        let arguments = [&["apply", "-f", &file], further].concat();
+        let arguments = [&["apply", "-f", &file], extra_args].concat();
         fleet
             .until("the change is taken", |fleet| fleet.codeco(&arguments).map_err(|error| error.to_string()))
             .unwrap();
@@ -44,7 +45,7 @@ fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothi
             let begun = history(&history_file)
                 .unwrap()
                 .iter()
-                .filter(|line| line.begins && line.version == version)
+                .filter(|line| line.is_start && line.version == version)
                 .count();
             if begun >= copies || tried.trim() == version.to_string() {
                 Ok(())
@@ -56,21 +57,23 @@ fn changes_of_which_some_are_bad_never_cost_more_than_the_budget_and_leave_nothi
         bad += u32::from(is_bad);
         if rng.u8(..9) == 0 {
             kills += 1;
+            // One of the three agents, or the hub (`None`) for a zero.
             kill_and_start(&mut fleet, rng.usize(..4).checked_sub(1));
         }
     }
     apply(&fleet, CHANGES, false, &["--wait"]);
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     println!("{CHANGES} changes, {bad} of them bad, {kills} kills");
-    let scripts = || mentioning(&format!(" >> {}", history_file.display()));
-    let is_last = |(_, script): &(u32, String)| script.contains(&format!("$CODECO_INDEX {CHANGES}\""));
-    assert!(scripts().len() >= 6 && scripts().iter().all(is_last), "{:#?}", scripts());
+    let scripts = || processes_mentioning(&format!(" >> {}", history_file.display()));
+    let is_final_version =
+        |(_, script): &(u32, String)| script.contains(&format!("$CODECO_INDEX {CHANGES}\""));
+    assert!(scripts().len() >= 6 && scripts().iter().all(is_final_version), "{:#?}", scripts());
 
     never("two copies of what may run once", &watch.end().doubles);
     let lines = history(&history_file).unwrap();
     let fewest = ["single", "free"].map(|service| extremes(&lines, service).0);
     println!("fewest copies at one time: {fewest:?}");
-    never("more copies were away than the budget allows", fewest.iter().filter(|fewest| **fewest < 2));
+    never("more copies were unavailable than the budget allows", fewest.iter().filter(|fewest| **fewest < 2));
     assert!(bad > 20 && kills > 5);
     fleet.codeco(&["delete", "app/rolled", "--wait"]).unwrap();
     assert_eq!(scripts(), []);

@@ -11,21 +11,21 @@ use serde_json::Value;
 use crate::stage::{Stage, codeco, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(application_is_applied_shown_explained_read_and_deleted_without_a_trace, 5).first(),
-    story!(broken_manifests_are_refused_with_file_field_found_and_expected_and_nothing_is_applied, 2).first(),
-    story!(command_without_a_hub_says_what_is_wrong_and_what_to_do_next, 1).first(),
-    story!(programs_describe_themselves_and_name_the_option_that_is_wrong, 1).first(),
+    story!(application_is_applied_inspected_and_deleted_without_a_trace, 5).in_first_tier(),
+    story!(broken_manifests_are_refused_with_precise_errors, 2).in_first_tier(),
+    story!(command_without_a_hub_reports_the_cause_and_a_next_step, 1).in_first_tier(),
+    story!(programs_print_their_configuration_and_name_invalid_options, 1).in_first_tier(),
 ];
 
 const APP: &str = "app/media-streaming";
 
-fn application_is_applied_shown_explained_read_and_deleted_without_a_trace() {
+fn application_is_applied_inspected_and_deleted_without_a_trace() {
     let stage = Stage::new(2, 2, RuntimeKind::Process);
     let example = workspace("deploy/examples/media-streaming-process.yaml");
     // Wait for both clusters: a hub that knows only one has no runner-up to name.
     stage.clusters_ready();
-    let said = stage.run(&["apply", "-f", example.to_str().unwrap()]).ok();
-    assert!(said.contains("app/media-streaming created"), "{said}");
+    let output = stage.run(&["apply", "-f", example.to_str().unwrap()]).ok();
+    assert!(output.contains("app/media-streaming created"), "{output}");
     let tokens = stage.replicas_ready();
     assert_eq!(tokens.len(), 5, "{tokens:?}");
     let again = stage.run(&["apply", "-f", example.to_str().unwrap()]).ok();
@@ -33,9 +33,9 @@ fn application_is_applied_shown_explained_read_and_deleted_without_a_trace() {
 
     lists_are_shown_in_every_form(&stage);
     objects_are_described(&stage);
-    decisions_add_up_and_name_winner_and_runner_up(&stage);
-    absence_is_explained(&stage);
-    logs_are_read_under_every_name(&stage, &tokens["media-streaming/origin-0"]);
+    decisions_add_up_and_name_the_runner_up(&stage);
+    why_not_explains_every_node(&stage);
+    logs_accept_every_form_of_replica_name(&stage, &tokens["media-streaming/origin-0"]);
     deletion_leaves_nothing(&stage);
 }
 
@@ -71,8 +71,8 @@ fn lists_are_shown_in_every_form(stage: &Stage) {
         .collect();
     let expected = ["edge-1/node-1", "edge-1/node-2", "edge-2/node-1", "edge-2/node-2", "hub"];
     assert_eq!(members, BTreeSet::from(expected.map(ToOwned::to_owned)));
-    let nobody = stage.run(&["get", "app", "nobody"]).failed(3);
-    assert!(nobody.contains("app/nobody was not found") && nobody.contains("next: "), "{nobody}");
+    let not_found = stage.run(&["get", "app", "nobody"]).failed(3);
+    assert!(not_found.contains("app/nobody was not found") && not_found.contains("next: "), "{not_found}");
 }
 
 fn objects_are_described(stage: &Stage) {
@@ -87,11 +87,11 @@ fn objects_are_described(stage: &Stage) {
             assert!(text.contains(word), "{object} without {word}:\n{text}");
         }
     }
-    let two = stage.run(&["describe", "node/node-1"]).failed(2);
-    assert!(two.contains("node/node-1 names 2 nodes"), "{two}");
+    let ambiguous = stage.run(&["describe", "node/node-1"]).failed(2);
+    assert!(ambiguous.contains("node/node-1 names 2 nodes"), "{ambiguous}");
 }
 
-fn decisions_add_up_and_name_winner_and_runner_up(stage: &Stage) {
+fn decisions_add_up_and_name_the_runner_up(stage: &Stage) {
     let json = stage.run(&["explain", APP, "-o", "json"]).ok();
     let decisions: List<DecisionView> = serde_json::from_str(&json).unwrap();
     assert_eq!(decisions.items.len(), 10, "a cluster and a node for each replica");
@@ -104,13 +104,16 @@ fn decisions_add_up_and_name_winner_and_runner_up(stage: &Stage) {
         };
         match &decision.runner_up {
             Some(second) => {
-                let is_one_of_several = decision.reason.contains("together with other replicas");
-                assert!(total(chosen) <= total(second) || is_one_of_several, "{decision:#?}");
+                let is_joint_placement = decision.reason.contains("together with other replicas");
+                // Lower totals are better. A replica that was placed jointly with others need not get its own
+                // best choice.
+                assert!(total(chosen) <= total(second) || is_joint_placement, "{decision:#?}");
             }
             // An ASSURED channel keeps its ends in one cluster.
             None => assert!(decision.candidates.iter().all(|c| c.name == *chosen || c.filtered_by.is_some())),
         }
         assert!(!decision.inputs.is_empty() && !decision.reason.is_empty(), "{decision:#?}");
+        // Only node names have the form `CLUSTER/NODE`.
         assert_eq!(chosen.contains('/'), decision.level == DecisionLevel::Node, "{chosen}");
     }
     assert!(decisions.items.iter().any(|decision| decision.runner_up.is_some()));
@@ -121,27 +124,27 @@ fn decisions_add_up_and_name_winner_and_runner_up(stage: &Stage) {
     assert!(!text.contains("parts add up:   no"), "{text}");
 }
 
-fn absence_is_explained(stage: &Stage) {
+fn why_not_explains_every_node(stage: &Stage) {
     let mut winners = 0;
     for node in ["edge-1/node-1", "edge-1/node-2", "edge-2/node-1", "edge-2/node-2"] {
         let text = stage.run(&["explain", APP, "--why-not", &format!("node/{node}")]).ok();
         assert_eq!(text.lines().filter(|line| line.starts_with("media-streaming/")).count(), 5, "{text}");
         for line in text.lines().filter(|line| line.starts_with("media-streaming/")) {
-            let known = ["was chosen", "lost to", "which was not chosen", "filter"];
-            assert!(line.contains(node) && known.iter().any(|word| line.contains(word)), "{line}");
+            let verdicts = ["was chosen", "lost to", "which was not chosen", "filter"];
+            assert!(line.contains(node) && verdicts.iter().any(|word| line.contains(word)), "{line}");
             winners += usize::from(line.contains("was chosen:"));
         }
     }
     assert_eq!(winners, 5, "each replica is on one node");
-    let two = stage.run(&["explain", APP, "--why-not", "node/node-2"]).failed(2);
-    assert!(two.contains("node/node-2 names 2 nodes"), "{two}");
+    let ambiguous = stage.run(&["explain", APP, "--why-not", "node/node-2"]).failed(2);
+    assert!(ambiguous.contains("node/node-2 names 2 nodes"), "{ambiguous}");
     let cluster = stage.run(&["explain", APP, "--why-not", "cluster/edge-1"]).ok();
     assert_eq!(cluster.lines().filter(|line| line.starts_with("media-streaming/")).count(), 5, "{cluster}");
     stage.run(&["explain", APP, "--why-not", "node/edge-1/node-9"]).failed(3);
 }
 
-fn logs_are_read_under_every_name(stage: &Stage, place: &str) {
-    let token = place.split(' ').nth(1).unwrap();
+fn logs_accept_every_form_of_replica_name(stage: &Stage, place_and_token: &str) {
+    let token = place_and_token.split(' ').nth(1).unwrap();
     for name in [&["media-streaming/origin-0"][..], &["replica/media-streaming/origin-0"], &[APP, "origin"]] {
         until("the origin to have written", || {
             let text = stage.run(&[&["logs"], name].concat()).ok();
@@ -174,7 +177,7 @@ fn deletion_leaves_nothing(stage: &Stage) {
     stage.run(&["delete", APP]).failed(3);
 }
 
-fn broken_manifests_are_refused_with_file_field_found_and_expected_and_nothing_is_applied() {
+fn broken_manifests_are_refused_with_precise_errors() {
     let stage = Stage::new(1, 1, RuntimeKind::Simulated);
     let mut files: Vec<_> = std::fs::read_dir(workspace("protocol/tests/broken"))
         .unwrap()
@@ -184,42 +187,43 @@ fn broken_manifests_are_refused_with_file_field_found_and_expected_and_nothing_i
     files.sort();
     assert!(files.len() >= 10, "{files:?}");
     for file in &files {
-        let ran = stage.run(&["apply", "-f", file.to_str().unwrap()]);
-        assert_eq!(ran.stdout, "", "{}", file.display());
-        let said = ran.failed(6);
+        let result = stage.run(&["apply", "-f", file.to_str().unwrap()]);
+        assert_eq!(result.stdout, "", "{}", file.display());
+        let stderr = result.failed(6);
         let name = file.file_name().unwrap().to_str().unwrap();
-        assert!(said.lines().next().unwrap().contains(name), "{said}");
-        assert!(said.contains("expected") && said.contains("found"), "{name}: {said}");
-        assert!(said.contains("[invalid-manifest]") && said.contains("next: "), "{name}: {said}");
+        assert!(stderr.lines().next().unwrap().contains(name), "{stderr}");
+        assert!(stderr.contains("expected") && stderr.contains("found"), "{name}: {stderr}");
+        assert!(stderr.contains("[invalid-manifest]") && stderr.contains("next: "), "{name}: {stderr}");
     }
     assert!(stage.list(&["get", "apps", "-A"]).is_empty());
 }
 
-fn command_without_a_hub_says_what_is_wrong_and_what_to_do_next() {
+fn command_without_a_hub_reports_the_cause_and_a_next_step() {
     let folder = codeco_tests::folder("console-").unwrap();
     let contexts = folder.path().join("contexts.yaml");
     let run = |arguments: &[&str]| codeco(&contexts, arguments, "");
 
-    let none = run(&["get", "apps"]).failed(2);
+    let no_context = run(&["get", "apps"]).failed(2);
     assert!(
-        none.contains("no context is in use") && none.contains("next: start a fleet with `codeco dev`"),
-        "{none}"
+        no_context.contains("no context is in use")
+            && no_context.contains("next: start a fleet with `codeco dev`"),
+        "{no_context}"
     );
     let ca = codeco_transport::identity::Ca::create(
         &codeco_transport::identity::TrustDomain::new("fleet.example").unwrap(),
         codeco_transport::identity::TrustClock::system().now(),
     );
     let ca = codeco_transport::identity::certificate_pem(ca.unwrap().certificate());
-    let nobody = free_address().unwrap();
+    let unused_address = free_address().unwrap();
     let access = serde_json::json!({
-        "server": format!("https://{nobody}"), "ca": ca, "token": "codeco-api.viewer.AAAA",
+        "server": format!("https://{unused_address}"), "ca": ca, "token": "codeco-api.viewer.AAAA",
     });
     let file = folder.path().join("admin.json");
     std::fs::write(&file, access.to_string()).unwrap();
     run(&["context", "import", file.to_str().unwrap(), "--name", "gone"]).ok();
-    let said = run(&["get", "apps"]).failed(5);
-    assert!(said.contains("nobody listens there (connection refused)"), "{said}");
-    assert!(said.contains("next: check that the hub runs"), "{said}");
+    let stderr = run(&["get", "apps"]).failed(5);
+    assert!(stderr.contains("nobody listens there (connection refused)"), "{stderr}");
+    assert!(stderr.contains("next: check that the hub runs"), "{stderr}");
 
     codeco(&contexts, &["context", "add", "other"], "codeco-api.operator.BBBB\n").ok();
     let list = run(&["context", "list"]).ok();
@@ -237,7 +241,7 @@ fn command_without_a_hub_says_what_is_wrong_and_what_to_do_next() {
     assert!(broken.contains("admin.json") && broken.contains("next: "), "{broken}");
 }
 
-fn programs_describe_themselves_and_name_the_option_that_is_wrong() {
+fn programs_print_their_configuration_and_name_invalid_options() {
     let folder = codeco_tests::folder("console-").unwrap();
     let contexts = folder.path().join("contexts.yaml");
     let run = |arguments: &[&str]| codeco(&contexts, arguments, "");
@@ -255,7 +259,7 @@ fn programs_describe_themselves_and_name_the_option_that_is_wrong() {
     for (daemon, port) in [("hub", "7311"), ("agent", "7311")] {
         let printed = run(&[daemon, "--config", path, "--http", "127.0.0.1:7312", "--print-config"]).ok();
         assert!(printed.contains("name = \"north\"") && printed.contains(port), "{printed}");
-        assert!(printed.contains("7312"), "the flag wins or adds: {printed}");
+        assert!(printed.contains("7312"), "the flag is merged with the file: {printed}");
     }
     for (daemon, content, field, expected) in [
         ("hub", "name = \"North Pole\"", "name", "North Pole"),
@@ -268,9 +272,9 @@ fn programs_describe_themselves_and_name_the_option_that_is_wrong() {
         ("agent", "colour = 3", "colour", "expected one of"),
     ] {
         std::fs::write(&file, content).unwrap();
-        let said = run(&[daemon, "--config", path, "--print-config"]).failed(1);
-        assert!(said.contains(field) && said.contains(expected), "{daemon} {content}: {said}");
-        assert!(said.contains("[invalid-config]") && said.contains("next: "), "{said}");
+        let stderr = run(&[daemon, "--config", path, "--print-config"]).failed(1);
+        assert!(stderr.contains(field) && stderr.contains(expected), "{daemon} {content}: {stderr}");
+        assert!(stderr.contains("[invalid-config]") && stderr.contains("next: "), "{stderr}");
     }
     let missing = run(&["hub", "--config", "/nowhere/codeco.toml", "--print-config"]).failed(1);
     assert!(missing.contains("/nowhere/codeco.toml"), "{missing}");

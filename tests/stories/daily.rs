@@ -12,23 +12,24 @@ use serde_json::{Value, json};
 use crate::stage::{Stage, scripts, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(change_is_shown_by_field_taken_back_and_followed_in_the_log, 3),
-    story!(command_runs_inside_a_replica_which_finds_its_peer_and_is_held_to_its_limits, 3).needs(&ROOT),
-    story!(application_of_a_cluster_that_is_gone_is_deleted_and_the_cluster_forgotten, 3),
+    story!(change_is_planned_followed_in_logs_and_rolled_back, 3),
+    story!(replica_allows_exec_resolves_its_peer_and_obeys_limits, 3).needs(&ROOT),
+    story!(forgetting_a_lost_cluster_completes_a_deletion, 3),
 ];
 
-static ROOT: Need = Need::of(|| {
+static ROOT: Need = Need::without_preparation(|| {
     (!rustix::process::geteuid().is_root()).then(|| "mounts and control groups need root".into())
 });
 
+/// The application `shop`, whose only replica prints `line` three times and then sleeps.
 fn shop(line: &str) -> Value {
     let script = format!("for i in 1 2 3; do echo {line}; sleep 0.3; done; exec sleep 1000");
     scripts("shop", &[("web", &script, json!({}))], &json!({}))
 }
 
-fn change_is_shown_by_field_taken_back_and_followed_in_the_log() {
+fn change_is_planned_followed_in_logs_and_rolled_back() {
     let stage = Stage::new(1, 2, RuntimeKind::Process);
-    stage.put(&shop("one"));
+    stage.apply_and_wait(&shop("one"));
     assert!(stage.run(&["rollback", "app/shop"]).failed(3).contains("keeps these generations: 1"));
     let mut follower = Command::new(program());
     follower.args(["logs", "-f", "shop"]).env("CODECO_CONFIG", stage.contexts()).stdout(Stdio::piped());
@@ -38,12 +39,12 @@ fn change_is_shown_by_field_taken_back_and_followed_in_the_log() {
 
     let plan = stage.run_with(&["plan", "-f", "-"], &shop("two").to_string()).ok();
     assert!(plan.contains("~ spec.codecoapp-msspec[web].podspec.containers[main].command: ["), "{plan}");
-    stage.put(&shop("two"));
+    stage.apply_and_wait(&shop("two"));
     assert_eq!(log.by_ref().take(3).collect::<Vec<_>>(), ["two"; 3], "from the node that it has moved to");
 
     let (mut labelled, tokens) = (shop("two"), stage.replicas_ready());
     labelled["metadata"]["labels"] = json!({"team": "a"});
-    stage.put(&labelled);
+    stage.apply_and_wait(&labelled);
     assert_eq!(stage.replicas_ready(), tokens, "a label replaces no copy");
     let history = stage.run(&["history", "app/shop"]).ok();
     assert!(
@@ -56,7 +57,7 @@ fn change_is_shown_by_field_taken_back_and_followed_in_the_log() {
     assert_ne!(stage.replicas_ready(), tokens);
     stage.run(&["rollback", "app/shop", "--to", "1", "--wait"]).ok();
     assert!(stage.run_with(&["apply", "-f", "-"], &shop("one").to_string()).ok().contains("unchanged"));
-    let explanation = stage.shows(&["explain", "app/shop"], "1 of 1 copies are ready now");
+    let explanation = stage.await_output(&["explain", "app/shop"], "1 of 1 copies are ready now");
     assert!(explanation.lines().count() == 5 && explanation.contains("web-0"), "{explanation}");
 
     stage.run(&["delete", "app/shop", "--wait"]).ok();
@@ -65,23 +66,26 @@ fn change_is_shown_by_field_taken_back_and_followed_in_the_log() {
     stage.run(&["explain", "app/shop"]).failed(3);
 }
 
-fn command_runs_inside_a_replica_which_finds_its_peer_and_is_held_to_its_limits() {
+fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
     let stage = Stage::new(1, 2, RuntimeKind::Process);
     let web = json!({
         "podspec": {"securityContext": {"runAsUser": 4321}},
         "serviceChannels": [{"otherService": {"serviceName": "my-db", "port": 5432}}],
     });
-    stage.put(&scripts(
+    stage.apply_and_wait(&scripts(
         "shop",
         &[("web", "exec sleep 1000", web), ("my-db", "exec sleep 1000", json!({}))],
         &json!({}),
     ));
     let exec = |script: &'static str| ["exec", "shop/web", "--", "sh", "-c", script];
-    let ran = stage.run(&exec("id -u; echo $MY_DB_SERVICE_PORT; echo no >&2; exit 9"));
-    assert_eq!((ran.code, ran.stdout.as_str(), ran.stderr.as_str()), (9, "4321\n5432\n", "no\n"));
+    let result = stage.run(&exec("id -u; echo $MY_DB_SERVICE_PORT; echo no >&2; exit 9"));
+    assert_eq!((result.code, result.stdout.as_str(), result.stderr.as_str()), (9, "4321\n5432\n", "no\n"));
     assert_eq!(stage.run(&exec("seq 200000")).ok().lines().count(), 200_000);
     assert!(stage.run(&["exec", "shop/web", "--", "no-such"]).failed(127).contains("no-such was not found"));
-    stage.shows(&exec("getent hosts $MY_DB_SERVICE_HOST"), &stage.udp("edge-1/node-1").ip().to_string());
+    stage.await_output(
+        &exec("getent hosts $MY_DB_SERVICE_HOST"),
+        &stage.udp("edge-1/node-1").ip().to_string(),
+    );
 
     let mut greedy = scripts(
         "greedy",
@@ -92,23 +96,24 @@ fn command_runs_inside_a_replica_which_finds_its_peer_and_is_held_to_its_limits(
         json!({"limits": {"memory": "32Mi", "cpu": "500m"}});
     let applied = stage.run_with(&["apply", "-f", "-"], &greedy.to_string());
     if applied.stderr.contains("resources.limits.cpu, containers[0].resources.limits.memory has no effect") {
-        return println!("this machine lets nobody make control groups, and `apply` has said so");
+        return println!("control groups are unavailable here, and `apply` has warned of it");
     }
-    stage.shows(&["get", "replicas", "--app", "greedy", "-o", "wide"], "ended with signal 9");
+    stage.await_output(&["get", "replicas", "--app", "greedy", "-o", "wide"], "ended with signal 9");
 }
 
-fn application_of_a_cluster_that_is_gone_is_deleted_and_the_cluster_forgotten() {
+fn forgetting_a_lost_cluster_completes_a_deletion() {
     let mut stage = Stage::new(2, 1, RuntimeKind::Simulated);
     stage.clusters_ready();
-    stage.put(&shop("one"));
+    stage.apply_and_wait(&shop("one"));
     let cluster = stage.list(&["get", "replicas"])[0]["cluster"].as_str().unwrap().to_owned();
     assert!(stage.run(&["cluster", "forget", &cluster]).failed(1).contains("still answers"));
+    // Kill the cluster's only agent: 0 is in `edge-1`, 1 in `edge-2`.
     stage.fleet.kill(Some(usize::from(cluster == "edge-2")));
     stage.run(&["delete", "app/shop"]).ok();
-    until("its node is missed", || {
-        let ran = stage.run(&["cluster", "forget", &cluster]);
-        if ran.code == 0 { Ok(()) } else { Err(ran.stderr) }
+    until("the silent cluster can be forgotten", || {
+        let result = stage.run(&["cluster", "forget", &cluster]);
+        if result.code == 0 { Ok(()) } else { Err(result.stderr) }
     });
-    stage.put(&shop("one"));
+    stage.apply_and_wait(&shop("one"));
     assert!(!stage.run(&["get", "clusters"]).ok().contains(&cluster));
 }

@@ -14,8 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back_as_it_was, 5)
-        .first()];
+    &[story!(dev_fleet_stops_cleanly_and_restarts_unchanged, 5).in_first_tier()];
 
 /// A running `codeco dev`.
 struct Dev {
@@ -102,20 +101,20 @@ impl Drop for Dev {
 /// Processes with `folder` in their arguments or environment, which covers all that a fleet starts.
 fn processes_of(folder: &Path) -> Vec<String> {
     let needle = folder.to_str().unwrap();
-    let own = std::process::id();
+    let own_pid = std::process::id();
     let entries = std::fs::read_dir("/proc").unwrap().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let named = pids.filter(|pid| *pid != own).filter_map(|pid| {
+    let matching = pids.filter(|pid| *pid != own_pid).filter_map(|pid| {
         let read = |file: &str| {
             let bytes = std::fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
             String::from_utf8_lossy(&bytes).replace('\0', " ")
         };
         let command = read("cmdline");
         // A zombie has neither. It has exited, and its parent will reap it.
-        let ours = command.contains(needle) || read("environ").contains(needle);
-        ours.then(|| format!("{pid}: {command}"))
+        let is_ours = command.contains(needle) || read("environ").contains(needle);
+        is_ours.then(|| format!("{pid}: {command}"))
     });
-    named.collect()
+    matching.collect()
 }
 
 /// Processes in the groups of these leaders. Each replica leads its own process group.
@@ -131,20 +130,21 @@ fn in_groups(leaders: &[u64]) -> Vec<String> {
     stats.filter(|stat| group(stat).is_some_and(|group| leaders.contains(&group))).collect()
 }
 
-fn nothing_is_left(folder: &Path) {
+fn wait_until_no_process_is_left(folder: &Path) {
     until("all processes to end", || {
         let left = processes_of(folder);
         if left.is_empty() { Ok(()) } else { Err(format!("{left:#?}")) }
     });
 }
 
-fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back_as_it_was() {
+fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
     let folder = codeco_tests::folder("dev-").unwrap();
     let mut dev = Dev::start(folder.path());
     dev.await_line("fleet ready in ");
     dev.await_line("5 of 5 replicas ready in ");
     dev.await_line("explain app/media-streaming");
     let before = dev.identities();
+    // Six nodes and one application.
     assert_eq!(before.len(), 7, "{before:?}");
     let running = dev.running();
     // Fenced replicas match too, through the path of their checkpoint file, so keep only `codeco` processes.
@@ -162,8 +162,8 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
     dev.await_line("stopping the fleet; its state stays in ");
     assert!(dev.child.wait().unwrap().success());
     assert!(!dev.seen.iter().any(|line| line.contains("killed because")), "{:#?}", dev.seen);
-    nothing_is_left(folder.path());
-    assert_eq!(in_groups(&running), Vec::<String>::new(), "replicas and what they have started");
+    wait_until_no_process_is_left(folder.path());
+    assert_eq!(in_groups(&running), Vec::<String>::new(), "replicas and their children have ended");
 
     let mut dev = Dev::start(folder.path());
     dev.await_line("fleet ready in ");
@@ -176,19 +176,19 @@ fn fleet_stopped_by_ctrl_c_or_by_the_end_of_dev_leaves_no_process_and_comes_back
     // Even if the command is killed, none of its children outlives it.
     dev.signal(Signal::KILL);
     dev.child.wait().unwrap();
-    nothing_is_left(folder.path());
+    wait_until_no_process_is_left(folder.path());
     assert_eq!(in_groups(&running), Vec::<String>::new());
     for log in ["hub", "edge-1-node-1", "edge-2-node-2"] {
         let path = folder.path().join("state").join("logs").join(format!("{log}.log"));
         let text = std::fs::read_to_string(path).unwrap();
         let stops =
             text.lines().filter(|line| line.contains("hub stops") || line.contains("agent stops")).count();
-        assert_eq!(stops, 2, "{log} stopped in order both times");
+        assert_eq!(stops, 2, "{log} shut down cleanly both times");
     }
     let mut dev = Dev::start(folder.path());
     dev.await_line("5 of 5 replicas ready in ");
     assert_eq!(dev.identities(), before);
     dev.signal(Signal::INT);
     assert!(dev.child.wait().unwrap().success());
-    nothing_is_left(folder.path());
+    wait_until_no_process_is_left(folder.path());
 }

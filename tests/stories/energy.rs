@@ -4,7 +4,7 @@ use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(greenness_follows_measured_energy_where_latency_stays_beside_its_partner, 3)];
+    &[story!(greenness_profile_follows_measured_energy_but_latency_profile_does_not, 3)];
 
 /// A sensor pinned to the first node, and a worker that it sends to. The channel's delay limit is close to
 /// the delay between two local processes, so that delay matters but does not decide alone.
@@ -39,6 +39,7 @@ spec:
     )
 }
 
+/// Reads the value of a metric from an agent.
 fn joules(fleet: &Fleet, agent: usize, metric: &str) -> f64 {
     let (status, text) = local::get(fleet.local.agents()[agent].http(), "/metrics").unwrap();
     assert_eq!(status, 200, "{text}");
@@ -55,6 +56,7 @@ fn planned(fleet: &Fleet, file: &str) -> Result<(String, String), String> {
     node.map(|node| (node, format!("{plan:#?}"))).ok_or_else(|| format!("{plan:#?}"))
 }
 
+/// Waits until the plan for `file` puts the worker on `node`.
 fn await_plan(fleet: &Fleet, file: &str, node: &str) {
     let planned = fleet.until(&format!("the worker to go to {node}"), |fleet| {
         let (found, plan) = planned(fleet, file)?;
@@ -63,21 +65,22 @@ fn await_plan(fleet: &Fleet, file: &str, node: &str) {
     planned.unwrap();
 }
 
-fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
+fn greenness_profile_follows_measured_energy_but_latency_profile_does_not() {
     let shape = FleetShape { clusters: 1, nodes: 2, lease: Lease::Short };
     let mut fleet = Fleet::start(shape).unwrap();
+    // Application, performance profile, and the node on which its worker must end up.
     let wanted = [("green", "Greenness", "node-2"), ("fast", "Latency", "node-1")];
     let [green, fast] =
         wanted.map(|(name, profile, _)| fleet.write_manifest(name, &manifest(name, profile)).unwrap());
     // The first node is more efficient by its declared power, but far less efficient by measured power.
     await_plan(&fleet, &green, "node-1");
     let keplers = [FakeKepler::drawing(400.0).unwrap(), FakeKepler::drawing(4.0).unwrap()];
-    for (at, kepler) in keplers.iter().enumerate() {
-        fleet.local.kill(Some(at));
-        fleet.local.add_agent_args(at, ["--kepler", &*kepler.url(), "--energy-ms", "200"]);
-        fleet.local.start_agent(at).unwrap();
+    for (agent, kepler) in keplers.iter().enumerate() {
+        fleet.local.kill(Some(agent));
+        fleet.local.add_agent_args(agent, ["--kepler", &*kepler.url(), "--energy-ms", "200"]);
+        fleet.local.start_agent(agent).unwrap();
     }
-    (0..2).for_each(|at| fleet.local.wait_agent(at).unwrap());
+    (0..2).for_each(|agent| fleet.local.wait_agent(agent).unwrap());
     await_plan(&fleet, &green, "node-2");
     await_plan(&fleet, &fast, "node-1");
     fleet.codeco(&["apply", "-f", &green, "-f", &fast]).unwrap();
@@ -86,8 +89,8 @@ fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
         let replicas = fleet.replicas().unwrap();
         let worker =
             replicas.iter().find(|r| r.app.as_str() == name && r.service.as_str() == "worker").unwrap();
-        let why = fleet.codeco(&["explain", &format!("app/{name}")]).unwrap();
-        assert_eq!(worker.node.as_ref().unwrap().as_str(), node, "{why}");
+        let explanation = fleet.codeco(&["explain", &format!("app/{name}")]).unwrap();
+        assert_eq!(worker.node.as_ref().unwrap().as_str(), node, "{explanation}");
     }
 
     // The applications' energy use is reported, together with its source.
@@ -106,14 +109,14 @@ fn greenness_follows_measured_energy_where_latency_stays_beside_its_partner() {
     assert!(node.contains("energy-source") && node.contains("kepler (discovered"), "{node}");
 
     // A killed agent resumes from its saved totals, and adds the energy that Kepler counted meanwhile.
-    let counted = "codeco_node_energy_joules_total{source=\"kepler\"}";
-    let before = joules(&fleet, 0, counted);
+    let metric = "codeco_node_energy_joules_total{source=\"kepler\"}";
+    let before = joules(&fleet, 0, metric);
     fleet.local.kill(Some(0));
     fleet.local.start_agent(0).unwrap();
     fleet.local.wait_agent(0).unwrap();
-    let goes_on = fleet.until("its accounts to go on", |fleet| {
-        let now = joules(fleet, 0, counted);
+    let resumed = fleet.until("the energy total grows again", |fleet| {
+        let now = joules(fleet, 0, metric);
         if now > before { Ok(()) } else { Err(format!("{now} J after {before} J")) }
     });
-    goes_on.unwrap();
+    resumed.unwrap();
 }

@@ -8,10 +8,10 @@ use codeco_protocol::api::{AppView, DecisionLevel, DecisionView, NodeView, Plann
 use codeco_tests::{Fleet, FleetShape, Lease, TestError};
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(examples_all_six_run_at_once_on_three_clusters_and_meet_their_kpis, 10)];
+pub(crate) const STORIES: &[Story] = &[story!(all_six_examples_run_together_and_meet_their_kpis, 10)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Short };
+/// Application name, manifest file, and number of replicas.
 const EXAMPLES: [(&str, &str, u32); 6] = [
     ("agv-control", "agv-control.yaml", 2),
     ("decentralised-grids", "decentralised-grids.yaml", 14),
@@ -34,7 +34,7 @@ struct FleetSnapshot {
 }
 
 impl FleetSnapshot {
-    fn of(fleet: &Fleet) -> Result<Self, TestError> {
+    fn take(fleet: &Fleet) -> Result<Self, TestError> {
         let nodes = fleet.nodes()?.into_iter();
         Ok(Self {
             replicas: fleet.replicas()?,
@@ -44,18 +44,19 @@ impl FleetSnapshot {
     }
 
     /// Takes a snapshot once no copy is being replaced.
-    fn at_rest(fleet: &Fleet) -> Self {
+    fn take_when_settled(fleet: &Fleet) -> Self {
         let poll = |fleet: &Fleet| {
-            let seen = Self::of(fleet).map_err(|e| e.to_string())?;
-            let busy: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !r.ready).collect();
+            let snapshot = Self::take(fleet).map_err(|e| e.to_string())?;
+            let not_ready: Vec<&ReplicaView> = snapshot.replicas.iter().filter(|r| !r.ready).collect();
             // The list of decisions omits members that do not answer at once.
-            let decided =
-                |r: &&ReplicaView| seen.decisions.iter().any(|d| d.token.is_some() && d.token == r.token);
-            let without_decision: Vec<&ReplicaView> = seen.replicas.iter().filter(|r| !decided(r)).collect();
-            if busy.is_empty() && without_decision.is_empty() {
-                return Ok(seen);
+            let has_decision =
+                |r: &&ReplicaView| snapshot.decisions.iter().any(|d| d.token.is_some() && d.token == r.token);
+            let without_decision: Vec<&ReplicaView> =
+                snapshot.replicas.iter().filter(|r| !has_decision(r)).collect();
+            if not_ready.is_empty() && without_decision.is_empty() {
+                return Ok(snapshot);
             }
-            Err(format!("not ready: {busy:#?}, without decision: {without_decision:#?}"))
+            Err(format!("not ready: {not_ready:#?}, without decision: {without_decision:#?}"))
         };
         fleet.until("every copy is ready, and its decision known", poll).unwrap()
     }
@@ -84,18 +85,19 @@ impl FleetSnapshot {
 
     /// Sum of the channel delays, each as a fraction of its limit, from the decision that placed the current
     /// copy.
-    fn delay_in_limits(&self, app: &str, service: &str) -> Result<f64, String> {
-        self.delay_of(app, self.copies(app, service).next().ok_or("no copy")?)
+    fn relative_delay(&self, app: &str, service: &str) -> Result<f64, String> {
+        self.relative_delay_of_copy(app, self.copies(app, service).next().ok_or("no copy")?)
     }
 
-    fn delay_of(&self, app: &str, copy: &ReplicaView) -> Result<f64, String> {
-        let made = |d: &&DecisionView| {
+    /// Like `relative_delay`, for one particular copy.
+    fn relative_delay_of_copy(&self, app: &str, copy: &ReplicaView) -> Result<f64, String> {
+        let placed_this_copy = |d: &&DecisionView| {
             d.level == DecisionLevel::Node
                 && d.app.as_str() == app
                 && d.token.is_some()
                 && d.token == copy.token
         };
-        let decision = self.decisions.iter().find(made).ok_or("no decision for the copy")?;
+        let decision = self.decisions.iter().find(placed_this_copy).ok_or("no decision for the copy")?;
         decision.check_sums().map_err(|e| e.to_string())?;
         let winner = decision.candidates.iter().find(|c| Some(&c.name) == decision.chosen.as_ref());
         let part = winner.and_then(|c| c.parts.iter().find(|p| p.name == "channel delay"));
@@ -103,7 +105,7 @@ impl FleetSnapshot {
     }
 }
 
-fn examples_all_six_run_at_once_on_three_clusters_and_meet_their_kpis() {
+fn all_six_examples_run_together_and_meet_their_kpis() {
     let mut fleet = Fleet::start(SHAPE).unwrap();
     for (app, file, replicas) in EXAMPLES {
         let plan = fleet.plan(&example(file)).unwrap();
@@ -113,103 +115,105 @@ fn examples_all_six_run_at_once_on_three_clusters_and_meet_their_kpis() {
     }
     let wanted = EXAMPLES.map(|(app, _, replicas)| (app.to_owned(), replicas));
     fleet.settle(&wanted).unwrap();
-    let seen = FleetSnapshot::at_rest(&fleet);
-    cameras_are_watched_in_their_region(&seen);
-    grid_draws_little_and_stays_in_its_region(&seen);
-    media_stay_within_their_delay(&seen);
-    controller_is_one_and_near(&seen).unwrap();
-    twin_is_near(&seen).unwrap();
+    let snapshot = FleetSnapshot::take_when_settled(&fleet);
+    inference_runs_on_camera_nodes_in_the_region(&snapshot);
+    grid_meets_its_energy_limit_and_stays_in_its_region(&snapshot);
+    media_stay_within_their_delay(&snapshot);
+    single_controller_is_near_its_vehicles(&snapshot).unwrap();
+    twin_is_near_its_gateway(&snapshot).unwrap();
     intents_are_shown(&fleet);
-    twin_follows(&fleet);
-    buildings_run_on_without_a_hub(&mut fleet, &seen);
+    twin_follows_its_gateway(&fleet);
+    buildings_run_on_without_a_hub(&mut fleet, &snapshot);
 }
 
-fn cameras_are_watched_in_their_region(seen: &FleetSnapshot) {
-    let places = seen.places("infrastructure-monitoring", "inference");
+fn inference_runs_on_camera_nodes_in_the_region(snapshot: &FleetSnapshot) {
+    let places = snapshot.places("infrastructure-monitoring", "inference");
     assert_eq!(places.iter().collect::<BTreeSet<_>>().len(), 3, "each on its own node: {places:?}");
     for place in &places {
-        assert_eq!(seen.label(place, "camera"), Some("true"), "{place:?}");
+        assert_eq!(snapshot.label(place, "camera"), Some("true"), "{place:?}");
         assert_ne!(place.0, "edge-3", "the cloud is in another region");
     }
-    assert_eq!(seen.places("infrastructure-monitoring", "archive")[0].0, "edge-3");
+    assert_eq!(snapshot.places("infrastructure-monitoring", "archive")[0].0, "edge-3");
 }
 
 /// Nodes of `codeco dev` have four cores. At full load they draw 120, 160 and 200 W at the edge, and 400 W in
 /// the cloud.
-fn grid_draws_little_and_stays_in_its_region(seen: &FleetSnapshot) {
+fn grid_meets_its_energy_limit_and_stays_in_its_region(snapshot: &FleetSnapshot) {
     let watts = |(cluster, node): &(String, String)| match (cluster.as_str(), node.as_str()) {
         ("edge-3", _) => 400.0,
         (_, "node-1") => 120.0,
         (_, "node-2") => 160.0,
         _ => 200.0,
     };
-    let fleet: f64 = seen.nodes.keys().map(watts).sum();
+    let fleet_watts: f64 = snapshot.nodes.keys().map(watts).sum();
     let draw = |service: &str, cores: f64| -> f64 {
-        seen.places("decentralised-grids", service).iter().map(|place| watts(place) * cores / 4.0).sum()
+        snapshot.places("decentralised-grids", service).iter().map(|place| watts(place) * cores / 4.0).sum()
     };
-    let drawn = draw("meter", 0.01) + draw("balancer", 0.05);
-    assert!(drawn > 0.0 && drawn <= 0.05 * fleet, "{drawn} W of {fleet} W");
-    let meters = seen.places("decentralised-grids", "meter");
-    let balancers = seen.places("decentralised-grids", "balancer");
+    let app_watts = draw("meter", 0.01) + draw("balancer", 0.05);
+    assert!(app_watts > 0.0 && app_watts <= 0.05 * fleet_watts, "{app_watts} W of {fleet_watts} W");
+    let meters = snapshot.places("decentralised-grids", "meter");
+    let balancers = snapshot.places("decentralised-grids", "balancer");
     assert_eq!(meters.len(), 12);
     assert!(meters.iter().chain(&balancers).all(|(cluster, _)| cluster != "edge-3"), "{meters:?}");
     assert_ne!(balancers[0].0, balancers[1].0, "one in each of two clusters");
 }
 
-fn media_stay_within_their_delay(seen: &FleetSnapshot) {
-    assert_eq!(seen.places("media-streaming", "edge-cache").len(), 2);
+fn media_stay_within_their_delay(snapshot: &FleetSnapshot) {
+    assert_eq!(snapshot.places("media-streaming", "edge-cache").len(), 2);
     // Each copy has an ASSURED channel to each earlier copy of the other service: at most five partners, each
     // within its limit.
     for service in ["origin", "transcoder", "edge-cache"] {
-        for copy in seen.copies("media-streaming", service) {
-            let delay = seen.delay_of("media-streaming", copy).unwrap();
+        for copy in snapshot.copies("media-streaming", service) {
+            let delay = snapshot.relative_delay_of_copy("media-streaming", copy).unwrap();
             assert!(delay <= 5.0, "{service}: {delay} limits");
         }
     }
-    let cluster = &seen.places("media-streaming", "origin")[0].0;
-    let transcoders = seen.places("media-streaming", "transcoder");
+    let cluster = &snapshot.places("media-streaming", "origin")[0].0;
+    let transcoders = snapshot.places("media-streaming", "transcoder");
     assert!(
-        transcoders.iter().all(|(there, _)| there == cluster),
+        transcoders.iter().all(|(other, _)| other == cluster),
         "reserved inside one cluster: {transcoders:?}"
     );
 }
 
-fn controller_is_one_and_near(seen: &FleetSnapshot) -> Result<(), String> {
+fn single_controller_is_near_its_vehicles(snapshot: &FleetSnapshot) -> Result<(), String> {
     let (vehicles, controller) =
-        (seen.places("agv-control", "vehicles"), seen.places("agv-control", "controller"));
+        (snapshot.places("agv-control", "vehicles"), snapshot.places("agv-control", "controller"));
     assert_eq!((vehicles.len(), controller.len()), (1, 1));
     assert_eq!(vehicles[0], ("edge-2".to_owned(), "node-2".to_owned()));
     assert_eq!(controller[0].0, "edge-2", "an ASSURED channel keeps it there");
     // Two channels, each within its limit.
-    let delay = seen.delay_in_limits("agv-control", "controller")?;
+    let delay = snapshot.relative_delay("agv-control", "controller")?;
     if delay <= 2.0 { Ok(()) } else { Err(format!("{delay} limits")) }
 }
 
-fn twin_is_near(seen: &FleetSnapshot) -> Result<(), String> {
-    let gateway = seen.ready_places("vehicular-digital-twin", "gateway")?;
-    let twin = seen.ready_places("vehicular-digital-twin", "twin")?;
+fn twin_is_near_its_gateway(snapshot: &FleetSnapshot) -> Result<(), String> {
+    let gateway = snapshot.ready_places("vehicular-digital-twin", "gateway")?;
+    let twin = snapshot.ready_places("vehicular-digital-twin", "twin")?;
     if gateway.len() != 1 || twin.len() != 1 || gateway[0].0 != twin[0].0 {
         return Err(format!("gateway {gateway:?}, twin {twin:?}"));
     }
-    let delay = seen.delay_in_limits("vehicular-digital-twin", "twin")?;
+    let delay = snapshot.relative_delay("vehicular-digital-twin", "twin")?;
     if delay <= 1.0 { Ok(()) } else { Err(format!("{delay} limits")) }
 }
 
 fn intents_are_shown(fleet: &Fleet) {
     let text = fleet.codeco(&["explain", "app/decentralised-grids", "-o", "wide"]).unwrap();
-    for told in
+    for expected in
         ["complianceClass High: only nodes that declare", "appEnergyLimit 5 %", "residency: only in eu-edge"]
     {
-        assert!(text.contains(told), "{told}: {text}");
+        assert!(text.contains(expected), "{expected}: {text}");
     }
     let text = fleet.codeco(&["describe", "app/smart-buildings"]).unwrap();
-    for told in ["appFailureTolerance: High", "qosClass: BestEffort", "spread.maxPerCluster: 1", "tier=edge"]
+    for expected in
+        ["appFailureTolerance: High", "qosClass: BestEffort", "spread.maxPerCluster: 1", "tier=edge"]
     {
-        assert!(text.contains(told), "{told}: {text}");
+        assert!(text.contains(expected), "{expected}: {text}");
     }
 }
 
-fn twin_follows(fleet: &Fleet) {
+/// Moves the vehicle's gateway twice by editing the manifest, and waits each time until the twin is near it.
+fn twin_follows_its_gateway(fleet: &Fleet) {
     let text = fs::read_to_string(example("vehicular-digital-twin.yaml")).unwrap();
     for (site, stretch) in [("edge-1", "stretch-3"), ("edge-2", "stretch-2")] {
         let moved = text.replace("site: edge-1", &format!("site: {site}"));
@@ -225,20 +229,20 @@ fn twin_follows(fleet: &Fleet) {
                 if app.generation != app.observed_generation || app.replicas_ready != 2 {
                     return Err(format!("{:#?}", app.conditions));
                 }
-                let seen = FleetSnapshot::of(fleet).map_err(|e| e.to_string())?;
-                let gateway = seen.ready_places("vehicular-digital-twin", "gateway")?;
+                let snapshot = FleetSnapshot::take(fleet).map_err(|e| e.to_string())?;
+                let gateway = snapshot.ready_places("vehicular-digital-twin", "gateway")?;
                 if gateway != [wanted.clone()] {
                     return Err(format!("gateway on {gateway:?}"));
                 }
-                twin_is_near(&seen)
+                twin_is_near_its_gateway(&snapshot)
             })
             .unwrap();
     }
 }
 
 /// The highest step number that a copy has written to a log below `folder`.
-fn step(folder: &Path, index: usize) -> u64 {
-    let mut best = 0;
+fn highest_step(folder: &Path, index: usize) -> u64 {
+    let mut highest = 0;
     let mut folders = vec![folder.to_path_buf()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
@@ -246,29 +250,30 @@ fn step(folder: &Path, index: usize) -> u64 {
             if path.is_dir() {
                 folders.push(path);
             } else if let Ok(text) = fs::read_to_string(&path) {
-                let mark = format!("automation {index}: step ");
-                let steps = text.lines().filter_map(|line| line.split_once(&mark)?.1.trim().parse().ok());
-                best = best.max(steps.max().unwrap_or(0));
+                let prefix = format!("automation {index}: step ");
+                let steps = text.lines().filter_map(|line| line.split_once(&prefix)?.1.trim().parse().ok());
+                highest = highest.max(steps.max().unwrap_or(0));
             }
         }
     }
-    best
+    highest
 }
 
-fn buildings_run_on_without_a_hub(fleet: &mut Fleet, seen: &FleetSnapshot) {
-    let buildings = seen.places("smart-buildings", "automation");
+fn buildings_run_on_without_a_hub(fleet: &mut Fleet, snapshot: &FleetSnapshot) {
+    let buildings = snapshot.places("smart-buildings", "automation");
     let clusters: BTreeSet<_> = buildings.iter().map(|(cluster, _)| cluster.clone()).collect();
     assert_eq!(clusters, BTreeSet::from(["edge-1".to_owned(), "edge-2".to_owned()]));
-    let pids: Vec<u32> = seen.copies("smart-buildings", "automation").filter_map(|r| r.pid).collect();
+    let pids: Vec<u32> = snapshot.copies("smart-buildings", "automation").filter_map(|r| r.pid).collect();
+    // Kill the hub.
     fleet.local.kill(None);
     let agents = fleet.state().join("agents");
-    let before = [step(&agents, 0), step(&agents, 1)];
+    let before = [highest_step(&agents, 0), highest_step(&agents, 1)];
     fleet
-        .until("the buildings go on", |_| {
-            let now = [step(&agents, 0), step(&agents, 1)];
+        .until("the building automation keeps running", |_| {
+            let now = [highest_step(&agents, 0), highest_step(&agents, 1)];
             // Six steps take longer than a lease, so a fenced copy would have been stopped.
-            let went_on = now.iter().zip(before).all(|(now, before)| *now >= before + 6);
-            if went_on { Ok(()) } else { Err(format!("steps {before:?} and now {now:?}")) }
+            let has_advanced = now.iter().zip(before).all(|(now, before)| *now >= before + 6);
+            if has_advanced { Ok(()) } else { Err(format!("steps {before:?} and now {now:?}")) }
         })
         .unwrap();
     for pid in pids {

@@ -8,8 +8,7 @@ use codeco_protocol::api::ClusterView;
 use codeco_tests::{FENCED, Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_meanwhile, 4)];
+pub(crate) const STORIES: &[Story] = &[story!(replica_resumes_from_its_checkpoint_despite_killed_members, 4)];
 
 /// An application that counts up from its checkpoint or from zero, and takes two seconds to stop.
 fn counter(diary: &str) -> String {
@@ -43,21 +42,23 @@ spec:
     )
 }
 
+/// A fleet that runs the counter, and the file to which its copies log their starts and ends.
 struct CounterFleet {
     fleet: Fleet,
-    diary: PathBuf,
+    log_file: PathBuf,
 }
 
 impl CounterFleet {
+    /// The logged lines that begin with `kind`, split into words.
     fn lines(&self, kind: &str) -> Vec<Vec<String>> {
-        let text = fs::read_to_string(&self.diary).unwrap_or_default();
+        let text = fs::read_to_string(&self.log_file).unwrap_or_default();
         let words = text.lines().map(|line| line.split(' ').map(ToOwned::to_owned).collect::<Vec<_>>());
         words.filter(|words| words[0] == kind).collect()
     }
 
     /// Waits for the start of copy `number`. Returns the count that it resumed from, the checkpoint's
     /// freshness, and its node.
-    fn start(&self, number: usize) -> (u64, String, String) {
+    fn await_start(&self, number: usize) -> (u64, String, String) {
         let begun = self.fleet.until(&format!("copy {number} begins"), |_| {
             let begun = self.lines("began");
             begun.get(number - 1).cloned().ok_or_else(|| format!("{begun:?}"))
@@ -73,7 +74,7 @@ impl CounterFleet {
     }
 
     /// The count reached by the last copy that stopped cleanly.
-    fn last(&self) -> u64 {
+    fn last_checkpoint(&self) -> u64 {
         self.lines("ended").last().unwrap()[1].parse().unwrap()
     }
 
@@ -82,7 +83,7 @@ impl CounterFleet {
         clusters[0].lead.as_ref().unwrap().to_string()
     }
 
-    fn agent(&self, node: &str) -> usize {
+    fn agent_index(&self, node: &str) -> usize {
         self.fleet.local.agents().iter().position(|agent| agent.name == node).unwrap()
     }
 
@@ -90,85 +91,86 @@ impl CounterFleet {
     fn drain(&self, node: &str, number: usize) -> Child {
         let draining = self.fleet.spawn_codeco(&["drain", &format!("edge-1/{node}")]).unwrap();
         let ending = self.fleet.until("the copy is asked to end", |_| {
-            if self.lines("ending").len() == number { Ok(()) } else { Err("it is not".into()) }
+            if self.lines("ending").len() == number { Ok(()) } else { Err("not yet".into()) }
         });
         ending.unwrap();
         draining
     }
 
-    fn kill(&mut self, at: usize) {
-        self.fleet.local.kill(Some(at));
+    fn kill(&mut self, agent: usize) {
+        self.fleet.local.kill(Some(agent));
     }
 
-    fn revive(&mut self, at: usize) {
-        self.fleet.local.start_agent(at).unwrap();
-        self.fleet.local.wait_agent(at).unwrap();
+    fn revive(&mut self, agent: usize) {
+        self.fleet.local.start_agent(agent).unwrap();
+        self.fleet.local.wait_agent(agent).unwrap();
     }
 
+    /// Waits for the `drain` command to finish, and then uncordons the node.
     fn uncordon(&self, node: &str, mut draining: Child) {
         draining.wait().unwrap();
         self.fleet.codeco(&["uncordon", &format!("edge-1/{node}")]).unwrap();
     }
 }
 
-fn replica_that_counts_goes_on_elsewhere_from_where_it_was_whoever_is_killed_meanwhile() {
+fn replica_resumes_from_its_checkpoint_despite_killed_members() {
     // The lease outlasts an agent's restart, so that a restarting lead stays the lead.
     let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Long }).unwrap();
-    let diary = fleet.state().join("diary");
-    let file = fleet.write_manifest("counter", &counter(&diary.display().to_string())).unwrap();
-    let mut scene = CounterFleet { fleet, diary };
-    scene.fleet.codeco(&["apply", "-f", &file]).unwrap();
-    let (count, fresh, first) = scene.start(1);
+    let log_file = fleet.state().join("diary");
+    let file = fleet.write_manifest("counter", &counter(&log_file.display().to_string())).unwrap();
+    let mut counting = CounterFleet { fleet, log_file };
+    counting.fleet.codeco(&["apply", "-f", &file]).unwrap();
+    let (count, fresh, first_node) = counting.await_start(1);
     assert_eq!((count, fresh.as_str()), (0, "first"));
-    scene.await_ready();
-    let watch = Watch::start(scene.fleet.state());
+    counting.await_ready();
+    let watch = Watch::start(counting.fleet.state());
 
     // Kill the agent while its copy stops: the restarted agent must find the checkpoint.
-    let draining = scene.drain(&first, 1);
-    let at = scene.agent(&first);
-    scene.kill(at);
-    scene.revive(at);
-    let (count, fresh, mut here) = scene.start(2);
-    assert_eq!((count, fresh.as_str()), (scene.last(), "true"));
-    assert!(count > 0 && here != first);
-    scene.uncordon(&first, draining);
-    scene.await_ready();
+    let draining = counting.drain(&first_node, 1);
+    let agent = counting.agent_index(&first_node);
+    counting.kill(agent);
+    counting.revive(agent);
+    let (count, fresh, mut current_node) = counting.await_start(2);
+    assert_eq!((count, fresh.as_str()), (counting.last_checkpoint(), "true"));
+    assert!(count > 0 && current_node != first_node);
+    counting.uncordon(&first_node, draining);
+    counting.await_ready();
 
     // The next step needs the lead on another node, so move the copy until that holds.
-    let mut copy = 2;
-    while scene.lead() == here {
-        assert!(copy < 10, "wherever it goes, its node leads");
-        let draining = scene.drain(&here, copy);
-        copy += 1;
-        let (count, fresh, next) = scene.start(copy);
-        assert_eq!((count, fresh.as_str()), (scene.last(), "true"));
-        scene.uncordon(&here, draining);
-        scene.await_ready();
-        here = next;
+    let mut copy_number = 2;
+    while counting.lead() == current_node {
+        assert!(copy_number < 10, "the copy keeps landing on the lead's node");
+        let draining = counting.drain(&current_node, copy_number);
+        copy_number += 1;
+        let (count, fresh, next) = counting.await_start(copy_number);
+        assert_eq!((count, fresh.as_str()), (counting.last_checkpoint(), "true"));
+        counting.uncordon(&current_node, draining);
+        counting.await_ready();
+        current_node = next;
     }
 
     // Kill the lead while the copy stops: the next lead must ask again.
-    let lead = scene.lead();
-    let draining = scene.drain(&here, copy);
-    let at = scene.agent(&lead);
-    scene.kill(at);
-    let (count, fresh, third) = scene.start(copy + 1);
-    assert_eq!((count, fresh.as_str()), (scene.last(), "true"));
-    assert!(third != here);
-    scene.revive(at);
-    scene.uncordon(&here, draining);
-    scene.await_ready();
+    let lead = counting.lead();
+    let draining = counting.drain(&current_node, copy_number);
+    let agent = counting.agent_index(&lead);
+    counting.kill(agent);
+    let (count, fresh, third_node) = counting.await_start(copy_number + 1);
+    assert_eq!((count, fresh.as_str()), (counting.last_checkpoint(), "true"));
+    assert!(third_node != current_node);
+    counting.revive(agent);
+    counting.uncordon(&current_node, draining);
+    counting.await_ready();
 
     // If a copy is lost without a checkpoint, its successor gets the previous checkpoint, marked as not
     // fresh.
-    let left = scene.last();
-    let at = scene.agent(&third);
-    scene.kill(at);
-    let (count, fresh, fourth) = scene.start(copy + 2);
-    assert_eq!((count, fresh.as_str()), (left, "false"));
-    assert!(fourth != third);
-    scene.revive(at);
-    scene.await_ready();
+    let previous_checkpoint = counting.last_checkpoint();
+    let agent = counting.agent_index(&third_node);
+    counting.kill(agent);
+    let (count, fresh, fourth_node) = counting.await_start(copy_number + 2);
+    assert_eq!((count, fresh.as_str()), (previous_checkpoint, "false"));
+    assert!(fourth_node != third_node);
+    counting.revive(agent);
+    counting.await_ready();
     let watched = watch.end();
     assert!(watched.seen > 0, "a watch that sees nothing proves nothing");
     never("two copies of what may run once", &watched.doubles);

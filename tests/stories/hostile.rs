@@ -19,12 +19,11 @@ use codeco_transport::StreamKind;
 use codeco_transport::identity::{ALPN_MEMBER, Ca, JoinToken};
 
 use crate::attacker;
-use crate::attacker::{authority, credentials, foreign, loopback, node_of};
+use crate::attacker::{authority, credentials, foreign_ca, loopback, node_role};
 use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_else_is_disturbed, 5)
-        .first()];
+    &[story!(attacks_are_refused_logged_once_and_disturb_nothing, 5).in_first_tier()];
 
 /// Repetitions of each attack, to check that repeats are counted but not logged again.
 const TIMES: u64 = 3;
@@ -34,10 +33,11 @@ struct AttackedFleet {
     stage: Stage,
     ca: Ca,
     runtime: tokio::runtime::Runtime,
+    // The placement and fencing token of each replica before the attacks.
     tokens: BTreeMap<String, String>,
 }
 
-fn fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_else_is_disturbed() {
+fn attacks_are_refused_logged_once_and_disturb_nothing() {
     let (false_hub, false_peer) = (free_address().unwrap(), free_address().unwrap());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let guard = runtime.enter();
@@ -48,42 +48,50 @@ fn fleet_under_attack_refuses_each_attacker_with_the_reason_once_and_nothing_els
     let stage = Stage::with(2, 2, RuntimeKind::Simulated, agent_args.collect(), |fleet| {
         // Both impostors have valid certificates of this fleet, but for another role than they claim.
         let ca = authority(&fleet.hub_state());
-        for (address, role) in [(false_hub, node_of("edge-1")), (false_peer, node_of("edge-9"))] {
+        for (address, role) in [(false_hub, node_role("edge-1")), (false_peer, node_role("edge-9"))] {
             impostors.push(runtime.block_on(attacker::listen(address, &credentials(&ca, role))));
         }
     });
     drop(guard);
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let (ca, tokens) = (authority(&stage.fleet.hub_state()), stage.tokens());
-    let siege = AttackedFleet { stage, ca, runtime, tokens };
-    assert_eq!(siege.tokens.len(), 6, "{:?}", siege.tokens);
+    let attacked = AttackedFleet { stage, ca, runtime, tokens };
+    assert_eq!(attacked.tokens.len(), 6, "{:?}", attacked.tokens);
 
-    let expiring = siege.short_lived_token();
-    siege.impostor_is_left_alone(false_hub, "a hub was expected");
-    siege.impostor_is_left_alone(false_peer, "a node of cluster edge-");
-    siege.strangers_do_not_become_members();
-    siege.certificate_ignores_the_requested_name();
-    siege.members_give_no_orders_that_are_not_theirs();
-    siege.members_ask_nothing_that_is_not_theirs();
-    siege.oversized_messages_are_not_read();
-    siege.garbage_is_dropped();
-    siege.facts_that_their_owner_has_not_signed_are_not_believed();
-    siege.replayed_facts_change_nothing();
-    siege.floods_are_held_back();
-    siege.api_serves_nobody_without_the_role();
-    siege.join_tokens_work_once_and_in_time(&expiring);
+    let expiring = attacked.short_lived_token();
+    attacked.impostor_is_never_accepted(false_hub, "a hub was expected");
+    attacked.impostor_is_never_accepted(false_peer, "a node of cluster edge-");
+    attacked.strangers_do_not_become_members();
+    attacked.certificate_ignores_the_requested_name();
+    attacked.unauthorised_control_messages_are_refused();
+    attacked.unauthorised_inspections_are_refused();
+    attacked.oversized_messages_are_not_read();
+    attacked.garbage_is_dropped();
+    attacked.forged_facts_are_refused();
+    attacked.replayed_facts_change_nothing();
+    attacked.floods_are_rate_limited();
+    attacked.api_requires_a_token_with_the_right_role();
+    attacked.join_tokens_work_once_and_expire(&expiring);
     drop(impostors);
 }
 
 impl AttackedFleet {
     /// Runs `attack` `TIMES` times, and checks that `member` refuses it for `reason` and logs that once.
-    fn refused(&self, member: &str, reason: &str, text: &str, attack: impl FnMut()) {
+    fn assert_refused(&self, member: &str, reason: &str, text: &str, attack: impl FnMut()) {
         let metric = format!("codeco_transport_refusals_total{{reason=\"{reason}\"}}");
         let text = format!("{reason}: {text}");
-        self.counted(member, &metric, ("ConnectionRefused", &text), attack);
+        self.assert_counted(member, &metric, ("ConnectionRefused", &text), attack);
     }
 
-    fn counted(&self, member: &str, metric: &str, (event, text): (&str, &str), mut attack: impl FnMut()) {
+    /// Runs `attack` `TIMES` times. Checks that `metric` counts each, that `member` logs one warning event
+    /// with this reason and text, and that no replica is disturbed.
+    fn assert_counted(
+        &self,
+        member: &str,
+        metric: &str,
+        (event, text): (&str, &str),
+        mut attack: impl FnMut(),
+    ) {
         let before = self.stage.metric(member, metric);
         (0..TIMES).for_each(|_| attack());
         until(&format!("{member} to count {metric}"), || match self.stage.metric(member, metric) - before {
@@ -92,38 +100,41 @@ impl AttackedFleet {
         });
         let event_view = self.stage.event(member, event, text, TIMES);
         assert_eq!(event_view["type"], "Warning", "{event_view}");
-        self.logged_once(member, &event_view);
-        self.stage.must_be_undisturbed(&self.tokens, text);
+        self.assert_logged_once(member, &event_view);
+        self.stage.assert_undisturbed(&self.tokens, text);
     }
 
-    fn logged_once(&self, member: &str, event: &serde_json::Value) {
-        let needles = [&event["object"]["name"], &event["message"]].map(|said| said.as_str().unwrap());
+    fn assert_logged_once(&self, member: &str, event: &serde_json::Value) {
+        let needles = [&event["object"]["name"], &event["message"]].map(|needle| needle.as_str().unwrap());
         let log = self.stage.log(member);
         let lines: Vec<&str> =
-            log.lines().filter(|line| needles.iter().all(|said| line.contains(said))).collect();
+            log.lines().filter(|line| needles.iter().all(|needle| line.contains(needle))).collect();
         assert_eq!(lines.len(), 1, "{needles:?} in the log of {member}: {lines:#?}");
     }
 
     /// Agents keep dialling the impostor because it is in their configuration, but never accept it.
-    fn impostor_is_left_alone(&self, address: SocketAddr, expected: &str) {
+    fn impostor_is_never_accepted(&self, address: SocketAddr, expected: &str) {
         for member in ["edge-1/node-1", "edge-2/node-2"] {
-            self.refused(member, "wrong_identity", "", || {});
+            // The attack is empty, because the agent's own dialling causes the refusals.
+            self.assert_refused(member, "wrong_identity", "", || {});
             let event = self.stage.event(member, "ConnectionRefused", expected, 2);
             assert_eq!(event["object"]["name"], address.ip().to_string(), "{event}");
-            self.logged_once(member, &event);
+            self.assert_logged_once(member, &event);
         }
     }
 
     fn strangers_do_not_become_members(&self) {
-        let foreigner = credentials(&foreign(&self.ca), Role::Hub);
+        let foreigner = credentials(&foreign_ca(&self.ca), Role::Hub);
         for member in ["hub", "edge-1/node-1", "edge-2/node-2"] {
             let to = self.stage.udp(member);
-            let knock = |shown| self.runtime.block_on(attacker::knock(&self.ca, to, ALPN_MEMBER, shown));
-            self.refused(member, "no_certificate", "a member must show a certificate", || {
-                knock(None);
+            let dial = |presented| {
+                self.runtime.block_on(attacker::dial_until_closed(&self.ca, to, ALPN_MEMBER, presented))
+            };
+            self.assert_refused(member, "no_certificate", "a member must show a certificate", || {
+                dial(None);
             });
-            self.refused(member, "foreign_ca", "", || {
-                knock(Some(&foreigner));
+            self.assert_refused(member, "foreign_ca", "", || {
+                dial(Some(&foreigner));
             });
         }
     }
@@ -134,11 +145,11 @@ impl AttackedFleet {
         let requested_name = format!("spiffe://{}/hub/{}", self.ca.trust_domain(), MemberId::random());
         let to = self.stage.udp("hub");
         let identity = self.runtime.block_on(attacker::join(&self.ca, to, &token, &requested_name)).unwrap();
-        assert_eq!(identity.role, node_of("edge-1"));
-        self.stage.must_be_undisturbed(&self.tokens, "a request to be a hub");
+        assert_eq!(identity.role, node_role("edge-1"));
+        self.stage.assert_undisturbed(&self.tokens, "a request to be a hub");
     }
 
-    fn members_give_no_orders_that_are_not_theirs(&self) {
+    fn unauthorised_control_messages_are_refused(&self) {
         let replica =
             ReplicaId { app: AppUid::random(), service: ServiceName::new("origin").unwrap(), index: 0 };
         let term = Term { number: u64::MAX, owner: MemberId::random() };
@@ -152,16 +163,16 @@ impl AttackedFleet {
         };
         let recall = ControlMessage::Recall { epoch, mandate: MandateId(1), replica };
         let metric = "codeco_control_letters_total{result=\"refused\"}";
-        for (who, to, message, text) in [
+        for (sender_cluster, to, message, text) in [
             ("edge-2", "edge-1/node-2", &fence, "a message for the ledger"),
             ("edge-1", "edge-1/node-2", &grant, "a message for the ledger"),
             ("edge-2", "edge-1/node-1", &recall, "a message for the lead"),
             ("edge-1", "edge-1/node-1", &recall, "a message for the lead"),
         ] {
-            let as_whom = credentials(&self.ca, node_of(who));
-            let id = as_whom.identity().to_string();
-            self.counted(to, metric, ("MessageRefused", id.trim_start_matches('/')), || {
-                let sent = attacker::send_control(&as_whom, self.stage.udp(to), vec![message.clone()]);
+            let sender = credentials(&self.ca, node_role(sender_cluster));
+            let id = sender.identity().to_string();
+            self.assert_counted(to, metric, ("MessageRefused", id.trim_start_matches('/')), || {
+                let sent = attacker::send_control(&sender, self.stage.udp(to), vec![message.clone()]);
                 assert_eq!(self.runtime.block_on(sent), 0, "an answer to an order of a stranger");
             });
             self.stage.event(to, "MessageRefused", text, TIMES);
@@ -170,33 +181,34 @@ impl AttackedFleet {
 
     /// A node of another cluster may inspect no more than users can see through it. A node of the same
     /// cluster may not inject faults.
-    fn members_ask_nothing_that_is_not_theirs(&self) {
+    fn unauthorised_inspections_are_refused(&self) {
         let panic = InspectRequest::Panic { actor: "ledger".into(), times: 1 };
-        for (who, request, why) in [
+        for (sender_cluster, request, expected) in [
             ("edge-2", InspectRequest::Doctor, "only hubs and members of the same cluster"),
             ("edge-2", panic.clone(), "only hubs and members of the same cluster"),
             ("edge-1", panic, "only hubs may inject faults"),
         ] {
-            let as_whom = credentials(&self.ca, node_of(who));
+            let sender = credentials(&self.ca, node_role(sender_cluster));
             let answer = self.runtime.block_on(async {
-                let (_transport, peer) = attacker::connected(&as_whom, self.stage.udp("edge-1/node-2")).await;
+                let (_transport, peer) = attacker::connected(&sender, self.stage.udp("edge-1/node-2")).await;
                 inspect(&peer, &request).await
             });
-            assert!(answer.unwrap_err().to_string().contains(why));
-            self.stage.must_be_undisturbed(&self.tokens, why);
+            assert!(answer.unwrap_err().to_string().contains(expected));
+            self.stage.assert_undisturbed(&self.tokens, expected);
         }
     }
 
     fn oversized_messages_are_not_read(&self) {
-        for (member, who) in [("hub", "edge-2"), ("edge-1/node-1", "edge-1")] {
+        for (member, sender_cluster) in [("hub", "edge-2"), ("edge-1/node-1", "edge-1")] {
+            // The numbers are wire message kinds for these streams.
             for (kind, message_kind, text) in
                 [(StreamKind::Gossip, 49, "gossip: "), (StreamKind::Introspection, 64, "introspection: ")]
             {
-                let as_whom = credentials(&self.ca, node_of(who));
-                let text = format!("{}: {text}", as_whom.identity());
-                self.refused(member, "oversized", &text, || {
+                let sender = credentials(&self.ca, node_role(sender_cluster));
+                let text = format!("{}: {text}", sender.identity());
+                self.assert_refused(member, "oversized", &text, || {
                     let to = self.stage.udp(member);
-                    self.runtime.block_on(attacker::oversized(&as_whom, to, kind, message_kind));
+                    self.runtime.block_on(attacker::send_oversized(&sender, to, kind, message_kind));
                 });
             }
         }
@@ -215,11 +227,11 @@ impl AttackedFleet {
                 counted => Err(counted.to_string()),
             });
             let event = self.stage.event(member, "ConnectionRefused", "unknown_datagram", 2);
-            self.logged_once(member, &event);
-            self.stage.must_be_undisturbed(&self.tokens, "garbage");
+            self.assert_logged_once(member, &event);
+            self.stage.assert_undisturbed(&self.tokens, "garbage");
         }
         let metric = "codeco_api_refusals_total{reason=\"handshake\"}";
-        self.counted("hub", metric, ("RequestRefused", "handshake"), || {
+        self.assert_counted("hub", metric, ("RequestRefused", "handshake"), || {
             let mut stream = TcpStream::connect(self.api()).unwrap();
             stream.set_read_timeout(Some(codeco_tests::WAIT_TIMEOUT)).unwrap();
             stream.write_all(b"GET /api/v1/apps HTTP/1.1\r\nhost: hub\r\n\r\n").unwrap();
@@ -229,32 +241,32 @@ impl AttackedFleet {
     }
 
     /// A genuine member of the cluster forges facts of another member.
-    fn facts_that_their_owner_has_not_signed_are_not_believed(&self) {
-        let liar = credentials(&self.ca, node_of("edge-1"));
+    fn forged_facts_are_refused(&self) {
+        let forger = credentials(&self.ca, node_role("edge-1"));
         // Fetch the second node's facts from the first, then send altered versions back.
         let member = "edge-1/node-1";
         let to = self.stage.udp(member);
-        let genuine = self.runtime.block_on(attacker::fetch_relayed_facts(&liar, to));
+        let genuine = self.runtime.block_on(attacker::fetch_relayed_facts(&forger, to));
         let owner = genuine.owner.clone();
         assert!(!genuine.delta.facts.is_empty() && !genuine.chain.is_empty(), "{genuine:?}");
-        let later = |change: &dyn Fn(&mut SealedDelta)| {
+        let forge = |change: &dyn Fn(&mut SealedDelta)| {
             let mut forged = genuine.clone();
             // Use a later incarnation, so that the delta is not skipped as old.
             forged.delta.incarnation += 1_000_000;
             change(&mut forged);
             GossipMessage::Sealed(forged)
         };
-        let own_chain: Vec<Vec<u8>> = liar.chain().iter().map(|der| der.to_vec()).collect();
+        let own_chain: Vec<Vec<u8>> = forger.chain().iter().map(|der| der.to_vec()).collect();
         let unsigned = GossipMessage::Relay { owner: owner.clone(), delta: genuine.delta.clone() };
         for (message, text) in [
             (unsigned, "without its signatures"),
-            (later(&|_| {}), "has not signed version"),
-            (later(&|forged| forged.delta.to += 1_000), "has not signed version"),
-            (later(&|forged| forged.seals.clear()), "not one signature each"),
-            (later(&|forged| forged.chain.clone_from(&own_chain)), "came with facts of"),
+            (forge(&|_| {}), "has not signed version"),
+            (forge(&|forged| forged.delta.to += 1_000), "has not signed version"),
+            (forge(&|forged| forged.seals.clear()), "not one signature each"),
+            (forge(&|forged| forged.chain.clone_from(&own_chain)), "came with facts of"),
         ] {
-            self.refused(member, "forged", &format!("{}: gossip: ", liar.identity()), || {
-                self.runtime.block_on(attacker::gossip(&liar, to, std::slice::from_ref(&message)));
+            self.assert_refused(member, "forged", &format!("{}: gossip: ", forger.identity()), || {
+                self.runtime.block_on(attacker::gossip(&forger, to, std::slice::from_ref(&message)));
             });
             self.stage.event(member, "ConnectionRefused", text, TIMES);
         }
@@ -263,40 +275,40 @@ impl AttackedFleet {
 
     /// Replays old facts and a neighbour's messages. All are already known, so nothing changes.
     fn replayed_facts_change_nothing(&self) {
-        let parrot = credentials(&self.ca, node_of("edge-1"));
+        let replayer = credentials(&self.ca, node_role("edge-1"));
         let relayed =
-            self.runtime.block_on(attacker::fetch_relayed_facts(&parrot, self.stage.udp("edge-1/node-1")));
+            self.runtime.block_on(attacker::fetch_relayed_facts(&replayer, self.stage.udp("edge-1/node-1")));
         let mut earlier = relayed.clone();
         earlier.delta.incarnation -= 1;
         for member in ["edge-1/node-1", "edge-1/node-2"] {
             let replayed = [relayed.clone(), earlier.clone()].map(GossipMessage::Sealed);
-            let said: Vec<GossipMessage> = std::iter::repeat_n(replayed, 20).flatten().collect();
-            self.runtime.block_on(attacker::gossip(&parrot, self.stage.udp(member), &said));
-            self.stage.must_be_undisturbed(&self.tokens, "repeated facts");
+            let messages: Vec<GossipMessage> = std::iter::repeat_n(replayed, 20).flatten().collect();
+            self.runtime.block_on(attacker::gossip(&replayer, self.stage.udp(member), &messages));
+            self.stage.assert_undisturbed(&self.tokens, "repeated facts");
         }
         // Facts are relayed only within a cluster, never to a hub.
         let text = "what only members of one cluster tell each other";
         let message = GossipMessage::Sealed(relayed);
-        self.refused("hub", "malformed", &format!("{}: gossip: {text}", parrot.identity()), || {
+        self.assert_refused("hub", "malformed", &format!("{}: gossip: {text}", replayer.identity()), || {
             self.runtime.block_on(attacker::gossip(
-                &parrot,
+                &replayer,
                 self.stage.udp("hub"),
                 std::slice::from_ref(&message),
             ));
         });
     }
 
-    fn floods_are_held_back(&self) {
-        let flooder = credentials(&self.ca, node_of("edge-1"));
+    fn floods_are_rate_limited(&self) {
+        let flooder = credentials(&self.ca, node_role("edge-1"));
         let to = self.stage.udp("edge-1/node-2");
         let text = format!("{}: more probes than a member sends are dropped", flooder.identity());
-        self.refused("edge-1/node-2", "flood", &text, || {
+        self.assert_refused("edge-1/node-2", "flood", &text, || {
             self.runtime.block_on(attacker::flood_of_probes(&flooder, to, 5_000));
         });
         let rumor = Rumor::Accused { member: MemberId(7), life: Default::default() };
         let rumors = vec![GossipMessage::Rumors(vec![rumor; 256]); 200];
         let text = format!("{}: more rumors than a member has to tell are dropped", flooder.identity());
-        self.refused("edge-1/node-2", "flood", &text, || {
+        self.assert_refused("edge-1/node-2", "flood", &text, || {
             self.runtime.block_on(attacker::gossip(&flooder, to, &rumors));
         });
     }
@@ -306,7 +318,7 @@ impl AttackedFleet {
         access.server.strip_prefix("https://").unwrap().parse().unwrap()
     }
 
-    fn api_serves_nobody_without_the_role(&self) {
+    fn api_requires_a_token_with_the_right_role(&self) {
         let viewer = self.stage.run(&["token", "create", "--api", "viewer", "--name", "watcher"]).ok();
         let manifest = workspace("deploy/examples/media-streaming.yaml");
         let text = std::fs::read_to_string(&manifest).unwrap();
@@ -324,16 +336,17 @@ impl AttackedFleet {
             (Some(viewer.trim()), 403, "forbidden", "wrong-role"),
         ] {
             let metric = format!("codeco_api_refusals_total{{reason=\"{reason}\"}}");
-            self.counted("hub", &metric, ("RequestRefused", reason), || {
-                for (line, body) in routes {
-                    let (found, answer) = attacker::ask_api(&self.ca, self.api(), line, token, body);
-                    assert_eq!(found, status, "{line} {reason}: {answer}");
-                    assert!(answer.contains(code) && answer.contains("\"next\""), "{line}: {answer}");
+            self.assert_counted("hub", &metric, ("RequestRefused", reason), || {
+                for (route, body) in routes {
+                    let (actual_status, answer) = attacker::ask_api(&self.ca, self.api(), route, token, body);
+                    assert_eq!(actual_status, status, "{route} {reason}: {answer}");
+                    assert!(answer.contains(code) && answer.contains("\"next\""), "{route}: {answer}");
                 }
             });
         }
-        let (reads, _) = attacker::ask_api(&self.ca, self.api(), "GET /api/v1/apps", Some(viewer.trim()), "");
-        assert_eq!(reads, 200, "a viewer may read");
+        let (read_status, _) =
+            attacker::ask_api(&self.ca, self.api(), "GET /api/v1/apps", Some(viewer.trim()), "");
+        assert_eq!(read_status, 200, "a viewer may read");
 
         self.stage.run_with(&["context", "add", "watcher"], &viewer).ok();
         self.stage.run(&["get", "apps"]).ok();
@@ -343,31 +356,31 @@ impl AttackedFleet {
             &["token", "create", "--cluster", "edge-1"],
             &["token", "create", "--api", "admin", "--name", "mine"],
         ] {
-            let printed = self.stage.run(refused).failed(4);
-            assert!(printed.contains("token \"watcher\" is of role viewer, this needs "), "{printed}");
-            assert!(printed.contains("next: "), "{printed}");
+            let stderr = self.stage.run(refused).failed(4);
+            assert!(stderr.contains("token \"watcher\" is of role viewer, this needs "), "{stderr}");
+            assert!(stderr.contains("next: "), "{stderr}");
         }
         self.stage.run(&["context", "use", "admin"]).ok();
-        self.stage.must_be_undisturbed(&self.tokens, "the API");
+        self.stage.assert_undisturbed(&self.tokens, "the API");
     }
 
     fn join_token(&self, cluster: &str, ttl: &str) -> JoinToken {
-        let made = self.stage.run(&["token", "create", "--cluster", cluster, "--ttl", ttl]).ok();
-        made.trim().parse().unwrap()
+        let output = self.stage.run(&["token", "create", "--cluster", cluster, "--ttl", ttl]).ok();
+        output.trim().parse().unwrap()
     }
 
     fn short_lived_token(&self) -> JoinToken {
         self.join_token("edge-1", "10s")
     }
 
-    fn join_tokens_work_once_and_in_time(&self, expiring: &JoinToken) {
+    fn join_tokens_work_once_and_expire(&self, expiring: &JoinToken) {
         let requested_name =
             format!("spiffe://{}/cluster/edge-1/node/{}", self.ca.trust_domain(), MemberId::random());
         let to = self.stage.udp("hub");
         let join =
             |token: &JoinToken| self.runtime.block_on(attacker::join(&self.ca, to, token, &requested_name));
         let refused = |token: &JoinToken, reason: &str| {
-            self.refused("hub", reason, "", || drop(join(token).unwrap_err()));
+            self.assert_refused("hub", reason, "", || drop(join(token).unwrap_err()));
         };
         let used = self.join_token("edge-1", "1h");
         join(&used).unwrap();

@@ -9,7 +9,7 @@ use codeco_transport::identity::{JoinToken, MemberKey, TrustClock};
 use codeco_transport::{JoinConfig, JoinError, join_fleet};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all, 5).first()];
+    &[story!(fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state, 5).in_first_tier()];
 
 /// Cluster and token of each ready replica, as known to the member that answers.
 fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> {
@@ -23,11 +23,12 @@ fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> 
         .collect())
 }
 
-fn until_ready(fleet: &Fleet, of: &[(&str, usize)]) -> BTreeMap<String, (String, String)> {
+/// Waits until each listed application has that many ready replicas, and returns all ready replicas.
+fn until_ready(fleet: &Fleet, expected: &[(&str, usize)]) -> BTreeMap<String, (String, String)> {
     let all = fleet.until("every replica is ready", |fleet| {
         let running = running(fleet)?;
         let count = |app: &str| running.keys().filter(|key| key.starts_with(&format!("{app}/"))).count();
-        if of.iter().all(|(app, wanted)| count(app) == *wanted) {
+        if expected.iter().all(|(app, wanted)| count(app) == *wanted) {
             Ok(running)
         } else {
             Err(format!("{running:#?}"))
@@ -36,6 +37,7 @@ fn until_ready(fleet: &Fleet, of: &[(&str, usize)]) -> BTreeMap<String, (String,
     all.unwrap()
 }
 
+/// Tries to join the fleet with the join token in `text`.
 fn try_token(fleet: &Fleet, text: &str) -> Result<(), JoinError> {
     let token: JoinToken = text.trim().parse().unwrap();
     let join = JoinConfig {
@@ -49,7 +51,7 @@ fn try_token(fleet: &Fleet, text: &str) -> Result<(), JoinError> {
     runtime.block_on(join_fleet(&join, &MemberKey::generate().unwrap())).map(|_| ())
 }
 
-fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() {
+fn fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
     let before_file = fleet.write_manifest("before", &app("before", 2, 2)).unwrap();
     fleet.codeco(&["apply", "-f", &before_file]).unwrap();
@@ -58,6 +60,7 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     let spent = spent.split_whitespace().find(|word| word.parse::<JoinToken>().is_ok()).unwrap().to_owned();
     try_token(&fleet, &spent).unwrap();
 
+    // Kill the hub.
     fleet.local.kill(None);
     // An agent answers instead: it shows the applications that it is home of, and accepts new ones.
     let spread = "  placement:\n    spread: {maxPerCluster: 2}\n";
@@ -68,15 +71,15 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     let after = until_ready(&fleet, &[("after", 4)]);
     let clusters: std::collections::BTreeSet<&str> =
         after.values().map(|(cluster, _)| cluster.as_str()).collect();
-    assert_eq!(clusters.len(), 2, "placed over all clusters that are reached: {after:#?}");
+    assert_eq!(clusters.len(), 2, "spread over all reachable clusters: {after:#?}");
 
     // One application's home is the hub, whose disk still exists, and the other's is an agent. Their journals
     // together account for every process.
     let earlier = fleet.until("the accounts of both homes balance", |fleet| {
-        let (books, found) = audit(fleet.state()).map_err(|e| e.to_string())?;
-        TestError::unless_empty(found).unwrap();
-        let found = mismatches(&books, &workloads(|mark| books.node_of(mark).is_some()));
-        if found.is_empty() { Ok(books) } else { Err(found.join("; ")) }
+        let (journals, violations) = audit(fleet.state()).map_err(|e| e.to_string())?;
+        TestError::from_violations(violations).unwrap();
+        let violations = mismatches(&journals, &workloads(|guard_id| journals.node_of(guard_id).is_some()));
+        if violations.is_empty() { Ok(journals) } else { Err(violations.join("; ")) }
     });
     let earlier = earlier.unwrap();
     assert_eq!(earlier.home.replicas.len(), 8);
@@ -97,13 +100,13 @@ fn fleet_whose_hub_is_killed_goes_on_and_a_hub_with_an_empty_disk_sees_it_all() 
     let began = Instant::now();
     let seen = until_ready(&fleet, &[("after", 4), ("before", 4)]);
     println!("the full picture took {:?} from when the hub was ready", began.elapsed());
-    for (replica, found) in before.iter().chain(&after) {
-        assert_eq!(seen.get(replica), Some(found), "{replica} was touched");
+    for (replica, violations) in before.iter().chain(&after) {
+        assert_eq!(seen.get(replica), Some(violations), "{replica} was touched");
     }
     let refused = try_token(&fleet, &spent).unwrap_err();
     assert!(matches!(refused, JoinError::Refused { .. }), "{refused}");
-    let (books, found) = audit(fleet.state()).unwrap();
-    TestError::unless_empty([found, lost_records(&earlier, &books)].concat()).unwrap();
+    let (journals, violations) = audit(fleet.state()).unwrap();
+    TestError::from_violations([violations, lost_records(&earlier, &journals)].concat()).unwrap();
     let left = fleet.stop().unwrap();
     assert!(left.is_empty(), "{left:#?}");
 }

@@ -15,26 +15,24 @@ use serde_json::Value;
 use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(
-        cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_expired_agent_back,
-        4
-    ),
-    story!(cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_a_hub, 3),
-    story!(node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_work, 3),
-    story!(nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged, 3),
-    story!(node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody_else_is, 3),
-    story!(authority_hands_over_to_another_without_a_connection_or_a_replica_lost, 5),
-    story!(node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_visible, 3),
+    story!(cut_off_cluster_renews_its_own_certificates_and_keeps_working, 4),
+    story!(cluster_with_expired_certificates_restarts_without_a_hub, 3),
+    story!(node_with_an_expired_certificate_is_flagged_and_renews_on_return, 3),
+    story!(nodes_with_clocks_in_1970_work_and_are_flagged, 3),
+    story!(revoked_node_is_refused_by_all_members_even_after_restarts, 3),
+    story!(ca_rotation_loses_no_connection_or_replica, 5),
+    story!(node_with_a_cloned_disk_is_superseded_by_the_later_process, 3),
 ];
 
 /// Lifetime of short-lived certificates.
-const LIFE: Duration = Duration::from_secs(30);
+const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(30);
 
+/// Hub arguments for short-lived certificates.
 fn short_lived() -> Vec<OsString> {
-    vec!["--certificate-seconds".into(), LIFE.as_secs().to_string().into()]
+    vec!["--certificate-seconds".into(), CERTIFICATE_LIFETIME.as_secs().to_string().into()]
 }
 
-fn wall_now() -> u64 {
+fn wall_now_ms() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
@@ -70,7 +68,7 @@ fn disconnects(stage: &Stage, member: &str) -> usize {
 
 /// The certificates of a cut-off cluster never expire. It keeps its lead, places replicas, and readmits an
 /// agent whose certificate had expired.
-fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_expired_agent_back() {
+fn cut_off_cluster_renews_its_own_certificates_and_keeps_working() {
     let mut stage = Stage::with_hub(1, 3, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let members = ["edge-1/node-1", "edge-1/node-2", "edge-1/node-3"];
@@ -87,12 +85,12 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     // Every member renews while workloads run, without any effect on connections or replicas.
     let tokens = stage.tokens();
     let before: Vec<usize> = members.iter().map(|member| disconnects(&stage, member)).collect();
-    until("everybody to have renewed at the hub", || {
+    until("all agents to have renewed at the hub", || {
         let certs = stage.list(&["get", "certs", "--cluster", "edge-1"]);
         let renewed = certs.iter().filter(|cert| cert["renewals"].as_u64() >= Some(2)).count();
         if renewed == 3 { Ok(()) } else { Err(format!("{certs:#?}")) }
     });
-    stage.must_be_undisturbed(&tokens, "renewals");
+    stage.assert_undisturbed(&tokens, "renewals");
     let after: Vec<usize> = members.iter().map(|member| disconnects(&stage, member)).collect();
     assert_eq!(after, before, "a connection ended");
 
@@ -101,20 +99,24 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     stage.fleet.kill(Some(away));
     // Cut the hub off from all members, including restarted ones, until the partition is healed below.
     stage.run(&["fault", "partition", "hub", "--for", "15m"]).ok();
-    let cut = WallTime(wall_now());
-    until("two lives of a certificate to pass", || {
-        let begun: Vec<u64> = [0, 1]
-            .map(|at| stored_credentials(&stage.fleet.agents()[at].state).validity().not_before.0)
+    let cut_at = WallTime(wall_now_ms());
+    until("two certificate lifetimes to pass", || {
+        let issued_at: Vec<u64> = [0, 1]
+            .map(|agent| stored_credentials(&stage.fleet.agents()[agent].state).validity().not_before.0)
             .to_vec();
-        let late = cut.0 + 2 * u64::try_from(LIFE.as_millis()).unwrap();
-        if begun.iter().all(|begun| *begun > late) { Ok(()) } else { Err(format!("{begun:?} of {late}")) }
+        let threshold = cut_at.0 + 2 * u64::try_from(CERTIFICATE_LIFETIME.as_millis()).unwrap();
+        if issued_at.iter().all(|issued_at| *issued_at > threshold) {
+            Ok(())
+        } else {
+            Err(format!("{issued_at:?} of {threshold}"))
+        }
     });
-    for at in [0, 1] {
-        let chain = stored_credentials(&stage.fleet.agents()[at].state).summary().unwrap();
+    for agent in [0, 1] {
+        let chain = stored_credentials(&stage.fleet.agents()[agent].state).summary().unwrap();
         let lead = stored_credentials(&stage.fleet.agents()[0].state).identity().id;
         assert_eq!(chain.issuer.expect("signed by the cluster's issuer").holder, lead);
     }
-    assert!(expires.0 < wall_now(), "the one that was away has expired");
+    assert!(expires.0 < wall_now_ms(), "the absent agent's certificate has expired");
     assert_eq!(stored_credentials(&stage.fleet.agents()[away].state).validity().not_after, expires);
     stage.fleet.start_agent(away).unwrap();
     // Ready means that the lead has granted it a lease.
@@ -129,12 +131,12 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
     std::fs::write(&inside, codeco_tests::app("inside", 1, 2)).unwrap();
     stage.run_at(0, &["apply", "-f", inside.to_str().unwrap()]).ok();
     until("the application inside to be ready", || {
-        let ran = stage.run_at(0, &["get", "apps", "-o", "json"]);
-        let list: Value = serde_json::from_str(&ran.stdout).unwrap_or_default();
+        let result = stage.run_at(0, &["get", "apps", "-o", "json"]);
+        let list: Value = serde_json::from_str(&result.stdout).unwrap_or_default();
         let apps = list["items"].as_array().cloned().unwrap_or_default();
-        let here = apps.iter().find(|app| app["name"] == "inside");
-        let ready = here.is_some_and(|app| app["replicasReady"] == app["replicasWanted"]);
-        if ready { Ok(()) } else { Err(format!("{}{}", ran.stdout, ran.stderr)) }
+        let inside_app = apps.iter().find(|app| app["name"] == "inside");
+        let ready = inside_app.is_some_and(|app| app["replicasReady"] == app["replicasWanted"]);
+        if ready { Ok(()) } else { Err(format!("{}{}", result.stdout, result.stderr)) }
     });
 
     stage.run(&["fault", "heal", "hub"]).ok();
@@ -145,39 +147,40 @@ fn cluster_cut_off_for_twice_the_life_of_certificates_leads_places_and_takes_an_
         let moved = token.starts_with("edge-1/node-3 ");
         assert!(moved || tokens_now.get(name) == Some(token), "{name}: {token} became {tokens_now:?}");
     }
-    until("everybody to renew at the hub again", || {
+    until("all agents to renew at the hub again", || {
         let certs = stage.list(&["get", "certs", "--cluster", "edge-1"]);
-        let here = certs.iter().filter(|cert| cert["issuer"] == "authority").count();
-        if here == 3 { Ok(()) } else { Err(format!("{certs:#?}")) }
+        let inside_app = certs.iter().filter(|cert| cert["issuer"] == "authority").count();
+        if inside_app == 3 { Ok(()) } else { Err(format!("{certs:#?}")) }
     });
 }
 
 /// A cluster is off for longer than its certificates live, and has no hub. It restarts from its disks.
-fn cluster_that_was_off_until_all_certificates_had_expired_starts_again_without_a_hub() {
+fn cluster_with_expired_certificates_restarts_without_a_hub() {
     let mut stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.event("edge-1/node-1", "IssuerGranted", "while no hub can be reached", 1);
     for member in [Some(0), Some(1), None] {
         stage.fleet.kill(member);
     }
     let states: Vec<_> = stage.fleet.agents().iter().map(|agent| agent.state.clone()).collect();
-    let ends = states.iter().map(|state| stored_credentials(state).validity().not_after.0).max().unwrap();
+    let last_expiry =
+        states.iter().map(|state| stored_credentials(state).validity().not_after.0).max().unwrap();
     until("the certificates to expire", || {
-        let now = wall_now();
-        if now > ends + 1_000 { Ok(()) } else { Err(format!("{} ms left", ends + 1_000 - now)) }
+        let now = wall_now_ms();
+        if now > last_expiry + 1_000 { Ok(()) } else { Err(format!("{} ms left", last_expiry + 1_000 - now)) }
     });
-    for at in [1, 0] {
-        stage.fleet.start_agent(at).unwrap();
+    for agent in [1, 0] {
+        stage.fleet.start_agent(agent).unwrap();
     }
-    for at in [0, 1] {
-        stage.fleet.wait_agent(at).unwrap();
+    for agent in [0, 1] {
+        stage.fleet.wait_agent(agent).unwrap();
         assert!(
-            stored_credentials(&states[at]).validity().not_after.0 > ends,
-            "node {at} has a fresh certificate"
+            stored_credentials(&states[agent]).validity().not_after.0 > last_expiry,
+            "node {agent} has a fresh certificate"
         );
     }
 }
 
-fn node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_work() {
+fn node_with_an_expired_certificate_is_flagged_and_renews_on_return() {
     let mut stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.fleet.kill(Some(1));
     until("the certificate of node-2 to expire", || {
@@ -191,16 +194,16 @@ fn node_that_returns_with_an_expired_certificate_is_flagged_renews_and_takes_wor
     stage.fleet.wait_agent(1).unwrap();
     until("node-2 to be ready with a fresh certificate", || {
         let node = node(&stage, "edge-1/node-2");
-        let good = node["status"] == "Ready" && !has_condition(&node, "CertificateExpired");
-        if good { Ok(()) } else { Err(format!("{node:#}")) }
+        let is_renewed = node["status"] == "Ready" && !has_condition(&node, "CertificateExpired");
+        if is_renewed { Ok(()) } else { Err(format!("{node:#}")) }
     });
     stage.event("edge-1/node-2", "CertificateRenewed", "a fresh certificate", 1);
 }
 
 /// The hub's clock is right, but every node's clock starts in 1970.
-fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
-    let off = (wall_now() / 1_000).to_string();
-    let agent_args: Vec<OsString> = vec![format!("--wall-clock-off-by=-{off}").into()];
+fn nodes_with_clocks_in_1970_work_and_are_flagged() {
+    let offset_seconds = (wall_now_ms() / 1_000).to_string();
+    let agent_args: Vec<OsString> = vec![format!("--wall-clock-off-by=-{offset_seconds}").into()];
     let mut stage = Stage::with_hub(1, 2, RuntimeKind::Process, agent_args, short_lived(), |_| {});
     apply_both_kinds(&stage, "alpha");
     let state = stage.folder().join("fleet");
@@ -212,12 +215,12 @@ fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
     }
     let table = stage.run(&["get", "nodes"]).ok();
     assert!(table.contains("Ready,ClockUnknown"), "{table}");
-    until("everybody to have renewed", || {
+    until("all agents to have renewed", || {
         let certs = stage.list(&["get", "certs", "--cluster", "edge-1"]);
         let renewed = certs.iter().filter(|cert| cert["renewals"].as_u64() >= Some(2)).count();
         if renewed == 2 { Ok(()) } else { Err(format!("{certs:#?}")) }
     });
-    stage.must_be_undisturbed(&tokens, "renewals by an unknown clock");
+    stage.assert_undisturbed(&tokens, "renewals by an unknown clock");
     // A restarted agent counts as the later life, although its clock starts in 1970 again.
     stage.fleet.kill(Some(1));
     stage.fleet.start_agent(1).unwrap();
@@ -225,10 +228,10 @@ fn nodes_whose_clocks_start_in_1970_join_renew_take_work_and_are_flagged() {
     stage.nodes_ready();
     stage.replicas_ready();
     until("the accounts to balance", || {
-        let (books, found) = audit(&state).unwrap();
-        TestError::unless_empty(found).unwrap();
-        let found = mismatches(&books, &workloads(|mark| books.node_of(mark).is_some()));
-        if found.is_empty() { Ok(()) } else { Err(found.join("; ")) }
+        let (journals, violations) = audit(&state).unwrap();
+        TestError::from_violations(violations).unwrap();
+        let violations = mismatches(&journals, &workloads(|guard_id| journals.node_of(guard_id).is_some()));
+        if violations.is_empty() { Ok(()) } else { Err(violations.join("; ")) }
     });
     let watched = watch.end();
     never("two copies of what may run once", &watched.doubles);
@@ -242,25 +245,26 @@ fn apply_both_kinds(stage: &Stage, name: &str) {
     stage.apply(&file);
 }
 
-fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody_else_is() {
+fn revoked_node_is_refused_by_all_members_even_after_restarts() {
     let mut stage = Stage::new(1, 3, RuntimeKind::Simulated);
-    let viewer = stage.run(&["token", "create", "--api", "operator", "--name", "op"]).ok();
-    stage.run_with(&["context", "add", "op"], &viewer).ok();
+    let operator_token = stage.run(&["token", "create", "--api", "operator", "--name", "op"]).ok();
+    stage.run_with(&["context", "add", "op"], &operator_token).ok();
     let printed = stage.run(&["cert", "revoke", "edge-1/node-3"]).failed(4);
     assert!(printed.contains("admin"), "{printed}");
     stage.run(&["context", "use", "admin"]).ok();
     let printed = stage.run(&["cert", "revoke", "edge-1/node-9"]).failed(3);
     assert!(printed.contains("edge-1/node-9") && printed.contains("get certs"), "{printed}");
 
-    let said = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
-    assert!(said.contains("edge-1/node-3") && said.contains("revoked"), "{said}");
+    let output = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
+    assert!(output.contains("edge-1/node-3") && output.contains("revoked"), "{output}");
     stage.event("hub", "Revoked", "edge-1/node-3", 1);
     for member in ["hub", "edge-1/node-1", "edge-1/node-2"] {
         stage.event(member, "ConnectionRefused", "revoked", 1);
     }
-    until("all others to go by the list", || {
+    until("all other members to use the new trust list", || {
         let certs = stage.list(&["get", "certs"]);
         let others = certs.iter().filter(|cert| cert["member"] != "edge-1/node-3");
+        // `trust` is the version of the trust list that a member has.
         let behind: Vec<_> = others.filter(|cert| cert["trust"] != 1).collect();
         if behind.is_empty() { Ok(()) } else { Err(format!("{behind:#?}")) }
     });
@@ -275,16 +279,16 @@ fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody
 
     // Every member has persisted the trust list: after all restart, the revoked node is still refused.
     stage.fleet.kill(None);
-    for at in 0..3 {
-        stage.fleet.kill(Some(at));
+    for agent in 0..3 {
+        stage.fleet.kill(Some(agent));
     }
     stage.fleet.start_hub().unwrap();
     stage.fleet.wait_hub().unwrap();
-    for at in 0..3 {
-        stage.fleet.start_agent(at).unwrap();
+    for agent in 0..3 {
+        stage.fleet.start_agent(agent).unwrap();
     }
-    for at in 0..2 {
-        stage.fleet.wait_agent(at).unwrap();
+    for agent in 0..2 {
+        stage.fleet.wait_agent(agent).unwrap();
     }
     for member in ["hub", "edge-1/node-1"] {
         until(&format!("{member} to refuse it"), || {
@@ -295,7 +299,7 @@ fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody
             }
         });
     }
-    until("the two others to be ready, and it alone not", || {
+    until("only node-1 and node-2 to be ready", || {
         let nodes = stage.list(&["get", "nodes"]);
         let ready: Vec<_> =
             nodes.iter().filter(|node| node["ready"] == true).map(|node| &node["name"]).collect();
@@ -303,7 +307,7 @@ fn node_that_was_revoked_is_cut_off_by_everybody_also_after_a_restart_and_nobody
     });
 }
 
-fn authority_hands_over_to_another_without_a_connection_or_a_replica_lost() {
+fn ca_rotation_loses_no_connection_or_replica() {
     let mut stage = Stage::new(2, 2, RuntimeKind::Simulated);
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let tokens = stage.tokens();
@@ -328,7 +332,7 @@ fn authority_hands_over_to_another_without_a_connection_or_a_replica_lost() {
         assert_eq!(cert["authority"], new["authority"], "{cert:#}");
     }
     stage.event("hub", "AuthorityHandover", "the old one is trusted no more", 1);
-    stage.must_be_undisturbed(&tokens, "the hand-over");
+    stage.assert_undisturbed(&tokens, "the hand-over");
     let after: Vec<usize> = members.iter().map(|member| disconnects(&stage, member)).collect();
     assert_eq!(after, before, "a connection ended");
     let folder = stage.fleet.hub_state().join("ca");
@@ -348,17 +352,17 @@ fn authority_hands_over_to_another_without_a_connection_or_a_replica_lost() {
 }
 
 /// A machine's disk is cloned and both machines run. The later process wins, and the conflict is visible.
-fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_visible() {
+fn node_with_a_cloned_disk_is_superseded_by_the_later_process() {
     // The later process is ready once the lease of the first has ended.
     let lease = ["--lease-ms", "5000"].map(OsString::from).to_vec();
     let stage = Stage::with(1, 2, RuntimeKind::Simulated, lease, |_| {});
     apply_both_kinds(&stage, "alpha");
     let original = &stage.fleet.agents()[1];
-    let copy = stage.folder().join("copy");
-    copy_folder(&original.state, &copy);
+    let clone = stage.folder().join("copy");
+    copy_folder(&original.state, &clone);
     let (udp, http) = (free_address().unwrap(), free_address().unwrap());
     let pairs = [
-        ("--state", copy.display().to_string()),
+        ("--state", clone.display().to_string()),
         ("--name", "node-2".to_owned()),
         ("--api", "none".to_owned()),
         ("--listen", udp.to_string()),
@@ -388,8 +392,8 @@ fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_vi
     }
     until("the later process to be the node", || {
         let node = node(&stage, "edge-1/node-2");
-        let here = node["address"] == udp.to_string() && node["status"] == "Ready";
-        if here { Ok(()) } else { Err(format!("{node:#}")) }
+        let is_the_clone = node["address"] == udp.to_string() && node["status"] == "Ready";
+        if is_the_clone { Ok(()) } else { Err(format!("{node:#}")) }
     });
     assert_eq!(stage.list(&["get", "nodes"]).len(), 2);
     // Cordon the other node, which could otherwise take all replicas.
@@ -397,16 +401,21 @@ fn node_whose_disk_was_copied_is_superseded_by_the_later_process_and_both_are_vi
     apply_both_kinds(&stage, "beta");
     // Both journals have grown since the clone was made. No promise may be in both, and none may be made
     // twice.
-    let (books, found) = audit(&stage.folder().join("fleet")).unwrap();
-    TestError::unless_empty(found).unwrap();
-    let (_, first) = books.ledgers.iter().find(|(node, _)| node.ends_with("node-2")).unwrap();
-    let mut second = LedgerJournal::read(&copy, "edge-1".to_owned()).unwrap();
-    let shared = first.records.iter().zip(&second.records).take_while(|(a, b)| a == b).count();
-    second.records.drain(..shared);
-    assert!(!second.committed().is_empty(), "the later process has been given work, as the node");
-    let mut both = books.clone();
-    both.ledgers.insert("copy".to_owned(), second);
-    TestError::unless_empty(duplicate_promises(&both)).unwrap();
+    let (journals, violations) = audit(&stage.folder().join("fleet")).unwrap();
+    TestError::from_violations(violations).unwrap();
+    let (_, original_ledger) = journals.ledgers.iter().find(|(node, _)| node.ends_with("node-2")).unwrap();
+    let mut cloned_ledger = LedgerJournal::read(&clone, "edge-1".to_owned()).unwrap();
+    let shared =
+        original_ledger.records.iter().zip(&cloned_ledger.records).take_while(|(a, b)| a == b).count();
+    cloned_ledger.records.drain(..shared);
+    assert!(
+        !cloned_ledger.committed().is_empty(),
+        "the later process has been given work in the node's place"
+    );
+    let mut both = journals.clone();
+    both.ledgers.insert("copy".to_owned(), cloned_ledger);
+    TestError::from_violations(duplicate_promises(&both)).unwrap();
+    // Closing its standard input makes the agent exit.
     drop(process.stdin.take());
     process.wait().unwrap();
 }

@@ -13,11 +13,9 @@ use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease, cluster};
 use codeco_tests::{KUBERNETES, Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(api_server_refuses_what_is_wrong_with_the_field_and_what_was_expected, 3).needs(&KUBERNETES),
-    story!(applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_api_server, 10)
-        .needs(&KUBERNETES),
-    story!(agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_are_killed, 8)
-        .needs(&KUBERNETES),
+    story!(api_server_rejects_invalid_manifests_with_precise_errors, 3).needs(&KUBERNETES),
+    story!(applications_from_kubectl_run_and_survive_an_api_server_outage, 10).needs(&KUBERNETES),
+    story!(replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts, 8).needs(&KUBERNETES),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Long };
@@ -35,10 +33,10 @@ fn example(name: &str) -> String {
     std::fs::read_to_string(path.with_extension("yaml")).unwrap()
 }
 
-fn api_server_refuses_what_is_wrong_with_the_field_and_what_was_expected() {
+fn api_server_rejects_invalid_manifests_with_precise_errors() {
     let (_folder, cluster) = cluster();
-    let right = example("media-streaming");
-    cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &right).unwrap();
+    let valid = example("media-streaming");
+    cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &valid).unwrap();
     for (from, to, expected) in [
         (
             "performanceProfile: Latency",
@@ -50,15 +48,15 @@ fn api_server_refuses_what_is_wrong_with_the_field_and_what_was_expected() {
         ("containers:", "containers: []\n        others:", "should have at least 1 items"),
         ("serviceName:", "name:", "unknown field \"spec.codecoapp-msspec[0].name\""),
     ] {
-        assert!(right.contains(from), "{from} is not in the example any more");
-        let wrong = right.replacen(from, to, 1);
+        assert!(valid.contains(from), "{from} is not in the example any more");
+        let invalid = valid.replacen(from, to, 1);
         let refused =
-            cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &wrong).unwrap_err().to_string();
+            cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &invalid).unwrap_err().to_string();
         assert!(refused.contains(expected), "{to}: {refused}");
     }
 }
 
-fn applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_api_server() {
+fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
     let (_folder, mut cluster) = cluster();
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
     let fleet =
@@ -90,7 +88,7 @@ fn applications_applied_with_kubectl_run_on_the_fleet_which_goes_on_without_the_
     let before = fleet.replicas().unwrap();
     cluster.kill(KubernetesComponent::ApiServer);
     fleet.codeco(&["get", "apps"]).unwrap();
-    cluster.start_part(KubernetesComponent::ApiServer).unwrap();
+    cluster.start_component(KubernetesComponent::ApiServer).unwrap();
     cluster.wait_ready().unwrap();
     cluster.kubectl(&["delete", "codecoapp", "media-streaming", "wrong", "--timeout=90s"], "").unwrap();
     let after = fleet.replicas().unwrap();
@@ -133,11 +131,11 @@ fn pods(cluster: &Cluster) -> Vec<(String, String, String)> {
         "jsonpath={range .items[*]}{.metadata.name} {.metadata.uid} {.spec.nodeName}{\"\\n\"}{end}";
     let selector = ["get", "pods", "-l", "app.kubernetes.io/name=web", "-o", template];
     let text = cluster.kubectl(&selector, "").unwrap();
-    let words = |line: &str| {
+    let parse_line = |line: &str| {
         let mut words = line.split_whitespace().map(str::to_owned);
         Some((words.next()?, words.next()?, words.next().unwrap_or_default()))
     };
-    text.lines().filter_map(words).collect()
+    text.lines().filter_map(parse_line).collect()
 }
 
 /// The energy that the fake Kepler reports for each pod.
@@ -147,7 +145,7 @@ const POD_MICROJOULES: u64 = 1_234_567;
 fn kepler(cluster: Arc<Cluster>, node: String) -> FakeKepler {
     let metrics = move || {
         let mut text = "kepler_node_cpu_joules_total{path=\"\",zone=\"package\"} 1000\n".to_owned();
-        for (name, uid, _) in pods(&cluster).into_iter().filter(|(.., on)| *on == node) {
+        for (name, uid, _) in pods(&cluster).into_iter().filter(|(.., pod_node)| *pod_node == node) {
             text += &format!(
                 "kepler_pod_cpu_joules_total{{pod_id=\"{uid}\",pod_name=\"{name}\",pod_namespace=\"default\",state=\"running\",zone=\"package\"}} 1.234567\n"
             );
@@ -157,7 +155,7 @@ fn kepler(cluster: Arc<Cluster>, node: String) -> FakeKepler {
     FakeKepler::start(metrics).unwrap()
 }
 
-fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_are_killed() {
+fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let (_folder, cluster) = cluster();
     let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
@@ -174,8 +172,8 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     let keplers = [1, 2, 3].map(|node| kepler(Arc::clone(&cluster), format!("node-{node}")));
     let mut fleet = Fleet::start_placed(shape, false, |local| {
         local.run_pods("edge-1", &kubeconfig);
-        for (at, kepler) in keplers.iter().enumerate() {
-            local.add_agent_args(at, ["--kepler", &*kepler.url(), "--energy-ms", "1000"]);
+        for (agent, kepler) in keplers.iter().enumerate() {
+            local.add_agent_args(agent, ["--kepler", &*kepler.url(), "--energy-ms", "1000"]);
         }
         local.add_hub_arg(format!("--kubeconfig={}", kubeconfig.display()).into());
     })
@@ -185,7 +183,10 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     cluster.kubectl(&wait, "").unwrap();
     let running = pods(&cluster);
     assert_eq!(running.len(), 4, "{running:?}");
-    assert!(running.iter().all(|(.., node)| node != "node-1"), "there is half a core left: {running:?}");
+    assert!(
+        running.iter().all(|(.., node)| node != "node-1"),
+        "node-1 has only half a core free: {running:?}"
+    );
 
     // Kepler reports each pod's energy; the application's energy must be their exact sum.
     let energy = fleet.until("the energy of all pods", |fleet| {
@@ -197,9 +198,9 @@ fn agents_run_replicas_as_pods_beside_those_of_others_and_touch_none_when_they_a
     });
     energy.unwrap();
     let status = ["get", "codecoapp", "web", "-o=jsonpath={.status.energy}"];
-    let reported = fleet.until("the object to tell it", |_| {
-        let told = cluster.kubectl(&status, "").map_err(|e| e.to_string())?;
-        if told == "4.90 J" { Ok(()) } else { Err(told) }
+    let reported = fleet.until("the object's status shows the energy", |_| {
+        let energy_text = cluster.kubectl(&status, "").map_err(|e| e.to_string())?;
+        if energy_text == "4.90 J" { Ok(()) } else { Err(energy_text) }
     });
     reported.unwrap();
 

@@ -13,8 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl, 12)
-        .needs(&CONTAINERS)];
+    &[story!(examples_and_published_manifests_are_placed_and_reported_correctly, 12).needs(&CONTAINERS)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Long };
 
@@ -116,7 +115,8 @@ spec:
   securityClass: Good
 "#;
 
-struct Stage {
+/// A management cluster, three edge clusters, and a fleet that runs pods in them.
+struct KubernetesStage {
     fleet: Fleet,
     management: Cluster,
     edges: Vec<Cluster>,
@@ -124,7 +124,7 @@ struct Stage {
     _folder: TempDir,
 }
 
-impl Stage {
+impl KubernetesStage {
     fn start() -> Self {
         let tools = kubernetes();
         let folder = codeco_tests::folder("codeco-examples-").unwrap();
@@ -144,8 +144,8 @@ impl Stage {
         let containers = Containers::start(&folder.path().join("containers")).unwrap();
         let fleet = Fleet::start_placed(SHAPE, false, |local| {
             edges.iter().for_each(|edge| local.run_pods(edge.name(), &edge.kubeconfig()));
-            for at in 0..local.agents().len() {
-                local.add_agent_args(at, ["--cri-socket".into(), containers.socket().into_os_string()]);
+            for agent in 0..local.agents().len() {
+                local.add_agent_args(agent, ["--cri-socket".into(), containers.socket().into_os_string()]);
             }
             local.add_hub_arg(format!("--kubeconfig={}", management.kubeconfig().display()).into());
         });
@@ -155,8 +155,8 @@ impl Stage {
     fn wait_ready(&self) {
         let wait = ["wait", "--for=condition=Ready", "codecoapp", "--all", "--timeout=180s"];
         if let Err(error) = self.management.kubectl(&wait, "") {
-            let told = self.management.kubectl(&["describe", "codecoapps"], "").unwrap();
-            panic!("{error}\n{told}\n{}", self.fleet.logs());
+            let described = self.management.kubectl(&["describe", "codecoapps"], "").unwrap();
+            panic!("{error}\n{described}\n{}", self.fleet.logs());
         }
     }
 
@@ -191,12 +191,16 @@ impl Stage {
     /// them.
     fn await_status_matches_pods(&self, app: &str) -> Vec<(String, String)> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let place = |one: &Value| format!("{}/{}", text(&one["clusterName"]), text(&one["nodeName"]));
-        let matching = self.fleet.until(&format!("{app} tells of its pods"), |_| {
+        let place = |placement: &Value| {
+            format!("{}/{}", text(&placement["clusterName"]), text(&placement["nodeName"]))
+        };
+        let matching = self.fleet.until(&format!("the status of {app} lists its pods"), |_| {
             let object = self.object(app);
             let placements = object["status"]["placements"].as_array().unwrap();
-            let mut in_status: Vec<(String, String)> =
-                placements.iter().map(|one| (text(&one["serviceName"]), place(one))).collect();
+            let mut in_status: Vec<(String, String)> = placements
+                .iter()
+                .map(|placement| (text(&placement["serviceName"]), place(placement)))
+                .collect();
             in_status.sort();
             let pods = self.pods(app)?;
             if in_status == pods { Ok(pods) } else { Err(format!("{pods:#?}, but {object:#}")) }
@@ -205,8 +209,8 @@ impl Stage {
     }
 }
 
-fn examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl() {
-    let stage = Stage::start();
+fn examples_and_published_manifests_are_placed_and_reported_correctly() {
+    let stage = KubernetesStage::start();
     let kubectl = |arguments: &[&str]| stage.management.kubectl(arguments, "").unwrap();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples");
     for (app, ..) in EXAMPLES {
@@ -221,11 +225,12 @@ fn examples_and_published_applications_run_where_they_must_and_say_so_in_kubectl
         let row = rows.iter().find(|row| row[0] == app).unwrap();
         assert_eq!(row[1..3], [ready, "OK"], "{table}");
         let pods = stage.await_status_matches_pods(app);
-        let clusters: BTreeSet<&str> = pods.iter().filter_map(|(_, at)| at.split('/').next()).collect();
+        let clusters: BTreeSet<&str> =
+            pods.iter().filter_map(|(_, pod_place)| pod_place.split('/').next()).collect();
         assert_eq!(row[3].split(',').collect::<BTreeSet<_>>(), clusters, "{table}");
         for (service, place) in &pods {
             let (_, wanted) = places.iter().find(|(known, _)| known == service).unwrap();
-            assert!(wanted.iter().any(|begin| place.starts_with(begin)), "{app}: {service} is on {place}");
+            assert!(wanted.iter().any(|prefix| place.starts_with(prefix)), "{app}: {service} is on {place}");
         }
         let described = kubectl(&["describe", "codecoapp", app]);
         for word in ["AllReplicasReady", "Accepted", "Scheduled", pods[0].1.split('/').next().unwrap()] {

@@ -16,28 +16,28 @@ use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(processes_that_die_while_pods_are_placed_cost_none_of_them, 8).needs(&KUBERNETES),
-    story!(nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them, 8).needs(&KUBERNETES),
+    story!(process_failures_during_placement_lose_no_pod, 8).needs(&KUBERNETES),
+    story!(cluster_and_spec_changes_during_placement_lose_no_pod, 8).needs(&KUBERNETES),
 ];
 
 const NODES: u32 = 6;
 const REPLICAS: usize = 200;
 /// CPU capacity of each node, and CPU request of each replica and each foreign pod.
-const CPU: MilliCpu = MilliCpu(6_000);
-const WANTED: MilliCpu = MilliCpu(100);
+const NODE_CPU: MilliCpu = MilliCpu(6_000);
+const POD_CPU: MilliCpu = MilliCpu(100);
 /// Upper bound, in microseconds, on the time until a watch event reaches an agent's ledger, even on a test
 /// machine.
-const KNOWN_AFTER: u64 = 3_000_000;
+const WATCH_LAG_MICROS: u64 = 3_000_000;
 /// Durations of the API server's outage and of the shorter faults; see the module documentation.
-const AWAY: Duration = Duration::from_secs(60);
-const SILENT: Duration = Duration::from_secs(12);
+const LONG_OUTAGE: Duration = Duration::from_secs(60);
+const SHORT_OUTAGE: Duration = Duration::from_secs(12);
 /// Pause between two polls.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Timeout of one API request.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The test application. Its pods carry `word` in their environment, so that a change is visible.
-fn crowd(word: &str) -> String {
+/// The test application. Its pods carry `version` in the variable `WORD`, so that a change is visible.
+fn crowd(version: &str) -> String {
     format!(
         "
 apiVersion: codeco.he-codeco.eu/v1alpha1
@@ -51,7 +51,7 @@ spec:
       containers:
       - name: nginx
         image: docker.io/library/nginx:1.29-alpine
-        env: [{{name: WORD, value: {word}}}]
+        env: [{{name: WORD, value: {version}}}]
         resources: {{requests: {{cpu: 100m, memory: 16Mi}}}}
   placement: {{replicas: {REPLICAS}, disruptionBudget: {{maxUnavailable: 100}}}}
 "
@@ -80,27 +80,28 @@ struct Pod {
     uid: String,
     node: String,
     replica: String,
-    word: String,
+    version: String,
     is_ready: bool,
-    is_ending: bool,
+    is_terminating: bool,
 }
 
 impl Pod {
-    fn of(pod: &k8s_openapi::api::core::v1::Pod) -> Self {
+    fn from_api(pod: &k8s_openapi::api::core::v1::Pod) -> Self {
         let spec = pod.spec.clone().unwrap_or_default();
         let env = spec.containers[0].env.as_deref().unwrap_or_default();
         let value = |name: &str| env.iter().find(|env| env.name == name).and_then(|env| env.value.clone());
         let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
-        let runs = pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
+        let is_running = pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
         Self {
             name: pod.name_any(),
             uid: pod.uid().unwrap_or_default(),
             node: spec.node_name.clone().unwrap_or_default(),
             replica: value("CODECO_INDEX").unwrap_or_default(),
-            word: value("WORD").unwrap_or_default(),
+            version: value("WORD").unwrap_or_default(),
             // Check the phase too: a rejected pod keeps its conditions.
-            is_ready: runs && conditions.any(|one| one.type_ == "Ready" && one.status == "True"),
-            is_ending: pod.metadata.deletion_timestamp.is_some(),
+            is_ready: is_running
+                && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True"),
+            is_terminating: pod.metadata.deletion_timestamp.is_some(),
         }
     }
 }
@@ -111,16 +112,16 @@ struct Testbed {
     cluster: Cluster,
     fleet: Fleet,
     /// Number of audit log events that belong to earlier cases.
-    read: usize,
+    earlier_events: usize,
 }
 
 impl Testbed {
     /// Lists the pods from the API server directly; kubectl would take CPU time that the fleet needs.
     fn pods(&self) -> Result<Vec<Pod>, String> {
         let selector = ListParams::default().labels("app.kubernetes.io/name=crowd");
-        let asked = async { tokio::time::timeout(ANSWER_MAX, self.api.list(&selector)).await };
-        let list = self.runtime.block_on(asked).map_err(|error| error.to_string());
-        list?.map_err(|error| error.to_string()).map(|list| list.items.iter().map(Pod::of).collect())
+        let request = async { tokio::time::timeout(REQUEST_TIMEOUT, self.api.list(&selector)).await };
+        let list = self.runtime.block_on(request).map_err(|error| error.to_string());
+        list?.map_err(|error| error.to_string()).map(|list| list.items.iter().map(Pod::from_api).collect())
     }
 
     /// Like `pods`, but pauses first, for use in wait loops.
@@ -130,27 +131,34 @@ impl Testbed {
     }
 
     /// Applies the application and waits until some of its pods are ready.
-    fn begin(&self) -> Vec<Pod> {
+    fn start_app(&self) -> Vec<Pod> {
         self.cluster.kubectl(&["apply", "-f", "-"], &crowd("first")).unwrap();
-        let some = self.fleet.until("some pods run", |_| {
+        let ready_pods = self.fleet.until("some pods run", |_| {
             let ready: Vec<Pod> = self.poll_pods()?.into_iter().filter(|pod| pod.is_ready).collect();
             if ready.len() >= REPLICAS / 8 { Ok(ready) } else { Err(format!("{} pods", ready.len())) }
         });
-        some.unwrap()
+        ready_pods.unwrap()
     }
 
-    /// Waits until each replica has exactly one ready pod, and there are no others.
-    fn settle(&self, word: &str) -> Vec<Pod> {
+    /// Waits until each replica has exactly one ready pod, of this version, and there are no others.
+    fn settle(&self, version: &str) -> Vec<Pod> {
         let poll = |_: &Fleet| {
             let pods = self.poll_pods()?;
             let replicas: BTreeSet<&str> = pods.iter().map(|pod| pod.replica.as_str()).collect();
-            let right = pods.iter().filter(|pod| pod.is_ready && !pod.is_ending && pod.word == word).count();
-            if (pods.len(), replicas.len(), right) == (REPLICAS, REPLICAS, REPLICAS) {
+            let up_to_date = pods
+                .iter()
+                .filter(|pod| pod.is_ready && !pod.is_terminating && pod.version == version)
+                .count();
+            if (pods.len(), replicas.len(), up_to_date) == (REPLICAS, REPLICAS, REPLICAS) {
                 Ok(pods)
             } else {
-                let odd: Vec<&Pod> =
-                    pods.iter().filter(|pod| !pod.is_ready || pod.is_ending).take(3).collect();
-                Err(format!("{} pods of {} replicas, {right} ready: {odd:?}", pods.len(), replicas.len()))
+                let unready: Vec<&Pod> =
+                    pods.iter().filter(|pod| !pod.is_ready || pod.is_terminating).take(3).collect();
+                Err(format!(
+                    "{} pods of {} replicas, {up_to_date} ready: {unready:?}",
+                    pods.len(),
+                    replicas.len()
+                ))
             }
         };
         self.fleet.until("each replica has one pod", poll).unwrap()
@@ -158,14 +166,14 @@ impl Testbed {
 
     /// Asserts that no pod that was ready has been deleted.
     fn check_kept(&self, before: &[Pod], after: &[Pod]) {
-        let there: BTreeSet<&str> = after.iter().map(|pod| pod.uid.as_str()).collect();
-        let gone: Vec<&Pod> = before.iter().filter(|pod| !there.contains(pod.uid.as_str())).collect();
+        let remaining: BTreeSet<&str> = after.iter().map(|pod| pod.uid.as_str()).collect();
+        let gone: Vec<&Pod> = before.iter().filter(|pod| !remaining.contains(pod.uid.as_str())).collect();
         let events = gone.first().map(|pod| self.events_of(pod)).unwrap_or_default();
-        assert!(gone.is_empty(), "{} that served are gone: {:?}\n{events}", gone.len(), gone.first());
-        let ended = self.log().ended_since(self.read);
-        let served: Vec<&Pod> =
-            before.iter().filter(|pod| ended.contains(&format!("default/{}", pod.name))).collect();
-        assert!(served.is_empty(), "agents ended what served: {served:?}");
+        assert!(gone.is_empty(), "{} ready pods are gone: {:?}\n{events}", gone.len(), gone.first());
+        let deleted = self.log().delete_requested_since(self.earlier_events);
+        let deleted_while_ready: Vec<&Pod> =
+            before.iter().filter(|pod| deleted.contains(&format!("default/{}", pod.name))).collect();
+        assert!(deleted_while_ready.is_empty(), "agents deleted ready pods: {deleted_while_ready:?}");
     }
 
     /// The fleet's events about a pod's replica and about nodes.
@@ -181,49 +189,51 @@ impl Testbed {
     }
 
     /// Deletes the application. Asserts that no pod is left and that no node was overcommitted.
-    fn end(&mut self) {
+    fn delete_app(&mut self) {
         self.cluster.kubectl(&["delete", "codecoapp", "crowd", "--timeout=120s"], "").unwrap();
         assert_eq!(self.pods().unwrap().len(), 0, "pods are left over");
         let log = self.log();
-        let overdrawn = log.overcommitted(CPU, WANTED, KNOWN_AFTER);
-        assert!(overdrawn.is_empty(), "promised more than was free: {overdrawn:#?}");
-        self.read = log.0.len();
+        let overcommitted = log.overcommitted(NODE_CPU, POD_CPU, WATCH_LAG_MICROS);
+        assert!(overcommitted.is_empty(), "promised more than was free: {overcommitted:#?}");
+        self.earlier_events = log.0.len();
     }
 
+    /// Waits for a lead and returns its agent index.
     fn lead(&self) -> usize {
         let poll = |fleet: &Fleet| {
             let clusters: Vec<ClusterView> = fleet.get("clusters").map_err(|error| error.to_string())?;
             let lead = clusters.first().and_then(|cluster| cluster.lead.clone()).map(|lead| lead.to_string());
-            let at = fleet.local.agents().iter().position(|agent| Some(&agent.name) == lead.as_ref());
-            at.ok_or_else(|| format!("{lead:?}"))
+            let index = fleet.local.agents().iter().position(|agent| Some(&agent.name) == lead.as_ref());
+            index.ok_or_else(|| format!("{lead:?}"))
         };
         self.fleet.until("there is a lead", poll).unwrap()
     }
 
-    fn restart_agent(&mut self, at: usize) {
-        self.fleet.local.kill(Some(at));
-        self.fleet.local.start_agent(at).unwrap();
-        self.fleet.local.wait_agent(at).unwrap();
+    fn restart_agent(&mut self, agent: usize) {
+        self.fleet.local.kill(Some(agent));
+        self.fleet.local.start_agent(agent).unwrap();
+        self.fleet.local.wait_agent(agent).unwrap();
     }
 
-    fn restart_after(&mut self, part: KubernetesComponent, away: Duration) {
+    /// Kills a Kubernetes component and restarts it after `outage`.
+    fn restart_after(&mut self, part: KubernetesComponent, outage: Duration) {
         self.cluster.kill(part);
-        std::thread::sleep(away);
-        self.cluster.start_part(part).unwrap();
+        std::thread::sleep(outage);
+        self.cluster.start_component(part).unwrap();
         self.cluster.wait_ready().unwrap();
         // A real kubelet retries status updates until they succeed, but kwok gives up on some pods after an
         // error. Restart it, so that it processes all pods again.
         self.cluster.kill(KubernetesComponent::Kwok);
-        self.cluster.start_part(KubernetesComponent::Kwok).unwrap();
+        self.cluster.start_component(KubernetesComponent::Kwok).unwrap();
     }
 }
 
 fn node(number: u32) -> KwokNode {
     let name = format!("node-{number}");
-    KwokNode { name, labels: Vec::new(), cpu: format!("{}m", CPU.0), memory: "64Gi".into() }
+    KwokNode { name, labels: Vec::new(), cpu: format!("{}m", NODE_CPU.0), memory: "64Gi".into() }
 }
 
-fn bed() -> (tempfile::TempDir, Testbed) {
+fn start_testbed() -> (tempfile::TempDir, Testbed) {
     let (folder, cluster) = cluster();
     cluster.add_nodes(&(1..=NODES).map(node).collect::<Vec<_>>()).unwrap();
     let kubeconfig = cluster.kubeconfig();
@@ -235,7 +245,7 @@ fn bed() -> (tempfile::TempDir, Testbed) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let client = runtime.block_on(codeco_actors::kubernetes::client(&kubeconfig.display().to_string()));
     let api = Api::default_namespaced(client.unwrap());
-    (folder, Testbed { runtime, api, cluster, fleet: fleet.unwrap(), read: 0 })
+    (folder, Testbed { runtime, api, cluster, fleet: fleet.unwrap(), earlier_events: 0 })
 }
 
 /// Runs one case and prints its duration.
@@ -245,51 +255,53 @@ fn case(bed: &mut Testbed, name: &str, run: impl FnOnce(&mut Testbed)) {
     eprintln!("{name}: {:.0} s", began.elapsed().as_secs_f64());
 }
 
-fn processes_that_die_while_pods_are_placed_cost_none_of_them() {
-    let (_folder, mut bed) = bed();
+fn process_failures_during_placement_lose_no_pod() {
+    let (_folder, mut bed) = start_testbed();
     type Fault = fn(&mut Testbed);
     let faults: [(&str, Fault); 6] = [
         ("an agent is killed", |bed| {
-            let at = (bed.lead() + 1) % NODES as usize;
-            bed.restart_agent(at);
+            let follower = (bed.lead() + 1) % NODES as usize;
+            bed.restart_agent(follower);
         }),
         ("the lead is killed", |bed| {
             let lead = bed.lead();
             bed.restart_agent(lead);
         }),
         ("the hub is killed", |bed| {
+            // `None` is the hub.
             bed.fleet.local.kill(None);
             bed.fleet.local.start_hub().unwrap();
             bed.fleet.local.wait_hub().unwrap();
         }),
-        ("the API server is away", |bed| bed.restart_after(KubernetesComponent::ApiServer, AWAY)),
+        ("the API server is away", |bed| bed.restart_after(KubernetesComponent::ApiServer, LONG_OUTAGE)),
         // Pods get created, but the responses are lost.
         ("the API server hangs", |bed| {
             bed.cluster.set_suspended(KubernetesComponent::ApiServer, true);
-            std::thread::sleep(SILENT);
+            std::thread::sleep(SHORT_OUTAGE);
             bed.cluster.set_suspended(KubernetesComponent::ApiServer, false);
         }),
-        ("etcd is away", |bed| bed.restart_after(KubernetesComponent::Etcd, SILENT)),
+        ("etcd is away", |bed| bed.restart_after(KubernetesComponent::Etcd, SHORT_OUTAGE)),
     ];
     for (name, fault) in faults {
         case(&mut bed, name, |bed| {
-            let before = bed.begin();
+            let before = bed.start_app();
             fault(bed);
             let after = bed.settle("first");
             bed.check_kept(&before, &after);
-            bed.end();
+            bed.delete_app();
         });
     }
 }
 
-fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
-    let (_folder, mut bed) = bed();
+fn cluster_and_spec_changes_during_placement_lose_no_pod() {
+    let (_folder, mut bed) = start_testbed();
     case(&mut bed, "a node object is deleted", |bed| {
-        bed.begin();
+        bed.start_app();
         bed.cluster.kubectl(&["delete", "node", "node-2"], "").unwrap();
-        let served_elsewhere = bed.fleet.until("all serve elsewhere", |_| {
+        let served_elsewhere = bed.fleet.until("all replicas are ready on other nodes", |_| {
             let pods = bed.poll_pods()?;
-            let elsewhere = pods.iter().filter(|pod| pod.is_ready && !pod.is_ending && pod.node != "node-2");
+            let elsewhere =
+                pods.iter().filter(|pod| pod.is_ready && !pod.is_terminating && pod.node != "node-2");
             let replicas: BTreeSet<&str> = elsewhere.map(|pod| pod.replica.as_str()).collect();
             if replicas.len() == REPLICAS { Ok(()) } else { Err(format!("{} replicas", replicas.len())) }
         });
@@ -297,19 +309,19 @@ fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
         // Register the node again, as a restarted kubelet would.
         bed.cluster.add_nodes(&[node(2)]).unwrap();
         bed.settle("first");
-        bed.end();
+        bed.delete_app();
     });
     case(&mut bed, "a node is drained with kubectl", |bed| {
-        bed.begin();
+        bed.start_app();
         let drain = ["drain", "node-3", "--force", "--delete-emptydir-data", "--timeout=60s"];
         bed.cluster.kubectl(&drain, "").unwrap();
         let pods = bed.settle("first");
         assert!(pods.iter().all(|pod| pod.node != "node-3"), "some are back on a cordoned node");
         bed.cluster.kubectl(&["uncordon", "node-3"], "").unwrap();
-        bed.end();
+        bed.delete_app();
     });
     case(&mut bed, "kubelet refuses pods", |bed| {
-        let refused: Vec<Pod> = bed.begin().into_iter().take(10).collect();
+        let refused: Vec<Pod> = bed.start_app().into_iter().take(10).collect();
         let status = r#"{"status":{"phase":"Failed","reason":"OutOfcpu","message":"Node didn't have enough resource: cpu"}}"#;
         for pod in &refused {
             let patch = ["patch", "pod", &pod.name, "--subresource=status", "--type=merge", "-p", status];
@@ -318,31 +330,34 @@ fn nodes_pods_and_wishes_that_change_while_pods_are_placed_lose_none_of_them() {
         let after: BTreeMap<String, Pod> =
             bed.settle("first").into_iter().map(|pod| (pod.replica.clone(), pod)).collect();
         for pod in refused {
-            let now = &after[&pod.replica];
-            let events = bed.events_of(now);
-            assert_ne!(now.node, pod.node, "tried again where it was refused: {pod:?}, {now:?}\n{events}");
+            let replacement = &after[&pod.replica];
+            let events = bed.events_of(replacement);
+            assert_ne!(
+                replacement.node, pod.node,
+                "tried again where it was refused: {pod:?}, {replacement:?}\n{events}"
+            );
         }
-        bed.end();
+        bed.delete_app();
     });
     case(&mut bed, "kube-scheduler fills the same nodes", |bed| {
-        bed.cluster.start_part(KubernetesComponent::Scheduler).unwrap();
+        bed.cluster.start_component(KubernetesComponent::Scheduler).unwrap();
         bed.cluster.kubectl(&["apply", "-f", "-"], FOREIGN).unwrap();
-        bed.begin();
+        bed.start_app();
         bed.settle("first");
         bed.cluster.kubectl(&["rollout", "status", "deployment/foreign", "--timeout=60s"], "").unwrap();
-        bed.end();
+        bed.delete_app();
         bed.cluster.kubectl(&["delete", "deployment", "foreign", "--cascade=foreground"], "").unwrap();
         bed.cluster.kill(KubernetesComponent::Scheduler);
     });
     case(&mut bed, "the specification changes", |bed| {
-        bed.begin();
+        bed.start_app();
         bed.cluster.kubectl(&["apply", "-f", "-"], &crowd("second")).unwrap();
         bed.settle("second");
-        bed.end();
+        bed.delete_app();
     });
     case(&mut bed, "the application is deleted", |bed| {
-        bed.begin();
-        bed.end();
+        bed.start_app();
+        bed.delete_app();
         let left = until("nothing comes after it", || {
             let pods = bed.poll_pods()?;
             if pods.is_empty() { Ok(()) } else { Err(format!("{pods:?}")) }

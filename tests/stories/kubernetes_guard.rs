@@ -14,8 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard, 8)
-        .needs(&CONTAINERS)];
+    &[story!(fenced_pods_need_a_guard_and_end_within_their_lease, 8).needs(&CONTAINERS)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 /// Timeout of every wait, sized for a busy machine. It is not an assertion on timing.
@@ -50,7 +49,7 @@ spec:
 }
 
 /// Reads an environment variable of a process.
-fn variable(pid: i32, name: &str) -> Option<String> {
+fn env_variable(pid: i32, name: &str) -> Option<String> {
     let environ = std::fs::read(format!("/proc/{pid}/environ")).ok()?;
     let mut entries = environ.split(|byte| *byte == 0);
     let found = entries.find_map(|entry| entry.strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
@@ -59,9 +58,11 @@ fn variable(pid: i32, name: &str) -> Option<String> {
 
 /// Fencing token and process id of each process of an application.
 fn processes(app: &str) -> BTreeSet<(String, i32)> {
-    let of = |pid: i32| (variable(pid, ENV_APP)? == app).then_some((variable(pid, ENV_FENCING_TOKEN)?, pid));
+    let token_and_pid = |pid: i32| {
+        (env_variable(pid, ENV_APP)? == app).then_some((env_variable(pid, ENV_FENCING_TOKEN)?, pid))
+    };
     let pids = std::fs::read_dir("/proc").unwrap().flatten();
-    pids.filter_map(|entry| of(entry.file_name().to_str()?.parse().ok()?)).collect()
+    pids.filter_map(|entry| token_and_pid(entry.file_name().to_str()?.parse().ok()?)).collect()
 }
 
 fn tokens(app: &str) -> BTreeSet<String> {
@@ -71,18 +72,19 @@ fn tokens(app: &str) -> BTreeSet<String> {
 /// The running containers of an application, identified by mount namespace because a restarted container
 /// keeps its token. Namespace ids are reused.
 fn containers(app: &str) -> BTreeSet<std::path::PathBuf> {
-    let space = |(_, pid): (String, i32)| std::fs::read_link(format!("/proc/{pid}/ns/mnt")).ok();
-    processes(app).into_iter().filter_map(space).collect()
+    let mount_namespace = |(_, pid): (String, i32)| std::fs::read_link(format!("/proc/{pid}/ns/mnt")).ok();
+    processes(app).into_iter().filter_map(mount_namespace).collect()
 }
 
-struct Stage {
+struct GuardStage {
     fleet: Fleet,
+    // The real nodes, of agents 1 and 2. Agent `n` runs on `nodes[n - 1]`.
     nodes: [RealNode; 2],
     cluster: Cluster,
     _folder: TempDir,
 }
 
-impl Stage {
+impl GuardStage {
     /// Starts a cluster whose first node is simulated and has no guard; the other two are real.
     fn start() -> Self {
         let tools = kubernetes();
@@ -100,9 +102,9 @@ impl Stage {
         let kubeconfig = cluster.kubeconfig();
         let fleet = Fleet::start_placed(SHAPE, false, |local| {
             local.run_pods("edge-1", &kubeconfig);
-            for (at, node) in nodes.iter().enumerate() {
+            for (index, node) in nodes.iter().enumerate() {
                 local.add_agent_args(
-                    at + 1,
+                    index + 1,
                     [std::ffi::OsString::from("--cri-socket"), node.containers().socket().into_os_string()],
                 );
             }
@@ -117,7 +119,7 @@ impl Stage {
     }
 
     /// Waits for the single copy. Returns its token and the index of its agent.
-    fn copy(&self, app: &str) -> (String, usize) {
+    fn await_single_copy(&self, app: &str) -> (String, usize) {
         let found = self.fleet.until("one copy runs, and its agent knows", |fleet| {
             let running = tokens(app);
             let replicas = fleet.replicas().map_err(|e| e.to_string())?;
@@ -138,41 +140,42 @@ impl Stage {
 
     /// Polls until another copy runs, asserting that two never run at once. Returns the time until the first
     /// copy ended.
-    fn watch_move(&self, app: &str, first: &str, since: Instant) -> Duration {
+    fn watch_move(&self, app: &str, old_token: &str, since: Instant) -> Duration {
         let mut ended = None;
         loop {
-            let now = tokens(app);
-            never("two copies of what may run once", (now.len() > 1).then_some(&now));
-            if !now.contains(first) && ended.is_none() {
+            let running = tokens(app);
+            never("two copies of what may run once", (running.len() > 1).then_some(&running));
+            if !running.contains(old_token) && ended.is_none() {
                 ended = Some(since.elapsed());
             }
-            if now.iter().any(|token| token != first) {
+            if running.iter().any(|token| token != old_token) {
                 return ended.unwrap();
             }
-            assert!(since.elapsed() < WAIT_TIMEOUT, "{now:?} runs\n{}", self.fleet.logs());
+            assert!(since.elapsed() < WAIT_TIMEOUT, "{running:?} runs\n{}", self.fleet.logs());
             std::thread::sleep(PAUSE);
         }
     }
 
-    fn agent(&self, at: usize) -> Pid {
-        Pid::from_raw(i32::try_from(self.fleet.local.agents()[at].pid().unwrap()).unwrap()).unwrap()
+    fn agent_pid(&self, agent: usize) -> Pid {
+        Pid::from_raw(i32::try_from(self.fleet.local.agents()[agent].pid().unwrap()).unwrap()).unwrap()
     }
 
-    fn guard_of(&self, at: usize) -> Option<Pid> {
-        let folder = self.fleet.local.agents()[at].state.join("guard").display().to_string();
-        let of = |(pid, line): (u32, String)| {
+    /// The process id of an agent's active guard.
+    fn guard_of(&self, agent: usize) -> Option<Pid> {
+        let folder = self.fleet.local.agents()[agent].state.join("guard").display().to_string();
+        let active_guard = |(pid, line): (u32, String)| {
             (line.contains("--cri") && !line.contains("--standby")).then_some(pid)
         };
-        let pid = codeco_tests::mentioning(&folder).into_iter().find_map(of)?;
+        let pid = codeco_tests::processes_mentioning(&folder).into_iter().find_map(active_guard)?;
         Pid::from_raw(i32::try_from(pid).unwrap())
     }
 
     /// Starts a standby guard, as a separate container would.
-    fn standby(&self, at: usize) -> Standby {
-        let agent = &self.fleet.local.agents()[at];
+    fn standby(&self, index: usize) -> Standby {
+        let agent = &self.fleet.local.agents()[index];
         let mut arguments: Vec<OsString> = ["guard", "--standby", "--state"].map(Into::into).into();
         arguments.extend([agent.state.join("guard").into(), "--node".into(), agent.name.clone().into()]);
-        arguments.extend(["--cri".into(), self.nodes[at - 1].containers().socket().into()]);
+        arguments.extend(["--cri".into(), self.nodes[index - 1].containers().socket().into()]);
         Standby(Command::new(program()).args(arguments).stdout(Stdio::null()).spawn().unwrap())
     }
 }
@@ -186,26 +189,26 @@ impl Drop for Standby {
     }
 }
 
-fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() {
-    let mut stage = Stage::start();
+fn fenced_pods_need_a_guard_and_end_within_their_lease() {
+    let mut stage = GuardStage::start();
     let lease = stage.fleet.lease();
     // A node without a guard is rejected with a reason, before any pod is created.
     stage.apply("unguarded", &fenced_app("unguarded", Some("node-1")));
-    let explanation = stage.fleet.until("the reason is told", |fleet| {
-        let told = fleet.codeco(&["explain", "app/unguarded"]).map_err(|e| e.to_string())?;
-        if told.contains("may run once only") { Ok(told) } else { Err(told) }
+    let explanation = stage.fleet.until("`explain` gives the reason", |fleet| {
+        let text = fleet.codeco(&["explain", "app/unguarded"]).map_err(|e| e.to_string())?;
+        if text.contains("may run once only") { Ok(text) } else { Err(text) }
     });
     println!("{}", explanation.unwrap());
     assert_eq!(stage.cluster.kubectl(&["get", "pods", "-o", "name"], "").unwrap(), "");
 
     // A user force-deletes the pod: the API server forgets it at once, while the kubelet still grants the
     // grace period.
-    let patient = fenced_app("patient", None).replace("PeriodSeconds: 1", "PeriodSeconds: 8");
-    stage.apply("patient", &patient);
-    let (_, at) = stage.copy("patient");
-    let node = stage.fleet.local.agents()[at].name.clone();
+    let slow_to_stop = fenced_app("patient", None).replace("PeriodSeconds: 1", "PeriodSeconds: 8");
+    stage.apply("patient", &slow_to_stop);
+    let (_, agent) = stage.await_single_copy("patient");
+    let node = stage.fleet.local.agents()[agent].name.clone();
     stage.cluster.kubectl(&["cordon", &node], "").unwrap();
-    let (first, forced) = (processes("patient"), Instant::now());
+    let (first, deleted_at) = (processes("patient"), Instant::now());
     let pod = ["-l", "app.kubernetes.io/name=patient"];
     stage
         .cluster
@@ -218,26 +221,27 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
         if now.is_disjoint(&first) && !now.is_empty() {
             break;
         }
-        if forced.elapsed() > WAIT_TIMEOUT {
+        if deleted_at.elapsed() > WAIT_TIMEOUT {
             let pods = stage.cluster.kubectl(&["describe", "pods"], "").unwrap();
-            panic!("nothing follows it\n{pods}\n{}", stage.fleet.logs());
+            panic!("no pod replaces it\n{pods}\n{}", stage.fleet.logs());
         }
         std::thread::sleep(PAUSE);
     }
-    println!("pod deleted by force: the next one ran {:?} later", forced.elapsed());
+    println!("pod deleted by force: the next one ran {:?} later", deleted_at.elapsed());
     stage.cluster.kubectl(&["uncordon", &node], "").unwrap();
     stage.fleet.codeco(&["delete", "app/patient"]).unwrap();
 
     // The checkpoint that a container writes when it stops is passed to the next copy.
-    let leaves = r#"trap "printf seven > $CODECO_CHECKPOINT_FILE; exit 0" TERM; sleep 1000000 & wait"#;
-    stage.apply("heir", &fenced_app("heir", None).replace("sleep 1000000 & wait", leaves));
-    let (first, at) = stage.copy("heir");
-    let node = format!("edge-1/{}", stage.fleet.local.agents()[at].name);
+    let checkpoint_script =
+        r#"trap "printf seven > $CODECO_CHECKPOINT_FILE; exit 0" TERM; sleep 1000000 & wait"#;
+    stage.apply("heir", &fenced_app("heir", None).replace("sleep 1000000 & wait", checkpoint_script));
+    let (first, agent) = stage.await_single_copy("heir");
+    let node = format!("edge-1/{}", stage.fleet.local.agents()[agent].name);
     stage.fleet.codeco(&["drain", &node]).unwrap();
     let checkpoint = stage.fleet.until("the next copy runs", |_| {
         let next = processes("heir").into_iter().find(|(token, _)| *token != first);
         let (_, pid) = next.ok_or("none")?;
-        Ok([ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH].map(|name| variable(pid, name)))
+        Ok([ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH].map(|name| env_variable(pid, name)))
     });
     assert_eq!(checkpoint.unwrap(), [Some("seven".to_owned()), Some("true".to_owned())]);
     stage.fleet.codeco(&["uncordon", &node]).unwrap();
@@ -245,61 +249,61 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
 
     // The agent is stopped with SIGSTOP, while the kubelet keeps running.
     stage.apply("once", &fenced_app("once", None));
-    let (first, at) = stage.copy("once");
-    let cut = Instant::now();
-    kill_process(stage.agent(at), Signal::STOP).unwrap();
-    let ended = stage.watch_move("once", &first, cut);
+    let (first, agent) = stage.await_single_copy("once");
+    let fault_start = Instant::now();
+    kill_process(stage.agent_pid(agent), Signal::STOP).unwrap();
+    let ended = stage.watch_move("once", &first, fault_start);
     println!("agent stopped: its pod had ended after {ended:?} of {lease:?}");
     assert!(ended < lease);
-    kill_process(stage.agent(at), Signal::CONT).unwrap();
+    kill_process(stage.agent_pid(agent), Signal::CONT).unwrap();
 
     // The agent is killed while the container runtime hangs.
-    let (second, other) = stage.copy("once");
-    assert_ne!(other, at);
+    let (second, second_agent) = stage.await_single_copy("once");
+    assert_ne!(second_agent, agent);
     stage
         .fleet
-        .until("the first node has cleared up", |_| {
+        .until("the first node's pod is removed", |_| {
             let pods =
                 stage.cluster.kubectl(&["get", "pods", "-o", "name"], "").map_err(|e| e.to_string())?;
             if pods.lines().count() == 1 { Ok(()) } else { Err(pods) }
         })
         .unwrap();
-    let cut = Instant::now();
-    stage.nodes[other - 1].containers().freeze(true);
-    stage.fleet.local.kill(Some(other));
-    let ended = stage.watch_move("once", &second, cut);
+    let fault_start = Instant::now();
+    stage.nodes[second_agent - 1].containers().freeze(true);
+    stage.fleet.local.kill(Some(second_agent));
+    let ended = stage.watch_move("once", &second, fault_start);
     println!("agent killed, containerd stopped: its pod had ended after {ended:?} of {lease:?}");
     assert!(ended < lease);
-    stage.nodes[other - 1].containers().freeze(false);
-    stage.fleet.local.start_agent(other).unwrap();
-    stage.fleet.local.wait_agent(other).unwrap();
+    stage.nodes[second_agent - 1].containers().freeze(false);
+    stage.fleet.local.start_agent(second_agent).unwrap();
+    stage.fleet.local.wait_agent(second_agent).unwrap();
 
     // The agent replaces a guard that dies, without disturbing the workload.
-    let (third, at) = stage.copy("once");
+    let (third, agent) = stage.await_single_copy("once");
     let before = processes("once");
-    let guard = stage.guard_of(at).unwrap();
+    let guard = stage.guard_of(agent).unwrap();
     kill_process(guard, Signal::KILL).unwrap();
     stage
         .fleet
         .until("there is another guard", |_| {
-            stage.guard_of(at).filter(|now| *now != guard).map(drop).ok_or_else(|| "none".into())
+            stage.guard_of(agent).filter(|now| *now != guard).map(drop).ok_or_else(|| "none".into())
         })
         .unwrap();
 
     // Agent and guard die together: the standby guard knows the lease and enforces it.
-    let _standby = stage.standby(at);
-    let cut = Instant::now();
-    kill_process(stage.guard_of(at).unwrap(), Signal::KILL).unwrap();
+    let _standby = stage.standby(agent);
+    let fault_start = Instant::now();
+    kill_process(stage.guard_of(agent).unwrap(), Signal::KILL).unwrap();
     assert_eq!(processes("once"), before);
-    stage.fleet.local.kill(Some(at));
-    let ended = stage.watch_move("once", &third, cut);
+    stage.fleet.local.kill(Some(agent));
+    let ended = stage.watch_move("once", &third, fault_start);
     println!("agent and guard killed: its pod had ended after {ended:?} of {lease:?}");
-    assert!(ended < lease && ended > lease / 5, "neither late nor at once");
-    stage.fleet.local.start_agent(at).unwrap();
-    stage.fleet.local.wait_agent(at).unwrap();
+    assert!(ended < lease && ended > lease / 5, "the pod ends near the lease's expiry");
+    stage.fleet.local.start_agent(agent).unwrap();
+    stage.fleet.local.wait_agent(agent).unwrap();
 
     // A container that exits is restarted in a new pod.
-    let (fourth, at) = stage.copy("once");
+    let (fourth, agent) = stage.await_single_copy("once");
     let before = processes("once");
     for (_, pid) in &before {
         // The second process may have exited with the first.
@@ -319,10 +323,10 @@ fn pods_that_may_run_once_end_with_their_lease_whatever_dies_and_need_a_guard() 
         .unwrap();
 
     // Agent and runtime fail right after the restart, before the guard can have learned of the new processes.
-    let cut = Instant::now();
-    stage.nodes[at - 1].containers().freeze(true);
-    stage.fleet.local.kill(Some(at));
-    let ended = stage.watch_move("once", &fourth, cut);
-    println!("the same right after its start: its pod had ended after {ended:?} of {lease:?}");
+    let fault_start = Instant::now();
+    stage.nodes[agent - 1].containers().freeze(true);
+    stage.fleet.local.kill(Some(agent));
+    let ended = stage.watch_move("once", &fourth, fault_start);
+    println!("the same faults right after a restart: its pod had ended after {ended:?} of {lease:?}");
     assert!(ended < lease);
 }

@@ -13,8 +13,7 @@ use codeco_tests::{KUBERNETES, Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice, 8)
-        .needs(&KUBERNETES)];
+    &[story!(second_hub_takes_over_new_applications_without_duplicates, 8).needs(&KUBERNETES)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 
@@ -78,13 +77,13 @@ impl Drop for SecondHub {
     }
 }
 
-fn ready(cluster: &Cluster, name: &str) {
+fn wait_ready(cluster: &Cluster, name: &str) {
     let name = format!("codecoapp/{name}");
     cluster.kubectl(&["wait", "--for=condition=Ready", &name, "--timeout=90s"], "").unwrap();
 }
 
-/// The holder of the Lease and its number of transitions.
-fn lease(cluster: &Cluster) -> (String, String) {
+/// The holder of the hubs' Kubernetes `Lease` object, and its number of transitions.
+fn hub_lease(cluster: &Cluster) -> (String, String) {
     let template = "jsonpath={.spec.holderIdentity} {.spec.leaseTransitions}";
     let text = cluster.kubectl(&["get", "lease", "codeco-hub", "-o", template], "").unwrap();
     let (holder, transitions) = text.split_once(' ').unwrap();
@@ -96,14 +95,14 @@ fn tokens(fleet: &Fleet, app: &str) -> BTreeSet<String> {
     replicas.filter_map(|replica| replica.token).collect()
 }
 
-fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() {
+fn second_hub_takes_over_new_applications_without_duplicates() {
     let (folder, cluster) = cluster();
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
     let udp = free_address().unwrap();
     let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
         local.add_hub_arg(kubeconfig.clone().into());
-        for at in 0..3 {
-            local.add_agent_args(at, ["--hub".to_owned(), udp.to_string()]);
+        for agent in 0..3 {
+            local.add_agent_args(agent, ["--hub".to_owned(), udp.to_string()]);
         }
     })
     .unwrap();
@@ -111,18 +110,19 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
     std::fs::create_dir_all(&state).unwrap();
     let second = SecondHub::start(&state, &fleet.local.hub_state().join("ca"), udp, &kubeconfig);
     cluster.kubectl(&["apply", "-f", "-"], &app("web", 3)).unwrap();
-    ready(&cluster, "web");
+    wait_ready(&cluster, "web");
     let before = tokens(&fleet, "web");
     assert_eq!(before.len(), 3);
-    let (first, transitions) = lease(&cluster);
-    assert_eq!(transitions, "0", "{first} was there first");
+    let (first_hub, transitions) = hub_lease(&cluster);
+    assert_eq!(transitions, "0", "{first_hub} was there first");
 
+    // Kill the first hub.
     fleet.local.kill(None);
     cluster.kubectl(&["apply", "-f", "-"], &app("next", 2)).unwrap();
-    ready(&cluster, "next");
-    let (holder, transitions) = lease(&cluster);
-    assert!(holder != first && transitions == "1", "{holder} {transitions}");
-    assert_eq!(tokens(&fleet, "web"), before, "what the dead hub had applied runs on");
+    wait_ready(&cluster, "next");
+    let (holder, transitions) = hub_lease(&cluster);
+    assert!(holder != first_hub && transitions == "1", "{holder} {transitions}");
+    assert_eq!(tokens(&fleet, "web"), before, "the dead hub's application keeps running");
 
     // Only its home can change an application; the object's status names the home that the change waits for.
     cluster.kubectl(&["apply", "-f", "-"], &app("web", 2)).unwrap();
@@ -130,7 +130,7 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
     cluster.kubectl(&wait, "").unwrap();
     let message =
         cluster.kubectl(&["get", "codecoapp", "web", "-o", "jsonpath={.status.errorMsg}"], "").unwrap();
-    assert!(message.contains(&first) && message.contains("not heard"), "{message}");
+    assert!(message.contains(&first_hub) && message.contains("not heard"), "{message}");
 
     // The first hub returns: it handles its own applications again, while the second keeps handling new ones.
     fleet.local.start_hub().unwrap();
@@ -141,18 +141,18 @@ fn second_hub_takes_new_applications_when_the_first_dies_and_makes_none_twice() 
         if now.len() == 2 && now.is_subset(&before) { Ok(()) } else { Err(format!("{now:?} of {before:?}")) }
     });
     changed.unwrap();
-    assert_eq!(lease(&cluster).0, holder);
+    assert_eq!(hub_lease(&cluster).0, holder);
     let mut names: Vec<String> = fleet.apps().unwrap().iter().map(|app| app.name.to_string()).collect();
     names.sort();
-    assert_eq!(names, ["next", "web"], "none is there twice");
+    assert_eq!(names, ["next", "web"], "no application is duplicated");
 
     // A hub that shuts down cleanly releases the Lease.
     let mut second = second;
     let pid = Pid::from_raw(i32::try_from(second.child.id()).unwrap()).unwrap();
     kill_process(pid, Signal::TERM).unwrap();
     second.child.wait().unwrap();
-    assert_ne!(lease(&cluster).0, holder, "{} has left", second.udp);
+    assert_ne!(hub_lease(&cluster).0, holder, "{} has left", second.udp);
     cluster.kubectl(&["apply", "-f", "-"], &app("last", 1)).unwrap();
-    ready(&cluster, "last");
-    assert_eq!(lease(&cluster).0, first);
+    wait_ready(&cluster, "last");
+    assert_eq!(hub_lease(&cluster).0, first_hub);
 }

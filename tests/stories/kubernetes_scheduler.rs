@@ -16,31 +16,31 @@ use serde_json::{Value, json};
 use tokio::sync::{oneshot, watch};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(kube_scheduler_and_we_agree_on_what_is_possible_and_why_not, 8).needs(&KUBERNETES),
-    story!(
-        deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_is_told_in_known_words,
-        8
-    )
-    .needs(&KUBERNETES),
-    story!(cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_says, 8)
-        .needs(&KUBERNETES),
+    story!(kube_scheduler_and_ours_agree_on_feasibility_and_reasons, 8).needs(&KUBERNETES),
+    story!(our_scheduler_runs_standard_workloads_and_reports_unschedulable_pods, 8).needs(&KUBERNETES),
+    story!(edge_cluster_authority_limits_the_scheduling_of_foreign_pods, 8).needs(&KUBERNETES),
 ];
 
 /// Number of random pods that both schedulers evaluate.
-const SPECS: u64 = 200;
+const RANDOM_PODS: u64 = 200;
 const SEED: u64 = 1;
 
 /// Twelve nodes of different sizes in three zones; one has no zone. The story cordons or taints some.
 fn nodes() -> Vec<KwokNode> {
-    let node = |at: u32| {
+    let node = |number: u32| {
         let mut labels =
-            vec![("disk".to_owned(), if at.is_multiple_of(2) { "ssd" } else { "hdd" }.to_owned())];
-        labels.push(("cores".to_owned(), (2 + at % 4).to_string()));
-        if at != 7 {
-            let zone = ["a", "b", "c"][at as usize % 3].to_owned();
+            vec![("disk".to_owned(), if number.is_multiple_of(2) { "ssd" } else { "hdd" }.to_owned())];
+        labels.push(("cores".to_owned(), (2 + number % 4).to_string()));
+        if number != 7 {
+            let zone = ["a", "b", "c"][number as usize % 3].to_owned();
             labels.push(("topology.kubernetes.io/zone".to_owned(), zone));
         }
-        KwokNode { name: format!("node-{at}"), labels, cpu: (2 + at % 4).to_string(), memory: "8Gi".into() }
+        KwokNode {
+            name: format!("node-{number}"),
+            labels,
+            cpu: (2 + number % 4).to_string(),
+            memory: "8Gi".into(),
+        }
     };
     (0..12).map(node).collect()
 }
@@ -52,68 +52,69 @@ struct RunningScheduler {
     _stop: oneshot::Sender<()>,
 }
 
-fn schedule(cluster: &Cluster, authority: Authority) -> RunningScheduler {
+/// Starts our scheduler in this process. It stops when the result is dropped.
+fn start_scheduler(cluster: &Cluster, authority: Authority) -> RunningScheduler {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let from = cluster.kubeconfig().display().to_string();
-    let client = runtime.block_on(codeco_actors::kubernetes::client(&from)).unwrap();
+    let kubeconfig = cluster.kubeconfig().display().to_string();
+    let client = runtime.block_on(codeco_actors::kubernetes::client(&kubeconfig)).unwrap();
     let names = scheduler::SCHEDULER_NAMES.map(str::to_owned).to_vec();
     let (report, reports) = watch::channel(ShadowReport::default());
     let (stop, stopped) = oneshot::channel::<()>();
     let options = SchedulerOptions { names, authority };
-    let asks = client.clone();
+    let scheduler_client = client.clone();
     runtime.spawn(async move {
         let (_, mut holds) = tokio::sync::mpsc::channel(1);
         let stopped = Box::pin(async { drop(stopped.await) });
-        scheduler::run(asks, options, report, &mut holds, stopped).await;
+        scheduler::run(scheduler_client, options, report, &mut holds, stopped).await;
     });
     RunningScheduler { runtime, client, report: reports, _stop: stop }
 }
 
 /// A random pod with up to two scheduling constraints.
-fn any_pod(at: u64, random: &mut fastrand::Rng) -> Value {
-    let app = ["web", "db", "cache"][random.usize(..3)];
+fn random_pod(number: u64, rng: &mut fastrand::Rng) -> Value {
+    let app = ["web", "db", "cache"][rng.usize(..3)];
     let mut pod = json!({
         "apiVersion": "v1", "kind": "Pod",
-        "metadata": { "name": format!("pod-{at}"), "labels": { "app": app } },
+        "metadata": { "name": format!("pod-{number}"), "labels": { "app": app } },
         "spec": { "containers": [{ "name": "main", "image": "example.com/none", "resources": {
-            "requests": { "cpu": format!("{}m", random.u32(0..8) * 50), "memory": "32Mi" } } }] },
+            "requests": { "cpu": format!("{}m", rng.u32(0..8) * 50), "memory": "32Mi" } } }] },
     });
-    for _ in 0..random.u32(0..3) {
-        let other = ["web", "db", "cache"][random.usize(..3)];
-        let topology = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"][random.usize(..2)];
+    for _ in 0..rng.u32(0..3) {
+        let other = ["web", "db", "cache"][rng.usize(..3)];
+        let topology = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"][rng.usize(..2)];
         let pods = json!({ "labelSelector": { "matchLabels": { "app": other } }, "topologyKey": topology });
-        let zone = ["a", "b", "c", "d"][random.usize(..4)];
+        let zone = ["a", "b", "c", "d"][rng.usize(..4)];
         let spec = &mut pod["spec"];
-        let within = |term: Value| json!({ "requiredDuringSchedulingIgnoredDuringExecution": term });
-        match random.u32(0..12) {
+        let required = |term: Value| json!({ "requiredDuringSchedulingIgnoredDuringExecution": term });
+        match rng.u32(0..12) {
             0 => spec["nodeSelector"] = json!({ "topology.kubernetes.io/zone": zone }),
             1 => {
-                let operator = ["In", "NotIn"][random.usize(..2)];
+                let operator = ["In", "NotIn"][rng.usize(..2)];
                 let expressions = json!([{ "key": "disk", "operator": operator, "values": ["ssd"] },
                                          { "key": "cores", "operator": "Gt", "values": ["2"] }]);
                 let terms = json!({ "nodeSelectorTerms": [{ "matchExpressions": expressions }] });
-                spec["affinity"]["nodeAffinity"] = within(terms);
+                spec["affinity"]["nodeAffinity"] = required(terms);
             }
             2 => {
                 let name = json!([{ "key": "metadata.name", "operator": "NotIn", "values": ["node-1"] },
                                   { "key": "metadata.name", "operator": "NotIn", "values": ["node-2"] }]);
                 let terms = json!({ "nodeSelectorTerms": [{ "matchFields": name }] });
-                spec["affinity"]["nodeAffinity"] = within(terms);
+                spec["affinity"]["nodeAffinity"] = required(terms);
             }
             3 => spec["tolerations"] = json!([{ "key": "gpu", "operator": "Exists" }]),
             4 => spec["tolerations"] = json!([{ "key": "gpu", "value": "old", "effect": "NoSchedule" }]),
-            5 => spec["affinity"]["podAffinity"] = within(json!([pods])),
-            6 => spec["affinity"]["podAntiAffinity"] = within(json!([pods])),
+            5 => spec["affinity"]["podAffinity"] = required(json!([pods])),
+            6 => spec["affinity"]["podAntiAffinity"] = required(json!([pods])),
             7 => {
-                let taints = ["Honor", "Ignore"][random.usize(..2)];
+                let taints = ["Honor", "Ignore"][rng.usize(..2)];
                 spec["topologySpreadConstraints"] = json!([{
-                    "maxSkew": random.u32(1..3), "topologyKey": topology, "whenUnsatisfiable": "DoNotSchedule",
+                    "maxSkew": rng.u32(1..3), "topologyKey": topology, "whenUnsatisfiable": "DoNotSchedule",
                     "labelSelector": { "matchLabels": { "app": app } },
                     "nodeTaintsPolicy": taints,
                 }]);
             }
             8 => {
-                let port = 8_000 + random.u32(0..2);
+                let port = 8_000 + rng.u32(0..2);
                 spec["containers"][0]["ports"] = json!([{ "containerPort": port, "hostPort": port }]);
             }
             9 => {
@@ -122,16 +123,16 @@ fn any_pod(at: u64, random: &mut fastrand::Rng) -> Value {
             }
             10 => {
                 spec["initContainers"] = json!([{ "name": "first", "image": "example.com/none",
-                    "resources": { "requests": { "cpu": random.u32(1..5).to_string() } } }]);
+                    "resources": { "requests": { "cpu": rng.u32(1..5).to_string() } } }]);
             }
-            _ => spec["containers"][0]["resources"]["requests"]["cpu"] = random.u32(1..7).to_string().into(),
+            _ => spec["containers"][0]["resources"]["requests"]["cpu"] = rng.u32(1..7).to_string().into(),
         }
     }
     pod
 }
 
 /// Creates a pod, and waits until its scheduler has decided about it.
-async fn decided(pods: &Api<Pod>, pod: &Value) -> Pod {
+async fn create_and_await_decision(pods: &Api<Pod>, pod: &Value) -> Pod {
     let created =
         pods.create(&PostParams::default(), &serde_json::from_value(pod.clone()).unwrap()).await.unwrap();
     let is_decided = |pod: Option<&Pod>| {
@@ -144,7 +145,7 @@ async fn decided(pods: &Api<Pod>, pod: &Value) -> Pod {
     tokio::time::timeout(Duration::from_secs(30), decided).await.expect(&name).unwrap().unwrap()
 }
 
-fn kube_scheduler_and_we_agree_on_what_is_possible_and_why_not() {
+fn kube_scheduler_and_ours_agree_on_feasibility_and_reasons() {
     let (_folder, mut cluster) = cluster();
     cluster.add_nodes(&nodes()).unwrap();
     cluster.kubectl(&["taint", "nodes", "node-0", "node-3", "gpu=new:NoSchedule"], "").unwrap();
@@ -154,35 +155,39 @@ fn kube_scheduler_and_we_agree_on_what_is_possible_and_why_not() {
     for node in ["node-0", "node-8"] {
         cluster.kubectl(&["patch", "node", node, "--subresource=status", "-p", gpus], "").unwrap();
     }
-    let running = schedule(&cluster, Authority::Observe);
-    cluster.start_part(KubernetesComponent::Scheduler).unwrap();
+    let running = start_scheduler(&cluster, Authority::Observe);
+    cluster.start_component(KubernetesComponent::Scheduler).unwrap();
     let mut report = running.report.clone();
     let pods: Api<Pod> = Api::default_namespaced(running.client.clone());
     let report = running.runtime.block_on(async {
         report.wait_for(|report| report.nodes == 12).await.unwrap();
-        let mut random = fastrand::Rng::with_seed(SEED);
-        for at in 0..SPECS {
-            decided(&pods, &any_pod(at, &mut random)).await;
+        let mut rng = fastrand::Rng::with_seed(SEED);
+        for number in 0..RANDOM_PODS {
+            create_and_await_decision(&pods, &random_pod(number, &mut rng)).await;
         }
-        let all = |report: &ShadowReport| {
+        let has_every_pod = |report: &ShadowReport| {
             let ShadowReport {
                 same_node, other_node, refused_by_us, refused_by_them, refused_by_both, ..
             } = report;
-            same_node + other_node + refused_by_us + refused_by_them + refused_by_both >= SPECS
+            same_node + other_node + refused_by_us + refused_by_them + refused_by_both >= RANDOM_PODS
         };
-        let complete = tokio::time::timeout(Duration::from_secs(30), report.wait_for(all)).await;
+        let complete = tokio::time::timeout(Duration::from_secs(30), report.wait_for(has_every_pod)).await;
+        // On a timeout, take the incomplete report, so that the assertions below show it.
         complete.map_or_else(|_| running.report.borrow().clone(), |report| report.unwrap().clone())
     });
     let placed = report.same_node + report.other_node;
-    assert!(placed > SPECS / 4 && report.refused_by_both > SPECS / 8, "too easy, or too hard: {report:#?}");
-    let dissent = (report.refused_by_us, report.refused_by_them, report.other_reasons);
-    assert_eq!(dissent, (0, 0, 0), "{report:#?}");
+    assert!(
+        placed > RANDOM_PODS / 4 && report.refused_by_both > RANDOM_PODS / 8,
+        "too easy, or too hard: {report:#?}"
+    );
+    let disagreements = (report.refused_by_us, report.refused_by_them, report.other_reasons);
+    assert_eq!(disagreements, (0, 0, 0), "{report:#?}");
     // Pods that were first rejected and later placed count twice.
-    assert!(placed + report.refused_by_both >= SPECS, "{report:#?}");
+    assert!(placed + report.refused_by_both >= RANDOM_PODS, "{report:#?}");
 }
 
 /// Ordinary workloads, with `schedulerName` as the only addition.
-const WORK: &str = r#"
+const WORKLOADS: &str = r#"
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}
@@ -279,20 +284,20 @@ spec:
   containers: [{name: main, image: example.com/none, resources: {requests: {cpu: '2'}}}]
 ";
 
-fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_is_told_in_known_words() {
+fn our_scheduler_runs_standard_workloads_and_reports_unschedulable_pods() {
     let (_folder, cluster) = cluster();
-    let node = |at: u32| KwokNode {
-        name: format!("node-{at}"),
+    let node = |number: u32| KwokNode {
+        name: format!("node-{number}"),
         labels: Vec::new(),
         cpu: "2".into(),
         memory: "4Gi".into(),
     };
     cluster.add_nodes(&(0..4).map(node).collect::<Vec<_>>()).unwrap();
-    let _running = schedule(&cluster, Authority::Move);
+    let _running = start_scheduler(&cluster, Authority::Move);
     for disk in [disk("node-1"), disk("node-3")] {
         cluster.kubectl(&["apply", "-f", "-"], &disk).unwrap();
     }
-    cluster.kubectl(&["apply", "-f", "-"], WORK).unwrap();
+    cluster.kubectl(&["apply", "-f", "-"], WORKLOADS).unwrap();
     let wait = |arguments: &[&str]| {
         if let Err(error) = cluster.kubectl(&[arguments, &["--timeout=60s"]].concat(), "") {
             let state = cluster.kubectl(&["get", "pods,pvc,pv,events", "-o", "wide"], "").unwrap();
@@ -303,14 +308,15 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
     wait(&["wait", "--for=condition=Complete", "job/sum"]);
     wait(&["rollout", "status", "statefulset/store"]);
 
-    let of = |selector: &str, path: &str| {
+    // The distinct values of a field among the pods that match `selector`.
+    let pod_values = |selector: &str, path: &str| {
         let path = format!("jsonpath={{.items[*].{path}}}");
         let found = cluster.kubectl(&["get", "pods", "-l", selector, "-o", &path], "").unwrap();
         found.split_whitespace().map(ToOwned::to_owned).collect::<BTreeSet<String>>()
     };
-    assert_eq!(of("app=web", "spec.nodeName").len(), 4, "each on a node of its own");
+    assert_eq!(pod_values("app=web", "spec.nodeName").len(), 4, "each on a node of its own");
     assert_eq!(
-        of("app=store", "spec.nodeName"),
+        pod_values("app=store", "spec.nodeName"),
         ["node-1", "node-3"].map(String::from).into(),
         "near the disks"
     );
@@ -321,13 +327,14 @@ fn deployments_jobs_and_stateful_sets_that_ask_for_us_run_and_what_does_not_fit_
     };
     let scheduled = crate::stage::until("each pod has its event", || {
         let printed = events("Scheduled").map_err(|e| e.to_string())?;
+        // Four `web` pods, three of the job, and two of `store`.
         if printed.matches("Successfully assigned default/").count() >= 9 {
             Ok(printed)
         } else {
             Err(printed)
         }
     });
-    assert!(scheduled.contains("best of "), "with our reasons: {scheduled}");
+    assert!(scheduled.contains("best of "), "the events give our reasons: {scheduled}");
 
     let big = |name: &str, cpu: &str| {
         format!(
@@ -370,12 +377,12 @@ spec:
 }
 
 /// Verb and resource of all write requests by agents and hubs.
-fn written(cluster: &Cluster) -> BTreeSet<(String, String)> {
+fn write_requests(cluster: &Cluster) -> BTreeSet<(String, String)> {
     let log = std::fs::read_to_string(cluster.audit_log()).unwrap();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let of_ours =
-        lines.filter(|line| line["userAgent"].as_str().is_some_and(|who| who.starts_with("codeco/")));
-    let writes = of_ours.filter_map(|line| {
+    let our_requests =
+        lines.filter(|line| line["userAgent"].as_str().is_some_and(|agent| agent.starts_with("codeco/")));
+    let writes = our_requests.filter_map(|line| {
         let verb = line["verb"].as_str()?.to_owned();
         let resource = line["objectRef"]["resource"].as_str()?.to_owned();
         (!["get", "list", "watch"].contains(&verb.as_str())).then_some((verb, resource))
@@ -383,9 +390,9 @@ fn written(cluster: &Cluster) -> BTreeSet<(String, String)> {
     writes.collect()
 }
 
-fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_says() {
+fn edge_cluster_authority_limits_the_scheduling_of_foreign_pods() {
     let (_folder, mut cluster) = cluster();
-    cluster.start_part(KubernetesComponent::Scheduler).unwrap();
+    cluster.start_component(KubernetesComponent::Scheduler).unwrap();
     // These nodes have three and four cores.
     cluster.add_nodes(&nodes()[1..3]).unwrap();
     let kubeconfig = cluster.kubeconfig();
@@ -393,7 +400,7 @@ fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_say
     let fleet = Fleet::start_placed(shape, false, |local| local.run_pods("edge-1", &kubeconfig)).unwrap();
     // Pods placed before the observer starts are not counted, so wait for it.
     fleet
-        .until("the observer looks", |fleet| {
+        .until("the observer has started", |fleet| {
             let printed = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
             if printed.starts_with("Cluster edge-1 (observe)") { Ok(()) } else { Err(printed) }
         })
@@ -403,23 +410,24 @@ fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_say
     wait(&["rollout", "status", "deployment/theirs"]);
 
     let printed = fleet.until("the report names what others have placed", |fleet| {
-        let said = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
-        if said.contains("\n3 pods placed by others") { Ok(said) } else { Err(said) }
+        let report = fleet.codeco(&["report", "shadow"]).map_err(|e| e.to_string())?;
+        if report.contains("\n3 pods placed by others") { Ok(report) } else { Err(report) }
     });
     assert!(printed.unwrap().starts_with("Cluster edge-1 (observe)"));
     wait(&["wait", "--for=jsonpath={.status.nodes}=2/2", "edgecluster/edge-1"]);
-    let own = |verb: &str, resource: &str| (verb.to_owned(), resource.to_owned());
-    let objects = [own("create", "edgeclusters"), own("patch", "edgeclusters"), own("create", "leases")];
-    let mut others = written(&cluster);
-    objects.iter().for_each(|object| assert!(others.remove(object), "{object:?}"));
-    others.remove(&own("update", "leases"));
-    assert_eq!(others, BTreeSet::new(), "nothing else while it observes");
+    let request = |verb: &str, resource: &str| (verb.to_owned(), resource.to_owned());
+    let expected_writes =
+        [request("create", "edgeclusters"), request("patch", "edgeclusters"), request("create", "leases")];
+    let mut others = write_requests(&cluster);
+    expected_writes.iter().for_each(|object| assert!(others.remove(object), "{object:?}"));
+    others.remove(&request("update", "leases"));
+    assert_eq!(others, BTreeSet::new(), "an observer writes nothing else");
     let term = "jsonpath={.metadata.annotations.codeco\\.he-codeco\\.eu/term}";
     let term = cluster.kubectl(&["get", "lease", "codeco-lead-edge-1", "-o", term], "").unwrap();
     assert!(term.split_once('/').is_some_and(|(number, _)| number.parse::<u64>().is_ok()), "{term}");
     let pending = || {
-        let of = ["get", "pods", "-l", "app=ours", "--field-selector=spec.nodeName=", "-o", "name"];
-        cluster.kubectl(&of, "").unwrap().lines().count()
+        let arguments = ["get", "pods", "-l", "app=ours", "--field-selector=spec.nodeName=", "-o", "name"];
+        cluster.kubectl(&arguments, "").unwrap().lines().count()
     };
     assert_eq!(pending(), 2);
 
@@ -432,7 +440,7 @@ fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_say
     );
     allow("place").unwrap();
     wait(&["rollout", "status", "deployment/ours"]);
-    assert!(!written(&cluster).contains(&("delete".to_owned(), "pods".to_owned())));
+    assert!(!write_requests(&cluster).contains(&("delete".to_owned(), "pods".to_owned())));
     let urgent = URGENT.replace("cpu: '2'", "cpu: 3950m");
     apply_with_class(&cluster, &urgent);
     wait(&["wait", "--for=jsonpath={.status.conditions[0].reason}=Unschedulable", "pod/urgent"]);
@@ -447,7 +455,7 @@ fn cluster_lets_the_fleet_place_pods_of_others_only_as_far_as_its_own_object_say
     wait(&["wait", "--for=jsonpath={.status.authority}=observe", "edgecluster/edge-1"]);
     cluster.kubectl(&["scale", "deployment/ours", "--replicas=3"], "").unwrap();
     wait(&["wait", "--for=jsonpath={.status.updatedReplicas}=3", "deployment/ours"]);
-    assert_eq!(pending(), 1, "those that run go on");
+    assert_eq!(pending(), 1, "only the new pod stays pending");
     let row = cluster.kubectl(&["get", "edgeclusters", "--no-headers"], "").unwrap();
     let row: Vec<&str> = row.split_whitespace().collect();
     assert_eq!(row[..3], ["edge-1", "True", "observe"], "{row:?}");

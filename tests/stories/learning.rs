@@ -13,8 +13,7 @@ use codeco_console::local::RuntimeKind;
 use codeco_tests::{Story, story};
 use serde_json::Value;
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_back_on_nonsense, 8)];
+pub(crate) const STORIES: &[Story] = &[story!(learner_model_is_trained_promoted_used_and_rolled_back, 8)];
 
 const STEP_MS: &str = "240";
 
@@ -22,9 +21,9 @@ const STEP_MS: &str = "240";
 fn wave(middle: f64, amplitude: f64) -> String {
     let mut rng = fastrand::Rng::with_seed(9);
     let mut line = |step: u32| {
-        let turn = (f64::from(step) / 16.0 * std::f64::consts::TAU).sin();
+        let sine = (f64::from(step) / 16.0 * std::f64::consts::TAU).sin();
         let mut noise = || 0.04 * (rng.f64() - 0.5);
-        format!("{:.3} {:.3}\n", middle + amplitude * turn + noise(), 0.33 + 0.1 * turn + noise())
+        format!("{:.3} {:.3}\n", middle + amplitude * sine + noise(), 0.33 + 0.1 * sine + noise())
     };
     (0..16 * 31).map(&mut line).collect()
 }
@@ -68,6 +67,7 @@ spec:
     )
 }
 
+/// Starts three nodes that replay the files in `loads`, with `learning` set to `on` or `off`.
 fn fleet(loads: &Path, learning: &str) -> Stage {
     let arguments = |more: &[&str]| -> Vec<OsString> {
         let all = ["--learning", learning, "--load-step-ms", STEP_MS];
@@ -77,7 +77,8 @@ fn fleet(loads: &Path, learning: &str) -> Stage {
     Stage::with_hub(1, 3, RuntimeKind::Simulated, agents, arguments(&[]), |_| {})
 }
 
-/// The cluster's row of `codeco get models`.
+/// The cluster's row of `codeco get models`. It shows the state of the gate, which decides if the model's
+/// advice is used.
 fn gate(stage: &Stage) -> Value {
     let models = stage.list(&["get", "models"]);
     models.into_iter().find(|row| row["place"] == "edge-1").unwrap_or(Value::Null)
@@ -91,10 +92,10 @@ fn wait_for_gate(stage: &Stage, state: &str) -> Value {
 }
 
 /// Applies an application, waits until it runs, and returns the lead's decision.
-fn decided(stage: &Stage, name: &str) -> Value {
+fn apply_and_get_decision(stage: &Stage, name: &str) -> Value {
     stage.run_with(&["apply", "-f", "-"], &app(name)).ok();
     stage.replicas_ready();
-    until("the decision to be told", || {
+    until("the decision to be listed", || {
         let decisions = stage.list(&["get", "decisions", "--app", name]);
         let node = decisions.iter().find(|d| d["level"] == "Node" && d["chosen"].is_string());
         node.cloned().ok_or_else(|| format!("{decisions:#?}"))
@@ -109,12 +110,13 @@ fn remove(stage: &Stage, name: &str) {
     });
 }
 
+/// The part of a candidate's score that comes from the model, if any.
 fn advice(candidate: &Value) -> Option<&Value> {
     candidate["parts"].as_array()?.iter().find(|part| part["name"] == "advice")
 }
 
 /// The candidates' names with their exact scores and totals. Asserts that no advice contributed.
-fn heuristic(decision: &Value) -> Vec<(String, String)> {
+fn heuristic_scores(decision: &Value) -> Vec<(String, String)> {
     let candidates = decision["candidates"].as_array().unwrap();
     assert!(candidates.iter().all(|candidate| advice(candidate).is_none()), "{decision:#}");
     let scored = candidates.iter().map(|candidate| {
@@ -124,21 +126,21 @@ fn heuristic(decision: &Value) -> Vec<(String, String)> {
     scored.collect()
 }
 
-fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_back_on_nonsense() {
+fn learner_model_is_trained_promoted_used_and_rolled_back() {
     let folder = codeco_tests::folder("learning-").unwrap();
     let loads = folder.path().join("loads");
     write_loads(&loads, waves);
     let mut stage = fleet(&loads, "on");
 
     // Decisions before the first model are exactly the same as with learning off.
-    let early = decided(&stage, "probe");
+    let early = apply_and_get_decision(&stage, "probe");
     assert!(early["model"].as_str().unwrap().contains("no model yet"), "{early:#}");
     remove(&stage, "probe");
     {
         let off = fleet(&loads, "off");
-        let decision = decided(&off, "probe");
+        let decision = apply_and_get_decision(&off, "probe");
         assert!(decision["model"].is_null(), "{decision:#}");
-        assert_eq!(heuristic(&decision), heuristic(&early));
+        assert_eq!(heuristic_scores(&decision), heuristic_scores(&early));
         assert_eq!(decision["chosen"], early["chosen"]);
         assert_eq!(gate(&off)["state"], "Off");
         assert_eq!(off.list(&["get", "models"]).len(), 1, "no learner either");
@@ -150,7 +152,7 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     println!("in shadow: {shadow}");
     let active = wait_for_gate(&stage, "Active");
     println!("active: {active}");
-    until("the event of it", || {
+    until("the promotion event", || {
         let events = stage.list(&["get", "events"]);
         let has_event = events.iter().any(|event| event["reason"] == "ModelActive");
         if has_event { Ok(()) } else { Err(format!("{events:#?}")) }
@@ -169,29 +171,31 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     // The model changes a decision: the heuristic alone would choose node 1, which is about to be overloaded.
     let advised = until("a decision while the gate is open", || {
         wait_for_gate(&stage, "Active");
-        let decision = decided(&stage, "advised");
+        let decision = apply_and_get_decision(&stage, "advised");
         // Retry, because on a machine too busy to sample in time the gate may rightly close for a moment, or
         // a node may lack a forecast.
-        let has_forecast =
-            |of: &Value| advice(of).is_some_and(|part| !part["note"].to_string().contains("no forecast"));
-        let all = decision["candidates"].as_array().unwrap().iter().all(has_forecast);
-        if all && decision["model"].as_str().unwrap().ends_with(", active") {
+        let has_forecast = |candidate: &Value| {
+            advice(candidate).is_some_and(|part| !part["note"].to_string().contains("no forecast"))
+        };
+        let all_have_forecasts = decision["candidates"].as_array().unwrap().iter().all(has_forecast);
+        if all_have_forecasts && decision["model"].as_str().unwrap().ends_with(", active") {
             return Ok(decision);
         }
         remove(&stage, "advised");
         Err(format!("{decision:#}"))
     });
     let candidates = advised["candidates"].as_array().unwrap();
+    // A candidate's total, and the part of it that the advice added.
     let cost = |candidate: &Value| {
         let added = advice(candidate).unwrap()["contribution"].as_f64().unwrap();
         (candidate["total"].as_f64().unwrap(), added)
     };
-    let alone = candidates.iter().min_by(|a, b| {
+    let best_without_advice = candidates.iter().min_by(|a, b| {
         let key = |c: &Value| cost(c).0 - cost(c).1;
         key(a).total_cmp(&key(b)).then_with(|| a["name"].as_str().cmp(&b["name"].as_str()))
     });
-    let alone = alone.unwrap()["name"].as_str().unwrap();
-    assert!(alone.ends_with("node-1"), "{advised:#}");
+    let best_without_advice = best_without_advice.unwrap()["name"].as_str().unwrap();
+    assert!(best_without_advice.ends_with("node-1"), "{advised:#}");
     assert!(!advised["chosen"].as_str().unwrap().ends_with("node-1"), "{advised:#}");
     let explanation = stage.run(&["explain", "app/advised", "-o", "wide"]).ok();
     println!("{explanation}");
@@ -204,16 +208,17 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
 
     // Without the hub, a dead node's replica is placed again using the last model.
     let node = advised["chosen"].as_str().unwrap().rsplit('/').next().unwrap().to_owned();
+    // Kill the hub.
     stage.fleet.kill(None);
-    let at = stage.fleet.agents().iter().position(|agent| agent.name == node).unwrap();
-    stage.fleet.kill(Some(at));
+    let dead_agent = stage.fleet.agents().iter().position(|agent| agent.name == node).unwrap();
+    stage.fleet.kill(Some(dead_agent));
     // The current lead logs the decision. If the dead node was the lead, its successor uses its own stored
     // model.
     let decision_logs: Vec<_> =
         stage.fleet.agents().iter().map(|a| a.state.join("decisions.jsonl")).collect();
     let before = advised["at"].as_u64().unwrap();
-    let alone = until("a decision without hub", || {
-        let texts = decision_logs.iter().map(|book| std::fs::read_to_string(book).unwrap_or_default());
+    let hubless_decision = until("a decision without hub", || {
+        let texts = decision_logs.iter().map(|path| std::fs::read_to_string(path).unwrap_or_default());
         let decisions: Vec<Value> = texts
             .flat_map(|text| {
                 text.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect::<Vec<_>>()
@@ -223,15 +228,15 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
         let moved = decisions.iter().find(|d| d["chosen"].as_str().is_some_and(|chosen| chosen != node));
         moved.cloned().ok_or_else(|| format!("{decisions:#?}"))
     });
-    let model = alone["model"].as_str().unwrap();
+    let model = hubless_decision["model"].as_str().unwrap();
     println!("without hub: {model}");
-    assert!(model.starts_with("load-forecast/"), "the model is kept: {alone:#}");
-    let advised = alone["candidates"].as_array().unwrap().iter().filter_map(advice).count();
-    assert_eq!(advised, if model.ends_with(", active") { 2 } else { 0 }, "{alone:#}");
+    assert!(model.starts_with("load-forecast/"), "the model is kept: {hubless_decision:#}");
+    let with_advice = hubless_decision["candidates"].as_array().unwrap().iter().filter_map(advice).count();
+    assert_eq!(with_advice, if model.ends_with(", active") { 2 } else { 0 }, "{hubless_decision:#}");
     stage.fleet.start_hub().unwrap();
     stage.fleet.wait_hub().unwrap();
-    stage.fleet.start_agent(at).unwrap();
-    stage.fleet.wait_agent(at).unwrap();
+    stage.fleet.start_agent(dead_agent).unwrap();
+    stage.fleet.wait_agent(dead_agent).unwrap();
     stage.nodes_ready();
     assert!(gate(&stage)["version"].as_u64() >= Some(1));
 
@@ -239,20 +244,20 @@ fn learner_is_trained_shadowed_promoted_explained_kept_without_hub_and_rolled_ba
     wait_for_gate(&stage, "Active");
     let before = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis();
     write_loads(&loads, |_| noise());
-    let back = until("the model to be rolled back", || {
+    let rollback_event = until("the model to be rolled back", || {
         let events = stage.list(&["get", "events"]);
         let found = events.iter().find(|event| {
-            let at = u128::from(event["at"].as_u64().unwrap());
-            event["reason"] == "ModelRolledBack" && at > before
+            let dead_agent = u128::from(event["at"].as_u64().unwrap());
+            event["reason"] == "ModelRolledBack" && dead_agent > before
         });
         found.cloned().ok_or_else(|| format!("{:#}", gate(&stage)))
     });
-    println!("rolled back: {}", back["message"]);
+    println!("rolled back: {}", rollback_event["message"]);
     remove(&stage, "advised");
     // Another model may have been promoted since. Either way, the decision's model state must match its
     // scores.
-    let last = decided(&stage, "probe");
-    let advised = last["candidates"].as_array().unwrap().iter().filter_map(advice).count();
-    let active = last["model"].as_str().unwrap().ends_with(", active");
-    assert_eq!(advised, if active { 3 } else { 0 }, "{last:#}");
+    let last = apply_and_get_decision(&stage, "probe");
+    let with_advice = last["candidates"].as_array().unwrap().iter().filter_map(advice).count();
+    let is_active = last["model"].as_str().unwrap().ends_with(", active");
+    assert_eq!(with_advice, if is_active { 3 } else { 0 }, "{last:#}");
 }

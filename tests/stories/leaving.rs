@@ -8,8 +8,9 @@ use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once, 4)];
+    &[story!(restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once, 4)];
 
+/// Index of the agent that stops and leaves: node-3.
 const LAST: usize = 2;
 
 fn nodes(fleet: &Fleet) -> Vec<String> {
@@ -19,11 +20,11 @@ fn nodes(fleet: &Fleet) -> Vec<String> {
 /// Messages of the events about node-3 with the given reason.
 fn event_messages(fleet: &Fleet, reason: &str) -> Vec<String> {
     let events: Vec<EventView> = fleet.get("events").unwrap();
-    let of_it = |event: &&EventView| event.reason == reason && event.object.name.ends_with("node-3");
-    events.iter().filter(of_it).map(|event| event.message.clone()).collect()
+    let is_match = |event: &&EventView| event.reason == reason && event.object.name.ends_with("node-3");
+    events.iter().filter(is_match).map(|event| event.message.clone()).collect()
 }
 
-fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
+fn restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once() {
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
     let file = fleet.write_manifest("alpha", &app("alpha", 3, 3)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -35,18 +36,18 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     // member.
     let pid = fleet.local.agents()[LAST].pid().unwrap();
     kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::TERM).unwrap();
-    wait_for_its_end(&mut fleet);
+    wait_for_last_agent_exit(&mut fleet);
     fleet
         .until("others to know that it is gone", |fleet| {
             let messages = event_messages(fleet, "MemberChanged");
-            if messages.iter().any(|said| said.starts_with("is left")) {
+            if messages.iter().any(|message| message.starts_with("is left")) {
                 Ok(())
             } else {
                 Err(format!("{messages:?}"))
             }
         })
         .unwrap();
-    assert_eq!(nodes(&fleet), ["node-1", "node-2", "node-3"], "who is restarted stays a member");
+    assert_eq!(nodes(&fleet), ["node-1", "node-2", "node-3"], "a stopped node stays a member");
     fleet.local.start_agent(LAST).unwrap();
     fleet.local.wait_agent(LAST).unwrap();
     fleet.settle(&wanted).unwrap();
@@ -62,14 +63,14 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
     fleet.codeco(&["drain", "edge-1/node-3"]).unwrap();
     let printed = fleet.codeco(&["node", "leave", "edge-1/node-3"]).unwrap();
     assert_eq!(printed, "node/edge-1/node-3 left\n");
-    wait_for_its_end(&mut fleet);
+    wait_for_last_agent_exit(&mut fleet);
     assert_eq!(nodes(&fleet), ["node-1", "node-2"]);
     assert!(!event_messages(&fleet, "NodeForgotten").is_empty());
     let dead: Vec<String> = event_messages(&fleet, "MemberChanged")
         .into_iter()
-        .filter(|said| said.starts_with("is dead"))
+        .filter(|message| message.starts_with("is dead"))
         .collect();
-    assert_eq!(dead, Vec::<String>::new(), "who says good-bye is never missed");
+    assert_eq!(dead, Vec::<String>::new(), "a node that announces its departure is never declared dead");
     fleet.settle(&wanted).unwrap();
     // At most two voters are left, so the lead may not leave: the cluster could never elect another.
     let clusters: Vec<ClusterView> = fleet.get("clusters").unwrap();
@@ -82,7 +83,7 @@ fn node_that_is_restarted_stays_a_member_and_one_that_leaves_is_none_at_once() {
 }
 
 /// Waits until the last agent has exited by itself, with success.
-fn wait_for_its_end(fleet: &mut Fleet) {
+fn wait_for_last_agent_exit(fleet: &mut Fleet) {
     until("the agent has ended by itself", || {
         let died = fleet.local.reap();
         if died.iter().any(|died| died.agent == Some(LAST) && died.status.success()) {

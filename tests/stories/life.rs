@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::stage::{Stage, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(version_whose_probe_fails_replaces_nothing_and_commands_wait_for_what_they_order, 3),
-    story!(replica_leaves_a_node_that_lacks_its_secret_and_upkeep_is_shown, 4),
+    story!(version_with_a_failing_probe_replaces_nothing_and_commands_can_wait, 3),
+    story!(replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown, 4),
 ];
 
 fn manifest(container: &Value, placement: &Value) -> String {
@@ -26,6 +26,7 @@ fn manifest(container: &Value, placement: &Value) -> String {
     app.to_string()
 }
 
+/// A manifest with three replicas that are ready if the path `flag` exists.
 fn probed_by(flag: &Path) -> String {
     let probe =
         json!({"exec": {"command": ["test", "-e", flag]}, "failureThreshold": 1, "timeoutSeconds": 60});
@@ -45,7 +46,7 @@ fn serving(stage: &Stage) -> Vec<String> {
     tokens
 }
 
-fn version_whose_probe_fails_replaces_nothing_and_commands_wait_for_what_they_order() {
+fn version_with_a_failing_probe_replaces_nothing_and_commands_can_wait() {
     let stage = Stage::new(1, 2, RuntimeKind::Process);
     let (good, bad) = (probed_by(stage.folder()), probed_by(&stage.folder().join("never")));
     let apply = ["apply", "-f", "-", "--wait"];
@@ -53,7 +54,7 @@ fn version_whose_probe_fails_replaces_nothing_and_commands_wait_for_what_they_or
     let first = serving(&stage);
     assert_eq!(first.len(), 3);
 
-    until("the reason to be told", || {
+    until("the failing probe to be reported", || {
         let printed = stage.run_with(&[&apply[..], &["--timeout", "2s"]].concat(), &bad).failed(7);
         if printed.contains("its readinessProbe fails: test ended with exit status: 1") {
             Ok(())
@@ -68,16 +69,16 @@ fn version_whose_probe_fails_replaces_nothing_and_commands_wait_for_what_they_or
 
     stage.run(&["scale", "app/shop", "--replicas", "4", "--wait"]).ok();
     assert_eq!(serving(&stage).len(), 4);
-    let back = stage.run(&["get", "app", "shop", "-o", "manifest"]).ok();
-    assert!(stage.run_with(&apply, &back).ok().starts_with("app/shop unchanged"), "{back}");
+    let exported = stage.run(&["get", "app", "shop", "-o", "manifest"]).ok();
+    assert!(stage.run_with(&apply, &exported).ok().starts_with("app/shop unchanged"), "{exported}");
 
     stage.run(&["delete", "app/shop"]).ok();
-    assert!(stage.run_with(&apply, &back).ok().starts_with("app/shop created"));
+    assert!(stage.run_with(&apply, &exported).ok().starts_with("app/shop created"));
     assert!(stage.run(&["delete", "app/shop", "--wait"]).ok().ends_with("app/shop deleted\n"));
     assert_eq!(stage.list(&["get", "apps"]), [Value::Null; 0]);
 }
 
-fn replica_leaves_a_node_that_lacks_its_secret_and_upkeep_is_shown() {
+fn replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown() {
     let stage = Stage::new(1, 3, RuntimeKind::Process);
     stage.clusters_ready();
     let secret = stage.folder().join("fleet/agents/edge-1-node-2/secrets/default/db");
@@ -85,8 +86,8 @@ fn replica_leaves_a_node_that_lacks_its_secret_and_upkeep_is_shown() {
     std::fs::write(secret.join("KEY"), "it\n").unwrap();
     stage.run(&["cordon", "edge-1/node-2"]).ok();
     stage.run(&["drain", "edge-1/node-3"]).ok();
-    stage.shows(&["get", "nodes"], "Ready,Cordoned");
-    stage.shows(&["get", "nodes"], "Ready,Draining");
+    stage.await_output(&["get", "nodes"], "Ready,Cordoned");
+    stage.await_output(&["get", "nodes"], "Ready,Draining");
     assert!(stage.run(&["doctor"]).stdout.contains("codeco uncordon edge-1/node-2"));
 
     let container = json!({"envFrom": [{"secretRef": {"name": "db"}}], "lifecycle": {"preStop": {"sleep": {"seconds": 1}}}});
@@ -101,5 +102,5 @@ fn replica_leaves_a_node_that_lacks_its_secret_and_upkeep_is_shown() {
     });
     stage.run(&["delete", "app/shop", "--wait"]).ok();
     stage.run(&["drain", "cluster/edge-1"]).ok();
-    stage.shows(&["get", "clusters"], "Ready,Draining");
+    stage.await_output(&["get", "clusters"], "Ready,Draining");
 }

@@ -6,7 +6,7 @@ use codeco_console::local::RuntimeKind;
 use codeco_tests::{Story, story};
 use serde_json::Value;
 
-pub(crate) const STORIES: &[Story] = &[story!(network_is_seen_as_it_is_and_its_faults_are_found, 5)];
+pub(crate) const STORIES: &[Story] = &[story!(diagnostics_show_links_and_find_network_faults, 5)];
 
 fn links(stage: &Stage, arguments: &[&str]) -> Vec<Value> {
     stage.list(&[&["get", "links"], arguments].concat())
@@ -16,7 +16,7 @@ fn link<'a>(links: &'a [Value], from: &str, to: &str) -> Option<&'a Value> {
     links.iter().find(|link| link["from"] == from && link["to"] == to)
 }
 
-fn network_is_seen_as_it_is_and_its_faults_are_found() {
+fn diagnostics_show_links_and_find_network_faults() {
     let stage = Stage::with(
         2,
         2,
@@ -24,8 +24,8 @@ fn network_is_seen_as_it_is_and_its_faults_are_found() {
         vec!["--data-source".into(), "camera-1=rtsp://10.0.0.9/1".into()],
         |_| {},
     );
-    neighbours_are_measured_and_strangers_estimated(&stage);
-    nodes_are_found_by_what_their_hosts_are(&stage);
+    neighbour_links_are_measured_and_others_estimated(&stage);
+    nodes_are_selected_by_host_facts(&stage);
     doctor_finds_nothing_wrong(&stage);
     delay_shows_where_it_was_injected(&stage);
     blocked_port_is_found(&stage);
@@ -33,8 +33,8 @@ fn network_is_seen_as_it_is_and_its_faults_are_found() {
     dead_member_is_forgotten(&stage);
 }
 
-fn neighbours_are_measured_and_strangers_estimated(stage: &Stage) {
-    until("neighbours to be measured and strangers estimated", || {
+fn neighbour_links_are_measured_and_others_estimated(stage: &Stage) {
+    until("neighbours to be measured and other links estimated", || {
         let links = links(stage, &[]);
         for (from, to) in
             [("edge-1/node-1", "edge-1/node-2"), ("edge-2/node-2", "edge-2/node-1"), ("edge-1/node-2", "hub")]
@@ -47,27 +47,27 @@ fn neighbours_are_measured_and_strangers_estimated(stage: &Stage) {
                 return Err(format!("{link:#}"));
             }
         }
-        let Some(stranger) = link(&links, "edge-1/node-2", "edge-2/node-2") else {
+        let Some(distant) = link(&links, "edge-1/node-2", "edge-2/node-2") else {
             return Err(format!("{links:#?}"));
         };
-        let estimated = stranger["source"] == "Estimated" && stranger["status"] == "Unmeasured";
-        if estimated && stranger["rttUs"].as_u64().is_some() { Ok(()) } else { Err(format!("{stranger:#}")) }
+        let estimated = distant["source"] == "Estimated" && distant["status"] == "Unmeasured";
+        if estimated && distant["rttUs"].as_u64().is_some() { Ok(()) } else { Err(format!("{distant:#}")) }
     });
-    let of_one = links(stage, &["--cluster", "edge-1", "--node", "node-1"]);
-    let ends = |link: &Value| link["from"] == "edge-1/node-1" || link["to"] == "edge-1/node-1";
-    assert!(!of_one.is_empty() && of_one.iter().all(ends), "{of_one:#?}");
+    let node_links = links(stage, &["--cluster", "edge-1", "--node", "node-1"]);
+    let touches_node = |link: &Value| link["from"] == "edge-1/node-1" || link["to"] == "edge-1/node-1";
+    assert!(!node_links.is_empty() && node_links.iter().all(touches_node), "{node_links:#?}");
     let table = stage.run(&["get", "links", "-o", "wide"]).ok();
     assert!(table.contains("estimated") && table.contains("measured") && table.contains('±'), "{table}");
 }
 
-fn nodes_are_found_by_what_their_hosts_are(stage: &Stage) {
-    let here = std::env::consts::ARCH;
+fn nodes_are_selected_by_host_facts(stage: &Stage) {
+    let arch = std::env::consts::ARCH;
     let count = |selector: &str| stage.list(&["get", "nodes", "-l", selector]).len();
     until("all hosts to be known", || match count("fact/kernel") {
         4 => Ok(()),
         fewer => Err(format!("{fewer} of 4")),
     });
-    assert_eq!(count(&format!("kubernetes.io/arch={here},data-source/camera-1,fact/runtime=simulated")), 4);
+    assert_eq!(count(&format!("kubernetes.io/arch={arch},data-source/camera-1,fact/runtime=simulated")), 4);
     assert_eq!(count("kubernetes.io/arch in (amd64,arm64)"), 4);
     assert_eq!(count("kubernetes.io/hostname in (node-1,node-9)"), 2);
     assert_eq!(count("kubernetes.io/hostname!=node-1,!missing"), 2);
@@ -81,37 +81,43 @@ fn nodes_are_found_by_what_their_hosts_are(stage: &Stage) {
 
 fn doctor_finds_nothing_wrong(stage: &Stage) {
     let view: Value = until("all members to be well", || {
-        let ran = stage.run(&["doctor", "-o", "json"]);
-        if ran.code == 0 { Ok(serde_json::from_str(&ran.stdout).unwrap()) } else { Err(ran.stdout) }
+        let result = stage.run(&["doctor", "-o", "json"]);
+        if result.code == 0 { Ok(serde_json::from_str(&result.stdout).unwrap()) } else { Err(result.stdout) }
     });
     let checks = view["checks"].as_array().unwrap();
     for member in ["edge-1/node-1", "edge-1/node-2", "edge-2/node-1", "edge-2/node-2"] {
-        let of: Vec<&str> = checks
+        let check_names: Vec<&str> = checks
             .iter()
             .filter(|check| check["member"] == member)
             .map(|check| check["check"].as_str().unwrap().split(' ').next().unwrap())
             .collect();
         for wanted in ["hub", "port", "links", "mtu", "certificate", "journal", "disk", "clock"] {
-            assert!(of.contains(&wanted), "{member} without {wanted}: {of:?}");
+            assert!(check_names.contains(&wanted), "{member} without {wanted}: {check_names:?}");
         }
     }
-    let by = |member: &str| checks.iter().filter(|check| check["member"] == member).count();
-    assert!(by("hub") >= 4 && by("here") >= 3, "{checks:#?}");
+    let checks_of = |member: &str| checks.iter().filter(|check| check["member"] == member).count();
+    // `here` stands for the machine on which the command runs.
+    assert!(checks_of("hub") >= 4 && checks_of("here") >= 3, "{checks:#?}");
 }
 
 fn delay_shows_where_it_was_injected(stage: &Stage) {
     let rtt =
         |links: &[Value], from: &str, to: &str| link(links, from, to).unwrap()["rttUs"].as_u64().unwrap();
-    let other = ("edge-2/node-1", "edge-2/node-2");
+    let undelayed_link = ("edge-2/node-1", "edge-2/node-2");
     stage
         .run(&["fault", "delay", "edge-1/node-1", "--by", "80ms", "--from", "edge-1/node-2", "--for", "10m"])
         .ok();
     until("the delay to be seen from both ends", || {
         let links = links(stage, &[]);
-        let seen = |from, to| rtt(&links, from, to) > 60_000;
-        let both = seen("edge-1/node-1", "edge-1/node-2") && seen("edge-1/node-2", "edge-1/node-1");
+        let is_delayed = |from, to| rtt(&links, from, to) > 60_000;
+        let both =
+            is_delayed("edge-1/node-1", "edge-1/node-2") && is_delayed("edge-1/node-2", "edge-1/node-1");
         // Other links are not delayed.
-        if both && !seen(other.0, other.1) { Ok(()) } else { Err(format!("{links:#?}")) }
+        if both && !is_delayed(undelayed_link.0, undelayed_link.1) {
+            Ok(())
+        } else {
+            Err(format!("{links:#?}"))
+        }
     });
     stage.run(&["fault", "heal", "edge-1/node-1"]).ok();
     until("the delay to be over", || {
@@ -126,20 +132,24 @@ fn blocked_port_is_found(stage: &Stage) {
     stage.run(&["fault", "partition", "hub", "--only", "inbound", "--for", "10m"]).ok();
     let hub = format!("hub {}", stage.udp("hub"));
     let printed = until("doctor to find the blocked port", || {
-        let ran = stage.run(&["doctor"]);
-        let found = |line: &str| {
+        let result = stage.run(&["doctor"]);
+        let is_finding = |line: &str| {
             line.starts_with("FAILED")
                 && line.contains("here")
                 && line.contains(&hub)
                 && line.contains("none was answered")
         };
-        if ran.code == 1 && ran.stdout.lines().any(found) { Ok(ran.stdout) } else { Err(ran.stdout) }
+        if result.code == 1 && result.stdout.lines().any(is_finding) {
+            Ok(result.stdout)
+        } else {
+            Err(result.stdout)
+        }
     });
     assert!(printed.contains("next: here hub") && printed.contains("allow UDP to"), "{printed}");
     stage.run(&["fault", "heal", "hub"]).ok();
     until("all to be well again", || {
-        let ran = stage.run(&["doctor"]);
-        if ran.code == 0 { Ok(()) } else { Err(ran.stdout) }
+        let result = stage.run(&["doctor"]);
+        if result.code == 0 { Ok(()) } else { Err(result.stdout) }
     });
 }
 
@@ -147,7 +157,7 @@ fn dead_member_is_down(stage: &Stage) {
     let alive = stage.run(&["node", "forget", "edge-2/node-2", "--force"]).failed(1);
     assert!(alive.contains("it still answers") && alive.contains("[node-not-forgotten]"), "{alive}");
     stage.run(&["fault", "kill", "edge-2/node-2"]).ok();
-    until("the dead one to be down as its neighbour sees it", || {
+    until("the link to the dead node to be down", || {
         let links = links(stage, &[]);
         let Some(down) = link(&links, "edge-2/node-1", "edge-2/node-2") else {
             return Err(format!("{links:#?}"));
@@ -155,28 +165,28 @@ fn dead_member_is_down(stage: &Stage) {
         let is_down = down["status"] == "Down" && down["rttUs"].is_null();
         if is_down { Ok(()) } else { Err(format!("{down:#}")) }
     });
-    let ran = stage.run(&["doctor", "--cluster", "edge-2", "-o", "json"]);
-    let printed = ran.stdout.clone();
+    let result = stage.run(&["doctor", "--cluster", "edge-2", "-o", "json"]);
+    let printed = result.stdout.clone();
     assert!(
-        ran.code == 1 && printed.contains("edge-2/node-2"),
+        result.code == 1 && printed.contains("edge-2/node-2"),
         "a member that does not answer is a finding: {printed}"
     );
 }
 
 fn dead_member_is_forgotten(stage: &Stage) {
-    until("the dead one to be forgotten", || {
-        let ran = stage.run(&["node", "forget", "edge-2/node-2"]);
-        if ran.code == 0 { Ok(()) } else { Err(ran.stderr) }
+    until("the dead node to be forgotten", || {
+        let result = stage.run(&["node", "forget", "edge-2/node-2"]);
+        if result.code == 0 { Ok(()) } else { Err(result.stderr) }
     });
     let nodes = || -> Vec<String> {
         let nodes = stage.list(&["get", "nodes", "--cluster", "edge-2"]);
         nodes.iter().map(|node| node["name"].as_str().unwrap().to_owned()).collect()
     };
-    until("nobody to know it any more", || {
+    until("no view to list the node any more", || {
         let cluster = stage.list(&["get", "clusters", "--cluster", "edge-2"]);
         let links = links(stage, &["--cluster", "edge-2"]);
-        let of_it = |link: &&Value| link["to"] == "edge-2/node-2" || link["from"] == "edge-2/node-2";
-        let its_links: Vec<&Value> = links.iter().filter(of_it).collect();
+        let touches_node = |link: &&Value| link["to"] == "edge-2/node-2" || link["from"] == "edge-2/node-2";
+        let its_links: Vec<&Value> = links.iter().filter(touches_node).collect();
         let gone = nodes() == ["node-1"]
             && cluster[0]["nodes"] == 1
             && cluster[0]["status"] == "Ready"
@@ -185,8 +195,8 @@ fn dead_member_is_forgotten(stage: &Stage) {
     });
     stage.event("edge-2/node-1", "NodeForgotten", "edge-2/node-2", 1);
     stage.run(&["node", "forget", "edge-2/node-2"]).failed(3);
-    until("what is forgotten not to be missed", || {
-        let ran = stage.run(&["doctor", "--cluster", "edge-2"]);
-        if ran.code == 0 { Ok(()) } else { Err(ran.stdout) }
+    until("doctor to ignore the forgotten node", || {
+        let result = stage.run(&["doctor", "--cluster", "edge-2"]);
+        if result.code == 0 { Ok(()) } else { Err(result.stdout) }
     });
 }

@@ -12,8 +12,7 @@ use codeco_tests::{PROMETHEUS, Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(rules_are_accepted_and_do_what_their_tests_say_and_the_operators_are_the_same, 1)
-        .needs(&PROMETHEUS),
+    story!(prometheus_rules_pass_their_tests_and_match_the_operator_manifest, 1).needs(&PROMETHEUS),
     story!(prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node, 4).needs(&PROMETHEUS),
 ];
 
@@ -32,11 +31,11 @@ fn promtool(arguments: &[&str], stdin: &str) {
     child.stdin.take().unwrap().write_all(stdin.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
-    let said = String::from_utf8_lossy(&printed);
-    assert!(output.status.success(), "promtool {arguments:?}: {said}\n{stdin}");
+    let text = String::from_utf8_lossy(&printed);
+    assert!(output.status.success(), "promtool {arguments:?}: {text}\n{stdin}");
 }
 
-fn rules_are_accepted_and_do_what_their_tests_say_and_the_operators_are_the_same() {
+fn prometheus_rules_pass_their_tests_and_match_the_operator_manifest() {
     promtool(&["check", "rules", monitoring("rules.yaml").to_str().unwrap()], "");
     promtool(&["test", "rules", monitoring("rules.test.yaml").to_str().unwrap()], "");
     let read = |file| std::fs::read_to_string(monitoring(file)).unwrap();
@@ -88,7 +87,8 @@ impl Prometheus {
         Self { process, address, log }
     }
 
-    fn ask(&self, path: &str) -> Result<Value, String> {
+    /// Queries the HTTP API and returns the `data` of the answer.
+    fn query(&self, path: &str) -> Result<Value, String> {
         let (_, text) = local::get(self.address, path)
             .map_err(|e| format!("{e}: {}", std::fs::read_to_string(&self.log).unwrap_or_default()))?;
         let answer: Value = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
@@ -97,7 +97,7 @@ impl Prometheus {
 
     /// The labels of firing alerts, except the disk alert, which depends on the test machine.
     fn firing(&self) -> Result<Vec<Value>, String> {
-        let data = self.ask("/api/v1/alerts")?;
+        let data = self.query("/api/v1/alerts")?;
         let alerts = data["alerts"].as_array().ok_or_else(|| data.to_string())?;
         let firing =
             alerts.iter().filter(|alert| alert["state"] == "firing").map(|alert| alert["labels"].clone());
@@ -116,7 +116,7 @@ impl Drop for Prometheus {
 fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     let shape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
     let mut fleet = Fleet::start_placed(shape, false, |local| {
-        (0..3).for_each(|at| local.add_agent_args(at, ["--energy-ms", "200"]));
+        (0..3).for_each(|agent| local.add_agent_args(agent, ["--energy-ms", "200"]));
     })
     .unwrap();
     let agents = fleet.local.agents().iter().map(local::LocalAgent::http);
@@ -128,7 +128,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     fleet.settle(&[("one".into(), 2)]).unwrap();
 
     let all_up = fleet.until("all targets to be up", |_| {
-        let data = prometheus.ask("/api/v1/targets")?;
+        let data = prometheus.query("/api/v1/targets")?;
         let up =
             data["activeTargets"].as_array().into_iter().flatten().filter(|target| target["health"] == "up");
         if up.count() == targets.len() { Ok(()) } else { Err(data.to_string()) }
@@ -144,7 +144,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     });
     quiet.unwrap();
 
-    let lost = |labels: &Value| {
+    let is_node_lost_alert = |labels: &Value| {
         labels["alertname"] == "CodecoNodeLost"
             && labels["cluster"] == "edge-1"
             && labels["lost_node"] == "node-3"
@@ -152,7 +152,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     fleet.local.kill(Some(2));
     let fires = fleet.until("the alert to fire", |_| {
         let firing = prometheus.firing()?;
-        if firing.iter().any(lost) { Ok(()) } else { Err(format!("{firing:?}")) }
+        if firing.iter().any(is_node_lost_alert) { Ok(()) } else { Err(format!("{firing:?}")) }
     });
     fires.unwrap();
     fleet.local.start_agent(2).unwrap();
@@ -163,7 +163,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     resolved.unwrap();
     // The recording rules sum up the power that the nodes declare.
     let power = fleet.until("the cluster's power to be known", |_| {
-        let data = prometheus.ask("/api/v1/query?query=cluster:codeco_node_power_watts:sum")?;
+        let data = prometheus.query("/api/v1/query?query=cluster:codeco_node_power_watts:sum")?;
         let watts = data["result"][0]["value"][1].as_str().and_then(|text| text.parse::<f64>().ok());
         watts.filter(|watts| *watts >= 120.0).ok_or_else(|| data.to_string())
     });

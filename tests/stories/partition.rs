@@ -8,7 +8,7 @@ use codeco_tests::{Fleet, FleetJournals, FleetShape, Lease, Watch, app, never, w
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_take_it, 3)];
+    &[story!(partitioned_cluster_keeps_autonomous_copies_and_stops_fenced_ones_in_time, 3)];
 
 fn key(row: &ReplicaView) -> String {
     format!("{}/{}-{}", row.app, row.service, row.index)
@@ -27,30 +27,31 @@ fn places(rows: &[ReplicaView]) -> Places {
 
 type Places = BTreeMap<String, (String, String, Option<u32>)>;
 
+/// Waits until `wanted` replicas are ready and their process ids are known.
 fn settled(fleet: &Fleet, what: &str, wanted: usize) -> Places {
     let found = fleet.until(what, |fleet| {
         let rows = fleet.replicas().map_err(|e| e.to_string())?;
         let places = places(&rows);
-        let known = places.values().all(|(.., pid)| pid.is_some());
-        if places.len() == wanted && known { Ok(places) } else { Err(format!("{rows:#?}")) }
+        let has_all_pids = places.values().all(|(.., pid)| pid.is_some());
+        if places.len() == wanted && has_all_pids { Ok(places) } else { Err(format!("{rows:#?}")) }
     });
     found.unwrap()
 }
 
-/// Processes of a service, on all nodes.
+/// Node and process group of each copy of a service, on all nodes.
 fn processes(fleet: &Fleet, service: &str) -> Vec<(String, u32)> {
-    let books = FleetJournals::read(fleet.state()).unwrap();
-    let ours = workloads(|mark| books.node_of(mark).is_some());
+    let journals = FleetJournals::read(fleet.state()).unwrap();
+    let ours = workloads(|guard_id| journals.node_of(guard_id).is_some());
     let of_service = ours.iter().filter(|process| process.replica.contains(service));
     let mut found: Vec<(String, u32)> = of_service
-        .map(|process| (books.node_of(&process.guard).unwrap().0.to_owned(), process.group))
+        .map(|process| (journals.node_of(&process.guard).unwrap().0.to_owned(), process.group))
         .collect();
     found.sort();
     found.dedup();
     found
 }
 
-fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_take_it() {
+fn partitioned_cluster_keeps_autonomous_copies_and_stops_fenced_ones_in_time() {
     let mut fleet =
         Fleet::start_with(FleetShape { clusters: 2, nodes: 1, lease: Lease::Short }, true).unwrap();
     let mut manifest = app("cut", 2, 2);
@@ -64,23 +65,30 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
     fleet.codeco(&["apply", "-f", &keep]).unwrap();
     // First force one replica of each service into each cluster, then allow both in one.
     let mut before = Places::new();
-    for most in [1, 2] {
-        let spread = format!("  placement:\n    spread: {{maxPerCluster: {most}}}\n");
+    for max_per_cluster in [1, 2] {
+        let spread = format!("  placement:\n    spread: {{maxPerCluster: {max_per_cluster}}}\n");
         let file = fleet.write_manifest("cut", &manifest.replace("  placement:\n", &spread)).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
         before = settled(&fleet, "every replica is ready", 8);
     }
-    let away = |service: &str| {
-        before.iter().filter(|(key, (at, ..))| key.contains(service) && at == "edge-2").count()
+    let count_in_edge_2 = |service: &str| {
+        before
+            .iter()
+            .filter(|(key, (cluster_name, ..))| key.contains(service) && cluster_name == "edge-2")
+            .count()
     };
-    let (fenced, free) = (away("cut/single"), away("cut/free"));
+    let (fenced, free) = (count_in_edge_2("cut/single"), count_in_edge_2("cut/free"));
     assert_eq!((fenced, free), (1, 1), "one of each kind is to be cut off: {before:#?}");
     let watch = Watch::start(fleet.state());
     let copies = processes(&fleet, "free").len();
 
     fleet.codeco(&["fault", "partition", "cluster/edge-2", "--for", "60s"]).unwrap();
     // Inside the partition, a failed copy is restarted and a new application is placed.
-    let victim = before.iter().find(|(key, (at, ..))| key.contains("cut/free") && at == "edge-2").unwrap();
+    let victim = before
+        .iter()
+        .find(|(key, (cluster_name, ..))| key.contains("cut/free") && cluster_name == "edge-2")
+        .unwrap();
+    // `victim.1.2` is the copy's process id.
     let pid = rustix::process::Pid::from_raw(i32::try_from(victim.1.2.unwrap()).unwrap()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
     let inside = fleet.write_manifest("inside", &app("inside", 1, 1)).unwrap();
@@ -92,13 +100,15 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
             let rows = fleet.replicas().map_err(|e| e.to_string())?;
             let places = places(&rows);
             let mut singles = places.iter().filter(|(key, _)| key.starts_with("cut/single"));
-            let moved = singles.clone().count() == 2 && singles.all(|(_, (at, ..))| at == "edge-1");
+            let moved = singles.clone().count() == 2
+                && singles.all(|(_, (cluster_name, ..))| cluster_name == "edge-1");
             if moved { Ok(()) } else { Err(format!("{rows:#?}")) }
         })
         .unwrap();
     fleet
         .until("a second copy of what may run twice, and the application inside, run", |fleet| {
             let found = processes(fleet, "free");
+            // The copies from before, a second one of the cut-off replica, and one of `inside`.
             let wanted = copies + free + 1;
             if found.len() == wanted { Ok(()) } else { Err(format!("{found:?}, expected {wanted}")) }
         })
@@ -113,6 +123,7 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
         .unwrap();
     let after = settled(&fleet, "every replica is ready again", 10);
     for (replica, (cluster, token, pid)) in &before {
+        // Cluster, token and process id.
         let now = &after[replica];
         if replica.starts_with("cut/single") {
             assert_eq!(now.0, "edge-1", "{replica} stays where it went");
@@ -125,20 +136,24 @@ fn cluster_cut_off_keeps_what_it_may_and_gives_up_what_it_must_before_others_tak
     never("two copies of what may run once", &watched.doubles);
     assert!(watched.scans > 0 && watched.seen > 0, "{watched:?}");
     let events: Vec<EventView> = fleet.get("events").unwrap();
-    let first = |reason: &str| {
+    let first_time = |reason: &str| {
         let found = events.iter().filter(|event| event.reason == reason);
         found.map(|event| event.at).min().unwrap_or_else(|| panic!("no {reason} in {events:#?}"))
     };
-    assert!(first("ClusterLost") < first("Reconciled"));
-    let of_single = |reason: &str, text: &str| {
+    assert!(first_time("ClusterLost") < first_time("Reconciled"));
+    // The time of the latest such event about a fenced replica of `cut`.
+    let last_time = |reason: &str, text: &str| {
         let found = events.iter().filter(|e| e.reason == reason && e.object.name.starts_with("cut/single"));
         found.filter(|e| e.message.contains(text)).map(|e| e.at).max().unwrap()
     };
     // Order of events: the copy stops, its cluster is declared lost, it starts elsewhere, and the first
     // cluster hands back the mandate on reconnecting.
-    let (stopped, lost) = (of_single("HomeLost", ""), of_single("ClusterLost", "edge-2"));
-    let (started, back) = (of_single("Accepted", "edge-1"), of_single("HandedBack", ""));
-    assert!(stopped < lost && lost <= started && started < back, "{stopped:?} {lost:?} {started:?} {back:?}");
+    let (stopped, lost) = (last_time("HomeLost", ""), last_time("ClusterLost", "edge-2"));
+    let (started, handed_back) = (last_time("Accepted", "edge-1"), last_time("HandedBack", ""));
+    assert!(
+        stopped < lost && lost <= started && started < handed_back,
+        "{stopped:?} {lost:?} {started:?} {handed_back:?}"
+    );
     let left = fleet.stop().unwrap();
     assert!(left.is_empty(), "{left:#?}");
 }

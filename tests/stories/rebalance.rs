@@ -8,10 +8,10 @@ use codeco_tests::{Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(crowded_replicas_spread_without_being_missed_and_the_numbers_add_up, 4).first(),
-    story!(what_fits_nowhere_gets_room_because_others_move, 3),
-    story!(what_fits_nowhere_even_then_gets_the_room_of_a_lower_class, 2),
-    story!(cluster_spreads_what_is_crowded_of_its_own_accord_and_says_why, 4),
+    story!(rebalance_spreads_crowded_replicas_without_downtime, 4).in_first_tier(),
+    story!(replicas_move_to_make_room_for_a_large_one, 3),
+    story!(higher_class_preempts_a_lower_one_if_no_move_makes_room, 2),
+    story!(cluster_rebalances_automatically_and_reports_why, 4),
 ];
 
 /// Number of replicas on each node.
@@ -23,17 +23,18 @@ fn counts(fleet: &Fleet) -> BTreeMap<String, u32> {
     counts
 }
 
-fn rebalance(fleet: &Fleet, further: &[&str]) -> Value {
-    let json = fleet.codeco(&[&["rebalance", "edge-1", "-o", "json"], further].concat()).unwrap();
+/// Runs `codeco rebalance` and returns the cluster's plan.
+fn rebalance(fleet: &Fleet, extra_args: &[&str]) -> Value {
+    let json = fleet.codeco(&[&["rebalance", "edge-1", "-o", "json"], extra_args].concat()).unwrap();
     serde_json::from_str::<Value>(&json).unwrap()[0].clone()
 }
 
-fn sum(of: &Value, field: &str) -> f64 {
-    of.as_array().unwrap().iter().map(|item| item[field].as_f64().unwrap()).sum()
+fn sum(items: &Value, field: &str) -> f64 {
+    items.as_array().unwrap().iter().map(|item| item[field].as_f64().unwrap()).sum()
 }
 
 /// Crowds six replicas on the first of three nodes, then uncordons the other two.
-fn crowded(fleet: &Fleet, history_file: &std::path::Path) {
+fn crowd_first_node(fleet: &Fleet, history_file: &std::path::Path) {
     for node in ["edge-1/node-2", "edge-1/node-3"] {
         fleet.codeco(&["cordon", node]).unwrap();
     }
@@ -46,10 +47,10 @@ fn crowded(fleet: &Fleet, history_file: &std::path::Path) {
     }
 }
 
-fn crowded_replicas_spread_without_being_missed_and_the_numbers_add_up() {
+fn rebalance_spreads_crowded_replicas_without_downtime() {
     let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
     let history_file = fleet.state().join("history");
-    crowded(&fleet, &history_file);
+    crowd_first_node(&fleet, &history_file);
 
     let plan = fleet
         .until("the lead to know that both other nodes are open again", |fleet| {
@@ -64,27 +65,28 @@ fn crowded_replicas_spread_without_being_missed_and_the_numbers_add_up() {
     assert!((sum(&plan["moves"], "gain") - (total("before") - total("after"))).abs() < 1e-6, "{plan:#}");
     assert!(plan["moves"].as_array().unwrap().iter().all(|step| step["service"] == "free"), "{plan:#}");
     assert_eq!(plan["applied"], false);
-    assert_eq!(counts(&fleet), [("node-1".to_owned(), 6)].into(), "looking moves nothing");
+    assert_eq!(counts(&fleet), [("node-1".to_owned(), 6)].into(), "a plan without --apply moves nothing");
 
     assert_eq!(rebalance(&fleet, &["--apply"])["applied"], true);
     fleet
         .until("replicas to be spread, and nothing better to be found", |fleet| {
             // Retry, as an operator would. Under load a slow node is left out of a plan, and a new plan is
             // refused until the previous one's moves have begun.
-            let (counts, told) =
+            let (counts, output) =
                 (counts(fleet), fleet.codeco(&["rebalance", "edge-1", "-o", "json", "--apply"]));
-            let told = told.map_err(|e| e.to_string())?;
-            let plan: Value = serde_json::from_str(&told).map_err(|e| format!("{e}: {told}"))?;
+            let output = output.map_err(|e| e.to_string())?;
+            let plan: Value = serde_json::from_str(&output).map_err(|e| format!("{e}: {output}"))?;
             let is_done = counts.len() == 3 && plan[0]["moves"] == serde_json::json!([]);
-            if is_done { Ok(()) } else { Err(format!("{counts:?}, then {told}")) }
+            if is_done { Ok(()) } else { Err(format!("{counts:?}, then {output}")) }
         })
         .unwrap();
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     let lines = history(&history_file).unwrap();
+    // `extremes` gives the fewest running replicas, and the most copies of one replica.
     assert_eq!(extremes(&lines, "single"), (3, 1), "what may run once only stays: {lines:#?}");
-    assert_eq!(extremes(&lines, "free").0, 3, "each serves until its next copy does: {lines:#?}");
+    assert_eq!(extremes(&lines, "free").0, 3, "no replica is ever unavailable: {lines:#?}");
     let again = rebalance(&fleet, &[]);
-    assert_eq!(again["moves"], serde_json::json!([]), "what is well placed stays: {again:#}");
+    assert_eq!(again["moves"], serde_json::json!([]), "a second plan moves nothing: {again:#}");
 }
 
 fn sleeper(name: &str, replicas: u32, cpu: u32) -> String {
@@ -105,7 +107,7 @@ spec:
     )
 }
 
-fn what_fits_nowhere_gets_room_because_others_move() {
+fn replicas_move_to_make_room_for_a_large_one() {
     // Two nodes of four cores; the small application takes two cores on each.
     let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 2, lease: Lease::Short }).unwrap();
     let apply = |name: &str, replicas, cpu| {
@@ -121,7 +123,7 @@ fn what_fits_nowhere_gets_room_because_others_move() {
     assert!(events.contains("replicas that move to make room for default/large/work-0: 1\""), "{events}");
 }
 
-fn what_fits_nowhere_even_then_gets_the_room_of_a_lower_class() {
+fn higher_class_preempts_a_lower_one_if_no_move_makes_room() {
     let fleet = Fleet::start(FleetShape { clusters: 1, nodes: 1, lease: Lease::Short }).unwrap();
     let apply = |name: &str, class: &str, cpu| {
         let text = sleeper(name, 1, cpu)
@@ -143,15 +145,15 @@ fn what_fits_nowhere_even_then_gets_the_room_of_a_lower_class() {
     assert!(events.contains("is to give way to default/high/work-0"), "{events}");
 }
 
-fn cluster_spreads_what_is_crowded_of_its_own_accord_and_says_why() {
-    let own_accord = ["--rebalance-ms", "300", "--moves-per-hour", "100000"];
+fn cluster_rebalances_automatically_and_reports_why() {
+    let automatic = ["--rebalance-ms", "300", "--moves-per-hour", "100000"];
     let fleet =
         Fleet::start_placed(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }, false, |local| {
-            (0..3).for_each(|at| local.add_agent_args(at, own_accord));
+            (0..3).for_each(|agent| local.add_agent_args(agent, automatic));
         })
         .unwrap();
     let history_file = fleet.state().join("history");
-    crowded(&fleet, &history_file);
+    crowd_first_node(&fleet, &history_file);
     fleet
         .until("replicas to be spread", |fleet| {
             let counts = counts(fleet);
@@ -160,8 +162,9 @@ fn cluster_spreads_what_is_crowded_of_its_own_accord_and_says_why() {
         .unwrap();
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     let lines = history(&history_file).unwrap();
+    // `extremes` gives the fewest running replicas, and the most copies of one replica.
     assert_eq!(extremes(&lines, "single"), (3, 1), "what may run once only stays: {lines:#?}");
-    assert_eq!(extremes(&lines, "free").0, 3, "each serves until its next copy does: {lines:#?}");
+    assert_eq!(extremes(&lines, "free").0, 3, "no replica is ever unavailable: {lines:#?}");
     let events = fleet.codeco(&["get", "events", "-o", "json"]).unwrap();
     assert!(events.contains("\"Rebalancing\"") && events.contains("better places"), "{events}");
 }

@@ -16,12 +16,8 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(
-        members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just_their_own_cluster,
-        4
-    )
-    .needs(&NETWORKS),
-    story!(way_that_opens_later_is_used_instead_of_the_relay, 4).needs(&NETWORKS),
+    story!(members_that_reach_only_the_hub_connect_through_its_relay, 4).needs(&NETWORKS),
+    story!(direct_path_replaces_the_relay_once_it_opens, 4).needs(&NETWORKS),
 ];
 
 /// Node name and cluster of each site.
@@ -47,23 +43,23 @@ impl Sites {
         static BUILT: AtomicU32 = AtomicU32::new(0);
         let number = BUILT.fetch_add(1, Ordering::Relaxed);
         let sites = Self { prefix: format!("cdc{}x{number}", std::process::id()) };
-        let hub = sites.space("hub");
+        let hub = sites.namespace("hub");
         ip(&format!("netns add {hub}"))?;
         ip(&format!("-n {hub} link set lo up"))?;
-        for at in 0..SITES.len() {
-            let site = sites.space(&at.to_string());
+        for index in 0..SITES.len() {
+            let site = sites.namespace(&index.to_string());
             ip(&format!("netns add {site}"))?;
-            ip(&format!("-n {hub} link add s{at} type veth peer name uplink netns {site}"))?;
-            ip(&format!("-n {hub} addr add 10.77.{at}.1/24 dev s{at}"))?;
-            ip(&format!("-n {hub} link set s{at} up"))?;
+            ip(&format!("-n {hub} link add s{index} type veth peer name uplink netns {site}"))?;
+            ip(&format!("-n {hub} addr add 10.77.{index}.1/24 dev s{index}"))?;
+            ip(&format!("-n {hub} link set s{index} up"))?;
             ip(&format!("-n {site} link set lo up"))?;
-            ip(&format!("-n {site} addr add 10.77.{at}.2/24 dev uplink"))?;
+            ip(&format!("-n {site} addr add 10.77.{index}.2/24 dev uplink"))?;
             ip(&format!("-n {site} link set uplink up"))?;
         }
-        for at in 0..SITES.len() {
+        for index in 0..SITES.len() {
             // With a default route, packets to other sites are silently lost, as behind a firewall, instead
             // of failing locally.
-            ip(&format!("-n {} route add default via 10.77.{at}.1", sites.space(&at.to_string())))?;
+            ip(&format!("-n {} route add default via 10.77.{index}.1", sites.namespace(&index.to_string())))?;
         }
         sites.forward(false).map(|()| sites)
     }
@@ -77,13 +73,13 @@ impl Sites {
         }
     }
 
-    fn space(&self, name: &str) -> String {
+    fn namespace(&self, name: &str) -> String {
         format!("{}-{name}", self.prefix)
     }
 
-    fn command(&self, space: &str, program: &str) -> Command {
+    fn command(&self, site: &str, program: &str) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.space(space), program]).stdin(Stdio::null());
+        command.args(["netns", "exec", &self.namespace(site), program]).stdin(Stdio::null());
         command
     }
 }
@@ -91,19 +87,19 @@ impl Sites {
 impl Drop for Sites {
     fn drop(&mut self) {
         for name in ["hub", "0", "1", "2"] {
-            let _ = ip(&format!("netns del {}", self.space(name)));
+            let _ = ip(&format!("netns del {}", self.namespace(name)));
         }
     }
 }
 
 /// The hub and agent processes in their namespaces.
-struct Fleet {
+struct RelayFleet {
     processes: Vec<Child>,
     sites: Sites,
     folder: TempDir,
 }
 
-impl Drop for Fleet {
+impl Drop for RelayFleet {
     fn drop(&mut self) {
         for process in &mut self.processes {
             let _ = process.kill();
@@ -112,15 +108,16 @@ impl Drop for Fleet {
     }
 }
 
-impl Fleet {
+impl RelayFleet {
     fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    fn begin(&mut self, space: &str, name: &str, arguments: &[&str], token: Option<&str>) {
+    /// Starts a hub or an agent in a site's namespace.
+    fn start_member(&mut self, site: &str, name: &str, arguments: &[&str], token: Option<&str>) {
         let log = File::create(self.path(&format!("{name}.log"))).unwrap();
         let state = self.path(name);
-        let mut command = self.sites.command(space, program());
+        let mut command = self.sites.command(site, program());
         command.args(arguments).args(["--name", name, "--state"]).arg(&state);
         command.env("CODECO_JOIN", token.unwrap_or_default()).stdout(log.try_clone().unwrap()).stderr(log);
         if token.is_none() {
@@ -130,19 +127,19 @@ impl Fleet {
     }
 
     /// Runs `codeco` in a namespace, against the API of the member there.
-    fn codeco_in(&self, space: &str, server: &str, arguments: &[&str]) -> Output {
+    fn codeco_in(&self, site: &str, server: &str, arguments: &[&str]) -> Output {
         let access: AdminAccess =
             serde_json::from_slice(&std::fs::read(self.path("hub").join(ADMIN_FILE)).unwrap()).unwrap();
         // For an agent, list it as a fleet member and point the hub's address at a closed port.
-        let hub = if space == "hub" { server } else { "https://127.0.0.1:9" };
+        let hub = if site == "hub" { server } else { "https://127.0.0.1:9" };
         let context = serde_json::json!({
             "current": "test",
             "contexts": [{"name": "test", "server": hub, "ca": access.ca, "token": access.token,
                           "members": [server]}],
         });
-        let path = self.path(&format!("context-{space}.yaml"));
+        let path = self.path(&format!("context-{site}.yaml"));
         codeco_transport::identity::write_private(&path, context.to_string().as_bytes()).unwrap();
-        let mut command = self.sites.command(space, program());
+        let mut command = self.sites.command(site, program());
         command.args(arguments).env("CODECO_CONFIG", &path).env_remove("CODECO_CONTEXT").output().unwrap()
     }
 
@@ -160,20 +157,20 @@ impl Fleet {
     }
 
     /// Reads one sample of a member's metrics.
-    fn metric(&self, space: &str, http: u16, sample: &str) -> Result<f64, String> {
+    fn metric(&self, site: &str, http_port: u16, sample: &str) -> Result<f64, String> {
         let script = format!(
-            "exec 3<>/dev/tcp/127.0.0.1/{http} && printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3 && cat <&3"
+            "exec 3<>/dev/tcp/127.0.0.1/{http_port} && printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3 && cat <&3"
         );
-        let output = self.sites.command(space, "bash").args(["-c", &script]).output().unwrap();
+        let output = self.sites.command(site, "bash").args(["-c", &script]).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let line = text.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
         line.and_then(|value| value.parse().ok()).ok_or_else(|| format!("no {sample} in {text}"))
     }
 
     /// Waits until a sample is within these bounds.
-    fn await_metric(&self, space: &str, http: u16, sample: &str, bounds: impl RangeBounds<f64>) {
+    fn await_metric(&self, site: &str, http_port: u16, sample: &str, bounds: impl RangeBounds<f64>) {
         self.until(sample, || {
-            let value = self.metric(space, http, sample)?;
+            let value = self.metric(site, http_port, sample)?;
             if bounds.contains(&value) { Ok(()) } else { Err(value.to_string()) }
         });
     }
@@ -188,30 +185,31 @@ impl Fleet {
         text
     }
 
-    fn until<T>(&self, what: &str, look: impl FnMut() -> Result<T, String>) -> T {
-        until(what, look).unwrap_or_else(|trouble| panic!("{trouble:?}\n{}", self.logs()))
+    fn until<T>(&self, what: &str, poll: impl FnMut() -> Result<T, String>) -> T {
+        until(what, poll).unwrap_or_else(|error| panic!("{error:?}\n{}", self.logs()))
     }
 }
 
-fn start(sites: Sites) -> Fleet {
+fn start(sites: Sites) -> RelayFleet {
     let folder = codeco_tests::folder("codeco-relay-").unwrap();
-    let mut fleet = Fleet { processes: Vec::new(), sites, folder };
-    fleet.begin("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
+    let mut fleet = RelayFleet { processes: Vec::new(), sites, folder };
+    fleet.start_member("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
     fleet.until("the hub answers", || fleet.codeco_if_ready());
-    for (at, (name, cluster)) in SITES.iter().enumerate() {
+    for (index, (name, cluster)) in SITES.iter().enumerate() {
         let mut arguments = vec!["token", "create", "--cluster", cluster];
+        // `a` and `c` found their clusters; `b` joins that of `a`.
         if *name != "b" {
             arguments.push("--founds");
         }
         let token = fleet.until("a join token", || fleet.codeco(&arguments));
-        let (hub, listen) = (format!("10.77.{at}.1:7300"), format!("10.77.{at}.2:7400"));
+        let (hub, listen) = (format!("10.77.{index}.1:7300"), format!("10.77.{index}.2:7400"));
         let mut arguments =
             vec!["agent", "--hub", &hub, "--listen", &listen, "--runtime", "simulated", "--cpu", "4"];
         arguments.extend(["--memory", "4Gi"]);
         if *name == "a" {
             arguments.push("--dial-out-only");
         }
-        fleet.begin(&at.to_string(), name, &arguments, Some(token.trim()));
+        fleet.start_member(&index.to_string(), name, &arguments, Some(token.trim()));
         if *name != "b" {
             // The founder of the electorate must be up before the other members of its cluster.
             fleet.until("the founder is ready", || fleet.ready(name));
@@ -220,7 +218,7 @@ fn start(sites: Sites) -> Fleet {
     fleet
 }
 
-impl Fleet {
+impl RelayFleet {
     fn codeco_if_ready(&self) -> Result<String, String> {
         if !Path::exists(&self.path("hub").join(ADMIN_FILE)) {
             return Err("no admin.json yet".into());
@@ -243,7 +241,7 @@ impl Fleet {
     }
 }
 
-fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just_their_own_cluster() {
+fn members_that_reach_only_the_hub_connect_through_its_relay() {
     let sites = Sites::build().unwrap();
     let mut fleet = start(sites);
 
@@ -266,10 +264,10 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
         &fleet.codeco_in("hub", "https://127.0.0.1:7443", &["doctor", "-o", "json"]).stdout,
     )
     .unwrap();
-    let of_a = doctor.checks.iter().find(|check| check.member == "west/a" && check.check == "relays");
-    let of_a = of_a.unwrap_or_else(|| panic!("{:#?}", doctor.checks));
-    assert_eq!(of_a.verdict, Verdict::Ok, "{of_a:?}");
-    assert!(of_a.found.contains("west/b via hub"), "{of_a:?}");
+    let relay_check = doctor.checks.iter().find(|check| check.member == "west/a" && check.check == "relays");
+    let relay_check = relay_check.unwrap_or_else(|| panic!("{:#?}", doctor.checks));
+    assert_eq!(relay_check.verdict, Verdict::Ok, "{relay_check:?}");
+    assert!(relay_check.found.contains("west/b via hub"), "{relay_check:?}");
 
     // The hub forwards packets, but is an endpoint only of its own three connections.
     fleet.await_metric("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}", 51.0..);
@@ -282,7 +280,7 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     // Without the hub there is no relay between the sites.
     fleet.processes[0].kill().unwrap();
     fleet.processes[0].wait().unwrap();
-    let printed = fleet.until("a says what it reaches", || {
+    let printed = fleet.until("node a reports its limited reach", || {
         let explained = fleet.codeco_in("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
         let printed = String::from_utf8_lossy(&explained.stderr).into_owned();
         if printed.contains("reaches just its own cluster west;") { Ok(printed) } else { Err(printed) }
@@ -290,12 +288,12 @@ fn members_that_only_reach_the_hub_see_each_other_through_it_and_without_it_just
     assert!(printed.contains("--relay"), "{printed}");
 
     // After a restart with its old state, the hub relays again and the members reconnect.
-    fleet.begin("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
+    fleet.start_member("hub", "hub", &["hub", "--listen", "0.0.0.0:7300"], None);
     let link = fleet.until("members are linked again", || fleet.link("west/b", "west/a"));
     assert_eq!(link.via.as_deref(), Some("hub"));
 }
 
-fn way_that_opens_later_is_used_instead_of_the_relay() {
+fn direct_path_replaces_the_relay_once_it_opens() {
     let sites = Sites::build().unwrap();
     let fleet = start(sites);
     fleet.until("b is ready", || fleet.ready("b"));

@@ -8,8 +8,8 @@ use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(members_killed_one_by_one_and_together_come_back_to_the_same_state, 5).first(),
-    story!(guards_killed_under_their_agents_have_their_work_run_again, 5),
+    story!(killed_members_come_back_to_the_same_state, 5).in_first_tier(),
+    story!(agents_restart_their_replicas_when_their_guards_are_killed, 5),
 ];
 
 /// The state that must survive a restart.
@@ -25,7 +25,7 @@ struct State {
     held: BTreeMap<String, BTreeSet<String>>,
 }
 
-fn state(fleet: &Fleet, books: &FleetJournals) -> State {
+fn state(fleet: &Fleet, journals: &FleetJournals) -> State {
     let apps = fleet.apps().unwrap().into_iter();
     let replicas = fleet.replicas().unwrap();
     let key = |r: &codeco_protocol::api::ReplicaView| format!("{}/{}-{}", r.app, r.service, r.index);
@@ -39,11 +39,11 @@ fn state(fleet: &Fleet, books: &FleetJournals) -> State {
             })
             .collect(),
         pids: replicas.iter().map(|r| (key(r), r.pid)).collect(),
-        held: books
+        held: journals
             .ledgers
             .iter()
-            .map(|(node, book)| {
-                let held = book.held.iter().map(|(replica, (token, _))| format!("{replica} under {token}"));
+            .map(|(node, ledger)| {
+                let held = ledger.held.iter().map(|(replica, (token, _))| format!("{replica} under {token}"));
                 (node.clone(), held.collect())
             })
             .collect(),
@@ -55,20 +55,21 @@ fn come_back(fleet: &mut Fleet) -> State {
     if fleet.local.hub_pid().is_none() {
         fleet.local.start_hub().unwrap();
     }
-    for at in 0..fleet.local.agents().len() {
-        if fleet.local.agents()[at].pid().is_none() {
-            fleet.local.start_agent(at).unwrap();
+    for agent in 0..fleet.local.agents().len() {
+        if fleet.local.agents()[agent].pid().is_none() {
+            fleet.local.start_agent(agent).unwrap();
         }
     }
-    at_rest(fleet)
+    settled_state(fleet)
 }
 
-fn at_rest(fleet: &mut Fleet) -> State {
+/// Waits until all members and replicas are ready, and returns the state.
+fn settled_state(fleet: &mut Fleet) -> State {
     fleet.local.wait_hub().unwrap();
-    for at in 0..fleet.local.agents().len() {
-        fleet.local.wait_agent(at).unwrap();
+    for agent in 0..fleet.local.agents().len() {
+        fleet.local.wait_agent(agent).unwrap();
     }
-    let books = fleet.settle(&[("alpha".to_owned(), 6), ("beta".to_owned(), 2)]).unwrap();
+    let journals = fleet.settle(&[("alpha".to_owned(), 6), ("beta".to_owned(), 2)]).unwrap();
     fleet
         .until("every replica's process is known", |fleet| {
             let replicas = fleet.replicas().map_err(|e| e.to_string())?;
@@ -79,16 +80,16 @@ fn at_rest(fleet: &mut Fleet) -> State {
             }
         })
         .unwrap();
-    state(fleet, &books)
+    state(fleet, &journals)
 }
 
-fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
+fn killed_members_come_back_to_the_same_state() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
     for (name, size) in [("alpha", (2, 2)), ("alpha", (3, 3)), ("beta", (1, 1))] {
         let file = fleet.write_manifest(name, &app(name, size.0, size.1)).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
     }
-    let before = at_rest(&mut fleet);
+    let before = settled_state(&mut fleet);
     assert!(
         before.apps.iter().any(|(name, _, generation)| name == "alpha" && *generation == 2),
         "{before:?}"
@@ -96,24 +97,26 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
     assert!(before.replicas.keys().any(|name| name.contains(FENCED)), "{before:?}");
     let watch = Watch::start(fleet.state());
 
+    // `None` is the hub.
     fleet.local.kill(None);
     assert_eq!(come_back(&mut fleet), before, "after the hub was killed");
 
-    let leads: Vec<usize> =
-        (0..fleet.local.agents().len()).filter(|at| fleet.local.agents()[*at].name == "node-1").collect();
+    let leads: Vec<usize> = (0..fleet.local.agents().len())
+        .filter(|agent| fleet.local.agents()[*agent].name == "node-1")
+        .collect();
     for lead in &leads {
         fleet.local.kill(Some(*lead));
     }
     assert_eq!(come_back(&mut fleet), before, "after the leads were killed");
 
-    let others: Vec<usize> = (0..fleet.local.agents().len()).filter(|at| !leads.contains(at)).collect();
+    let others: Vec<usize> = (0..fleet.local.agents().len()).filter(|agent| !leads.contains(agent)).collect();
     for other in others {
         fleet.local.kill(Some(other));
     }
     assert_eq!(come_back(&mut fleet), before, "after the other agents were killed");
 
     kill_all_members(&mut fleet);
-    assert_eq!(come_back(&mut fleet), before, "after all were killed, but for the guards");
+    assert_eq!(come_back(&mut fleet), before, "after all were killed, except the guards");
 
     kill_all_members(&mut fleet);
     fleet.kill_guards().unwrap();
@@ -121,15 +124,16 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
     assert_eq!((&after.apps, after.replicas.len()), (&before.apps, before.replicas.len()));
     let numbers = |token: &str| token.split('.').map(|part| part.parse().unwrap()).collect::<Vec<u64>>();
     for (replica, (cluster, node, mandate, token)) in &after.replicas {
-        let was = &before.replicas[replica];
+        let old = &before.replicas[replica];
         assert_eq!(
             (cluster, node, mandate),
-            (&was.0, &was.1, &was.2),
+            (&old.0, &old.1, &old.2),
             "{replica} after the guards were killed too"
         );
-        // A fenced replica gets a greater token, because its node cannot distinguish this from a cloned disk.
+        // A fenced replica gets a greater token. With agent and guard both gone, the node cannot tell a
+        // reboot from a start on a cloned disk, whose original may still run the old copy.
         let order = if replica.contains(FENCED) { Ordering::Greater } else { Ordering::Equal };
-        assert_eq!(numbers(token).cmp(&numbers(&was.3)), order, "{replica}");
+        assert_eq!(numbers(token).cmp(&numbers(&old.3)), order, "{replica}");
     }
     for (replica, pid) in &after.pids {
         assert_ne!(before.pids.get(replica), Some(pid), "{replica} died with its guard");
@@ -143,13 +147,13 @@ fn members_killed_one_by_one_and_together_come_back_to_the_same_state() {
 
 /// A guard that dies under a live agent takes all the node's workloads with it. They are still promised, so
 /// the node must restart them by itself, under the same tokens.
-fn guards_killed_under_their_agents_have_their_work_run_again() {
+fn agents_restart_their_replicas_when_their_guards_are_killed() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
-    for (name, each) in [("alpha", 3), ("beta", 1)] {
-        let file = fleet.write_manifest(name, &app(name, each, each)).unwrap();
+    for (name, per_kind) in [("alpha", 3), ("beta", 1)] {
+        let file = fleet.write_manifest(name, &app(name, per_kind, per_kind)).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
     }
-    let before = at_rest(&mut fleet);
+    let before = settled_state(&mut fleet);
     let watch = Watch::start(fleet.state());
     for guard in fleet.guards() {
         kill_process(Pid::from_raw(i32::try_from(guard).unwrap()).unwrap(), Signal::KILL).unwrap();
@@ -157,12 +161,12 @@ fn guards_killed_under_their_agents_have_their_work_run_again() {
     let came_back = fleet.until("every replica runs again", |fleet| {
         let replicas = fleet.replicas().map_err(|e| e.to_string())?;
         let old: BTreeSet<u32> = before.pids.values().copied().flatten().collect();
-        let again =
+        let restarted =
             replicas.iter().filter(|r| r.ready && r.pid.is_some_and(|pid| !old.contains(&pid))).count();
-        if again == before.pids.len() { Ok(()) } else { Err(format!("{again} in {replicas:#?}")) }
+        if restarted == before.pids.len() { Ok(()) } else { Err(format!("{restarted} in {replicas:#?}")) }
     });
     came_back.unwrap();
-    let after = at_rest(&mut fleet);
+    let after = settled_state(&mut fleet);
     assert_eq!(
         State { pids: before.pids.clone(), ..after },
         before,
@@ -176,7 +180,7 @@ fn guards_killed_under_their_agents_have_their_work_run_again() {
 
 fn kill_all_members(fleet: &mut Fleet) {
     fleet.local.kill(None);
-    for at in 0..fleet.local.agents().len() {
-        fleet.local.kill(Some(at));
+    for agent in 0..fleet.local.agents().len() {
+        fleet.local.kill(Some(agent));
     }
 }

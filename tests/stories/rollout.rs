@@ -8,12 +8,13 @@ use codeco_tests::{Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_allows, 4).first(),
-    story!(application_that_fits_nowhere_is_told_why_and_what_would_make_it_fit, 4),
+    story!(rollout_and_drain_respect_the_disruption_budget, 4).in_first_tier(),
+    story!(unplaceable_application_gets_a_reason_and_a_remedy, 4),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Long };
 
+/// Waits until the fleet has settled. Returns the cluster and node of each replica, by service and index.
 fn settled(fleet: &Fleet) -> BTreeMap<(String, u32), (String, String)> {
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     let place = |r: codeco_protocol::api::ReplicaView| {
@@ -23,7 +24,7 @@ fn settled(fleet: &Fleet) -> BTreeMap<(String, u32), (String, String)> {
     fleet.replicas().unwrap().into_iter().map(place).collect()
 }
 
-fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_allows() {
+fn rollout_and_drain_respect_the_disruption_budget() {
     let mut fleet = Fleet::start(SHAPE).unwrap();
     let watch = Watch::start(fleet.state());
     let history_file = fleet.state().join("history");
@@ -37,15 +38,15 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     let clusters: BTreeSet<_> =
         planned.replicas.iter().map(|r| r.cluster.as_ref().unwrap().to_string()).collect();
     assert_eq!(clusters, placed.values().map(|(cluster, _)| cluster.clone()).collect());
-    let nodes = |nodes: &mut dyn Iterator<Item = String>| {
+    let count_by_node = |nodes: &mut dyn Iterator<Item = String>| {
         nodes.fold(BTreeMap::<String, u32>::new(), |mut counts, node| {
             *counts.entry(node).or_default() += 1;
             counts
         })
     };
     assert_eq!(
-        nodes(&mut planned.replicas.iter().map(|r| r.node.as_ref().unwrap().to_string())),
-        nodes(&mut placed.values().map(|(_, node)| node.clone())),
+        count_by_node(&mut planned.replicas.iter().map(|r| r.node.as_ref().unwrap().to_string())),
+        count_by_node(&mut placed.values().map(|(_, node)| node.clone())),
         "as many on each node as planned"
     );
     assert!(!fleet.plan(&first).unwrap().changes, "applied, so nothing is left to do");
@@ -62,7 +63,7 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
             let lines = history(&history_file).unwrap();
             let new = lines
                 .iter()
-                .filter(|line| line.begins && line.version == 2)
+                .filter(|line| line.is_start && line.version == 2)
                 .map(|line| (&line.service, line.index));
             let new: BTreeSet<_> = new.collect();
             if new.len() == 6 { Ok(()) } else { Err(format!("{new:?}")) }
@@ -76,7 +77,7 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     let printed = fleet.codeco(&["drain", &name, "--timeout", "60"]).unwrap();
     assert!(printed.trim_end().ends_with(&format!("node/{name} drained")), "{printed}");
     let after = settled(&fleet);
-    assert!(after.values().all(|(_, on)| *on != node), "{after:?}");
+    assert!(after.values().all(|(_, replica_node)| *replica_node != node), "{after:?}");
     fleet.codeco(&["uncordon", &name]).unwrap();
 
     never("two copies of what may run once", &watch.end().doubles);
@@ -96,7 +97,7 @@ fn service_changed_and_its_node_drained_never_has_fewer_copies_than_its_budget_a
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
 }
 
-fn application_that_fits_nowhere_is_told_why_and_what_would_make_it_fit() {
+fn unplaceable_application_gets_a_reason_and_a_remedy() {
     let mut fleet = Fleet::start(SHAPE).unwrap();
     let text = app(&fleet.state().join("history"), 1);
     let large = text.replace("cpu: 10m", "cpu: 4000");
@@ -113,12 +114,12 @@ fn application_that_fits_nowhere_is_told_why_and_what_would_make_it_fit() {
         "3 candidates: 3 lack label disk=nvme; it would fit with one node with label disk=nvme and ";
     assert!(reason.starts_with(expected), "{reason}");
     // Retry, because `apply` warns about a late bid instead if a cluster answers slowly.
-    let warned = fleet.until("who applies it to hear why it waits", |fleet| {
+    let warned = fleet.until("`apply` to warn why the replica waits", |fleet| {
         let applied = fleet.spawn_codeco(&["apply", "-f", &file]).map_err(|e| e.to_string())?;
         let applied = applied.wait_with_output().map_err(|e| e.to_string())?;
         let warned = String::from_utf8_lossy(&applied.stderr).into_owned();
-        let why = "no node can take it now: 3 candidates: 3 lack label disk=nvme";
-        if warned.contains(why) { Ok(()) } else { Err(warned) }
+        let expected = "no node can take it now: 3 candidates: 3 lack label disk=nvme";
+        if warned.contains(expected) { Ok(()) } else { Err(warned) }
     });
     warned.unwrap();
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());

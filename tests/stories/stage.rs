@@ -26,8 +26,8 @@ pub(crate) fn until<T>(what: &str, poll: impl FnMut() -> Result<T, String>) -> T
 /// A manifest whose services each run a shell script. A service is given as its name, its script and further
 /// fields.
 pub(crate) fn scripts(name: &str, services: &[(&str, &str, Value)], placement: &Value) -> Value {
-    let service = |(name, script, further): &(&str, &str, Value)| {
-        let mut service = further.clone();
+    let service = |(name, script, fields): &(&str, &str, Value)| {
+        let mut service = fields.clone();
         service["serviceName"] = (*name).into();
         service["podspec"]["containers"] =
             serde_json::json!([{"name": "main", "command": ["sh", "-c", script]}]);
@@ -55,7 +55,8 @@ impl CommandOutput {
         self.stdout
     }
 
-    /// Asserts the exit code `code` and returns the standard error.
+    /// Asserts the exit code `code` and returns the standard error. `ExitClass` in the console defines the
+    /// codes.
     #[track_caller]
     pub(crate) fn failed(self, code: i32) -> String {
         assert_eq!(self.code, code, "{}{}", self.stdout, self.stderr);
@@ -105,9 +106,9 @@ impl Stage {
         nodes: u32,
         runtime: RuntimeKind,
         agent_args: Vec<OsString>,
-        hub_runs: impl FnOnce(&LocalFleet),
+        on_hub_ready: impl FnOnce(&LocalFleet),
     ) -> Self {
-        Self::with_hub(clusters, nodes, runtime, agent_args, Vec::new(), hub_runs)
+        Self::with_hub(clusters, nodes, runtime, agent_args, Vec::new(), on_hub_ready)
     }
 
     /// Like `with`, with extra hub arguments too.
@@ -117,7 +118,7 @@ impl Stage {
         runtime: RuntimeKind,
         agent_args: Vec<OsString>,
         hub_args: Vec<OsString>,
-        hub_runs: impl FnOnce(&LocalFleet),
+        on_hub_ready: impl FnOnce(&LocalFleet),
     ) -> Self {
         let folder = codeco_tests::folder("stage-").unwrap();
         let has_lease_arg = agent_args.iter().any(|argument| argument == "--lease-ms");
@@ -136,16 +137,17 @@ impl Stage {
         let began = Instant::now();
         fleet.start_hub().unwrap();
         fleet.wait_hub().unwrap();
+        // The hub's startup time serves as a measure of the machine's speed.
         let lease = Lease::Long.scaled(began.elapsed()).as_millis().to_string();
-        hub_runs(&fleet);
-        for at in 0..fleet.agents().len() {
+        on_hub_ready(&fleet);
+        for agent in 0..fleet.agents().len() {
             if !has_lease_arg {
-                fleet.add_agent_args(at, ["--lease-ms", &lease]);
+                fleet.add_agent_args(agent, ["--lease-ms", &lease]);
             }
-            fleet.start_agent(at).unwrap();
+            fleet.start_agent(agent).unwrap();
         }
-        for at in 0..fleet.agents().len() {
-            fleet.wait_agent(at).unwrap();
+        for agent in 0..fleet.agents().len() {
+            fleet.wait_agent(agent).unwrap();
         }
         let api = Api::new(&fleet.access().unwrap(), Vec::new()).unwrap();
         let stage = Self { fleet, api, folder };
@@ -175,6 +177,7 @@ impl Stage {
     pub(crate) fn run_at(&self, agent: usize, arguments: &[&str]) -> CommandOutput {
         let access = self.fleet.access().unwrap();
         let api = format!("https://{}", self.fleet.agents()[agent].api());
+        // Nothing listens on the discard port, so the command falls back to the agent.
         let context = serde_json::json!({
             "current": "at",
             "contexts": [{"name": "at", "server": "https://127.0.0.1:9", "ca": access.ca, "token": access.token,
@@ -201,16 +204,16 @@ impl Stage {
 
     /// Applies a manifest, and waits until it is ready or has finished.
     #[track_caller]
-    pub(crate) fn put(&self, manifest: &Value) {
+    pub(crate) fn apply_and_wait(&self, manifest: &Value) {
         self.run_with(&["apply", "-f", "-", "--wait", "--timeout", "90s"], &manifest.to_string()).ok();
     }
 
     /// Repeats a command until it prints `text`.
     #[track_caller]
-    pub(crate) fn shows(&self, arguments: &[&str], text: &str) -> String {
+    pub(crate) fn await_output(&self, arguments: &[&str], text: &str) -> String {
         until(text, || {
-            let ran = self.run(arguments);
-            if ran.stdout.contains(text) { Ok(ran.stdout) } else { Err(format!("{ran:?}")) }
+            let result = self.run(arguments);
+            if result.stdout.contains(text) { Ok(result.stdout) } else { Err(format!("{result:?}")) }
         })
     }
 
@@ -233,13 +236,13 @@ impl Stage {
     /// Waits until every node is ready and the hub can place replicas in every cluster.
     pub(crate) fn clusters_ready(&self) {
         self.nodes_ready();
-        until("all clusters to be led", || {
+        until("all clusters to be ready", || {
             let clusters = self.list(&["get", "clusters"]);
-            let led = clusters
+            let ready = clusters
                 .iter()
                 .filter(|cluster| cluster["status"] == "Ready" && cluster["nodes"] == cluster["nodesReady"])
                 .count();
-            if led == clusters.len() { Ok(()) } else { Err(format!("{clusters:#?}")) }
+            if ready == clusters.len() { Ok(()) } else { Err(format!("{clusters:#?}")) }
         });
     }
 
@@ -247,8 +250,8 @@ impl Stage {
     pub(crate) fn replicas_ready(&self) -> BTreeMap<String, String> {
         until("all replicas to be ready", || {
             let apps = self.list(&["get", "apps"]);
-            let all = apps.iter().all(|app| app["replicasReady"] == app["replicasWanted"]);
-            if all && !apps.is_empty() { Ok(()) } else { Err(format!("{apps:#?}")) }
+            let all_ready = apps.iter().all(|app| app["replicasReady"] == app["replicasWanted"]);
+            if all_ready && !apps.is_empty() { Ok(()) } else { Err(format!("{apps:#?}")) }
         });
         self.tokens()
     }
@@ -257,9 +260,9 @@ impl Stage {
     pub(crate) fn tokens(&self) -> BTreeMap<String, String> {
         let mut replicas = self.list(&["get", "replicas", "-A"]);
         // Skip replaced copies, which stay listed for as long as their node reports them.
-        let further =
+        let is_replaced =
             |r: &Value| r["message"].as_str().is_some_and(|message| message.contains("a further copy"));
-        replicas.retain(|replica| !further(replica));
+        replicas.retain(|replica| !is_replaced(replica));
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), ToOwned::to_owned);
         let named = replicas.iter().map(|r| {
             let name = format!("{}/{}-{}", text(&r["app"]), text(&r["service"]), r["index"]);
@@ -269,7 +272,7 @@ impl Stage {
     }
 
     /// Asserts that every node is ready, and that every replica has the same node and token as in `tokens`.
-    pub(crate) fn must_be_undisturbed(&self, tokens: &BTreeMap<String, String>, case: &str) {
+    pub(crate) fn assert_undisturbed(&self, tokens: &BTreeMap<String, String>, case: &str) {
         self.nodes_ready();
         assert_eq!(&self.replicas_ready(), tokens, "after: {case}");
     }
@@ -285,8 +288,12 @@ impl Stage {
     }
 
     pub(crate) fn agent(&self, member: &str) -> &codeco_console::local::LocalAgent {
-        let log = member.replace('/', "-");
-        self.fleet.agents().iter().find(|agent| agent.full_name().replace('/', "-") == log).expect("a member")
+        let name = member.replace('/', "-");
+        self.fleet
+            .agents()
+            .iter()
+            .find(|agent| agent.full_name().replace('/', "-") == name)
+            .expect("a member")
     }
 
     pub(crate) fn log(&self, member: &str) -> String {
@@ -311,8 +318,9 @@ impl Stage {
                 .filter(|event| event["member"] == member && event["reason"] == reason)
                 .collect();
             let found = of_member.iter().find(|event| {
-                let texts = [&event["object"]["name"], &event["message"]].map(|said| said.as_str().unwrap());
-                texts.iter().any(|said| said.contains(text)) && event["count"].as_u64() >= Some(count)
+                let texts =
+                    [&event["object"]["name"], &event["message"]].map(|field| field.as_str().unwrap());
+                texts.iter().any(|field| field.contains(text)) && event["count"].as_u64() >= Some(count)
             });
             found.map(|event| (**event).clone()).ok_or_else(|| format!("{of_member:#?}"))
         })

@@ -9,18 +9,20 @@ use codeco_tests::{Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices, 5).first(),
-    story!(actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not_ready, 5),
+    story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, 5).in_first_tier(),
+    story!(actor_that_keeps_panicking_makes_its_process_not_ready, 5),
 ];
 
 /// An actor's row in `codeco get actors`. Fails if its member is unreachable, as it is after a restart of its
 /// links until it has redialled.
 fn try_actor(stage: &Stage, member: &str, name: &str) -> Result<Value, String> {
     let mut actors = stage.list(&["get", "actors"]);
-    let end = format!("/{name}");
+    let suffix = format!("/{name}");
     let found =
-        actors.iter().position(|a| a["member"] == member && a["name"].as_str().unwrap().ends_with(&end));
-    found.map(|at| actors.swap_remove(at)).ok_or_else(|| format!("no actor {name} on {member}: {actors:#?}"))
+        actors.iter().position(|a| a["member"] == member && a["name"].as_str().unwrap().ends_with(&suffix));
+    found
+        .map(|index| actors.swap_remove(index))
+        .ok_or_else(|| format!("no actor {name} on {member}: {actors:#?}"))
 }
 
 /// Waits until the member is reachable and returns the actor's row.
@@ -29,15 +31,15 @@ fn actor(stage: &Stage, member: &str, name: &str) -> Value {
 }
 
 /// Waits until an actor is in `state` and has been restarted at least `restarts` times.
-fn actor_is(stage: &Stage, member: &str, name: &str, state: &str, restarts: u64) -> Value {
+fn await_actor_state(stage: &Stage, member: &str, name: &str, state: &str, restarts: u64) -> Value {
     until(&format!("{member} {name} to be {state} after {restarts} restarts or more"), || {
         let found = try_actor(stage, member, name)?;
-        let as_wanted = found["state"] == state && found["restarts"].as_u64() >= Some(restarts);
-        if as_wanted { Ok(found) } else { Err(found.to_string()) }
+        let is_expected = found["state"] == state && found["restarts"].as_u64() >= Some(restarts);
+        if is_expected { Ok(found) } else { Err(found.to_string()) }
     })
 }
 
-fn actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices() {
+fn actor_that_panics_once_is_restarted_without_disturbing_replicas() {
     let stage = Stage::new(2, 2, RuntimeKind::Simulated);
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let tokens = stage.tokens();
@@ -57,13 +59,13 @@ fn actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices(
         let printed = stage.run(&["fault", "panic", &format!("actor/{name}"), "--member", member]).ok();
         assert!(printed.contains(&format!("actor/{name} of {member} panics once")), "{printed}");
 
-        let after = actor_is(&stage, member, name, "Running", 1);
+        let after = await_actor_state(&stage, member, name, "Running", 1);
         assert!(after["lastError"].as_str().unwrap().contains("a fault was injected"), "{after}");
         let path = after["name"].as_str().unwrap();
         let failed = stage.event(member, "ActorFailed", "a fault was injected", 1);
         assert_eq!((&failed["type"], &failed["object"]["kind"]), (&"Warning".into(), &"Actor".into()));
         stage.event(member, "ActorRestarting", path, 1);
-        stage.must_be_undisturbed(&tokens, path);
+        stage.assert_undisturbed(&tokens, path);
     }
     // The restarted actors work: a new application is placed.
     let text = std::fs::read_to_string(workspace("deploy/examples/media-streaming.yaml")).unwrap();
@@ -74,7 +76,7 @@ fn actor_that_panics_once_is_restarted_and_events_say_so_and_no_replica_notices(
     assert_eq!(stage.replicas_ready().len(), 2 * tokens.len());
 }
 
-fn actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not_ready() {
+fn actor_that_keeps_panicking_makes_its_process_not_ready() {
     let stage = Stage::new(2, 2, RuntimeKind::Simulated);
     // Drop the spread limit: with a copy on each of two nodes, a displaced replica would have no node left.
     let text = std::fs::read_to_string(workspace("deploy/examples/media-streaming.yaml")).unwrap();
@@ -85,46 +87,49 @@ fn actor_that_panics_for_ever_is_given_up_on_and_its_process_says_that_it_is_not
     stage.replicas_ready();
     let before = stage.tokens();
     let nodes: BTreeSet<&str> = before.values().map(|place| place.split_once(' ').unwrap().0).collect();
-    let (blind, lost) = (*nodes.first().unwrap(), *nodes.last().unwrap());
-    assert_ne!(blind, lost, "replicas run on several nodes: {before:#?}");
+    let (without_netma, without_ledger) = (*nodes.first().unwrap(), *nodes.last().unwrap());
+    assert_ne!(without_netma, without_ledger, "replicas run on several nodes: {before:#?}");
 
     // A monitoring actor fails: the node keeps its replicas and reports the problem.
-    given_up(&stage, blind, "netma");
+    panic_until_given_up(&stage, without_netma, "netma");
     assert_eq!(stage.replicas_ready(), before, "a node without NetMA goes on");
-    assert_eq!(actor(&stage, blind, "ledger")["state"], "Running");
+    assert_eq!(actor(&stage, without_netma, "ledger")["state"], "Running");
 
     // The ledger fails: the node can make no promises, so its replicas move.
-    given_up(&stage, lost, "ledger");
+    panic_until_given_up(&stage, without_ledger, "ledger");
     until("what the node said last to be shown as the past", || {
         let rows = stage.list(&["get", "replicas"]);
-        let (cluster, node) = lost.split_once('/').unwrap();
-        let there = |row: &&Value| row["cluster"] == cluster && row["node"] == node;
-        let present: Vec<&Value> =
-            rows.iter().filter(there).filter(|row| row["ready"] == true || row["stale"] != true).collect();
-        if present.is_empty() { Ok(()) } else { Err(format!("{present:#?}")) }
+        let (cluster, node) = without_ledger.split_once('/').unwrap();
+        let is_on_node = |row: &&Value| row["cluster"] == cluster && row["node"] == node;
+        let not_stale: Vec<&Value> = rows
+            .iter()
+            .filter(is_on_node)
+            .filter(|row| row["ready"] == true || row["stale"] != true)
+            .collect();
+        if not_stale.is_empty() { Ok(()) } else { Err(format!("{not_stale:#?}")) }
     });
-    until(&format!("replicas to leave {lost}"), || {
+    until(&format!("replicas to leave {without_ledger}"), || {
         let tokens = stage.replicas_ready();
-        let stayed = tokens.values().filter(|place| place.starts_with(&format!("{lost} "))).count();
+        let stayed = tokens.values().filter(|place| place.starts_with(&format!("{without_ledger} "))).count();
         if stayed == 0 && tokens.len() == before.len() { Ok(()) } else { Err(format!("{tokens:#?}")) }
     });
 
     // The other actors of both processes, and the rest of the fleet, keep running.
-    for member in [blind, lost] {
+    for member in [without_netma, without_ledger] {
         assert_eq!(local::get(stage.http(member), "/healthz").unwrap().0, 200);
         assert_eq!(actor(&stage, member, "links")["state"], "Running");
     }
     let members = ["edge-1/node-1", "edge-1/node-2", "edge-2/node-1", "edge-2/node-2", "hub"];
-    for member in members.into_iter().filter(|member| ![blind, lost].contains(member)) {
+    for member in members.into_iter().filter(|member| ![without_netma, without_ledger].contains(member)) {
         assert_eq!(local::get(stage.http(member), "/readyz").unwrap(), (200, "ok\n".into()));
     }
 }
 
 /// Makes an actor panic until its supervisor gives up, and checks how that is reported.
-fn given_up(stage: &Stage, member: &str, name: &str) {
+fn panic_until_given_up(stage: &Stage, member: &str, name: &str) {
     let object = format!("actor/{name}");
     stage.run(&["fault", "panic", &object, "--member", member, "--times", "1000"]).ok();
-    let found = actor_is(stage, member, name, "GivenUp", 5);
+    let found = await_actor_state(stage, member, name, "GivenUp", 5);
     let path = found["name"].as_str().unwrap();
     let event = stage.event(member, "ActorGivenUp", path, 1);
     let message = event["message"].as_str().unwrap();
@@ -135,10 +140,10 @@ fn given_up(stage: &Stage, member: &str, name: &str) {
     assert!(body.contains(&format!("actor {path} is given up on")), "{body}");
     until(&format!("{member} to be shown as not ready"), || {
         let nodes = stage.list(&["get", "nodes"]);
-        let full = |node: &Value| {
+        let full_name = |node: &Value| {
             format!("{}/{}", node["cluster"].as_str().unwrap(), node["name"].as_str().unwrap())
         };
-        let node = nodes.iter().find(|node| full(node) == member).unwrap();
+        let node = nodes.iter().find(|node| full_name(node) == member).unwrap();
         let conditions = node["conditions"].to_string();
         let is_shown = node["status"] == "NotReady" && conditions.contains(path);
         if is_shown { Ok(()) } else { Err(node.to_string()) }

@@ -13,19 +13,18 @@ use codeco_console::kubernetes::{Cluster, KubernetesComponent};
 use codeco_console::local::{self, Api};
 use codeco_tests::story::Need;
 use codeco_tests::{
-    CONTAINERS, Fleet, FleetShape, IMAGE, Lease, RealNode, Story, host, kubernetes, mentioning, never, story,
+    CONTAINERS, Fleet, FleetShape, IMAGE, Lease, RealNode, Story, host, kubernetes, never,
+    processes_mentioning, story,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(service_of_pods_answers_every_request_through_changes_moves_and_a_lost_node, 10)
-        .needs(&CONTAINERS),
-    story!(service_of_processes_answers_every_request_through_changes_moves_and_a_lost_node, 4)
-        .needs(&BUSYBOX),
+    story!(pod_service_answers_every_request_despite_changes_and_a_lost_node, 10).needs(&CONTAINERS),
+    story!(process_service_answers_every_request_despite_changes_and_a_lost_node, 4).needs(&BUSYBOX),
 ];
 
-static BUSYBOX: Need = Need::of(|| {
+static BUSYBOX: Need = Need::without_preparation(|| {
     Command::new("busybox").output().err().map(|_| "on Debian: apt-get install busybox-static".into())
 });
 
@@ -37,11 +36,11 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Builds the manifest of a version. All nodes share this machine's network, so a copy's port is 18000 + 10 ×
 /// node number + replica index.
 fn manifest(folder: &Path, version: &str) -> String {
-    let (at, pages) = (format!("{}:180${{NODE#node-}}$CODECO_INDEX", *HOST), folder.join(version));
+    let (address, pages) = (format!("{}:180${{NODE#node-}}$CODECO_INDEX", *HOST), folder.join(version));
     let pages = pages.display();
     // The server keeps answering for a moment after SIGTERM, until the balancer has noticed.
-    let serves = format!(
-        "busybox mkdir -p {pages}; echo {version} > {pages}/index.html; trap '' TERM; busybox httpd -f -p {at} -h {pages} & \
+    let server_script = format!(
+        "busybox mkdir -p {pages}; echo {version} > {pages}/index.html; trap '' TERM; busybox httpd -f -p {address} -h {pages} & \
          trap 'sleep 3; exit 0' TERM; wait"
     );
     let mut container = json!({
@@ -49,10 +48,10 @@ fn manifest(folder: &Path, version: &str) -> String {
         "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
     });
     if version != "bad" {
-        container["command"][2] = serves.into();
-        let asks = ["/bin/sh", "-c", &format!("busybox wget -q -Y off -O- http://{at}/")];
+        container["command"][2] = server_script.into();
+        let probe_command = ["/bin/sh", "-c", &format!("busybox wget -q -Y off -O- http://{address}/")];
         container["readinessProbe"] =
-            json!({"exec": {"command": asks}, "periodSeconds": 1, "timeoutSeconds": 30});
+            json!({"exec": {"command": probe_command}, "periodSeconds": 1, "timeoutSeconds": 30});
     }
     let app = json!({
         "apiVersion": "codeco.he-codeco.eu/v1alpha1", "kind": "CodecoApp", "metadata": {"name": "shop"},
@@ -64,29 +63,30 @@ fn manifest(folder: &Path, version: &str) -> String {
     app.to_string()
 }
 
+/// A load balancer that sends requests to the ready copies from a thread of its own.
 #[derive(Default)]
 struct Balancer {
     answered: AtomicU64,
     failed: Mutex<Vec<String>>,
     /// The killed node. A request that fails there is retried on the next copy; any other failure counts.
     killed: OnceLock<String>,
-    ends: AtomicBool,
+    should_stop: AtomicBool,
 }
 
 impl Balancer {
     fn start(fleet: &Fleet) -> (Arc<Self>, JoinHandle<()>) {
         let (balancer, api) =
             (Arc::<Self>::default(), Api::new(&fleet.local.access().unwrap(), Vec::new()).unwrap());
-        let own = Arc::clone(&balancer);
+        let shared = Arc::clone(&balancer);
         let thread = std::thread::spawn(move || {
-            for turn in (0..).take_while(|_| !own.ends.load(Ordering::SeqCst)) {
+            for turn in (0..).take_while(|_| !shared.should_stop.load(Ordering::SeqCst)) {
                 match api
                     .list("replicas")
                     .map_err(|error| error.to_string())
-                    .and_then(|replicas| own.request(replicas, turn))
+                    .and_then(|replicas| shared.request(replicas, turn))
                 {
-                    Ok(()) => drop(own.answered.fetch_add(1, Ordering::SeqCst)),
-                    Err(why) => own.failed.lock().unwrap().push(why),
+                    Ok(()) => drop(shared.answered.fetch_add(1, Ordering::SeqCst)),
+                    Err(error) => shared.failed.lock().unwrap().push(error),
                 }
                 std::thread::sleep(PAUSE);
             }
@@ -94,6 +94,7 @@ impl Balancer {
         (balancer, thread)
     }
 
+    /// Sends one request, to the ready copies in round-robin order by `turn`.
     fn request(&self, replicas: Vec<Value>, turn: usize) -> Result<(), String> {
         let ready: Vec<&Value> = replicas.iter().filter(|replica| replica["ready"] == true).collect();
         for copy in ready.iter().cycle().skip(turn % ready.len().max(1)).take(ready.len()) {
@@ -109,7 +110,7 @@ impl Balancer {
     }
 
     /// Waits for more requests, so that every step sees traffic, and asserts that none has failed.
-    fn passed(&self, fleet: &Fleet, step: &str) {
+    fn assert_no_request_failed(&self, fleet: &Fleet, step: &str) {
         let count = || self.answered.load(Ordering::SeqCst);
         let enough = count() + 30;
         let waited = fleet.until(step, |_| if count() >= enough { Ok(()) } else { Err(count().to_string()) });
@@ -140,9 +141,9 @@ fn settled(fleet: &Fleet, wanted: impl Fn(&[String]) -> bool) {
 
 /// Runs all steps. `kill` must end everything on the third node except its agent.
 fn run_steps(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
-    let apply = |version: &str, further: &[&str]| {
+    let apply = |version: &str, extra_args: &[&str]| {
         let file = fleet.write_manifest(version, &manifest(fleet.state(), version)).unwrap();
-        fleet.codeco(&[&["apply", "-f", &file], further].concat()).unwrap();
+        fleet.codeco(&[&["apply", "-f", &file], extra_args].concat()).unwrap();
     };
     let has_third = |nodes: &[String]| nodes.iter().any(|node| node == "node-3");
     apply("first", &["--wait"]);
@@ -169,18 +170,18 @@ fn run_steps(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
             Err(described)
         }
     };
-    println!("{}", fleet.until("status and events say that the change has stopped", stalled).unwrap());
+    println!("{}", fleet.until("the status reports the stalled rollout", stalled).unwrap());
     assert_eq!(tokens(), first, "every healthy copy runs on");
-    balancer.passed(&fleet, "a bad version");
+    balancer.assert_no_request_failed(&fleet, "a bad version");
 
     apply("second", &["--wait"]);
     assert!(tokens().iter().any(|token| !first.contains(token)));
     settled(&fleet, has_third);
-    balancer.passed(&fleet, "a good version");
+    balancer.assert_no_request_failed(&fleet, "a good version");
 
     fleet.codeco(&["drain", "edge-1/node-3"]).unwrap();
     settled(&fleet, |nodes| !has_third(nodes));
-    balancer.passed(&fleet, "a drain");
+    balancer.assert_no_request_failed(&fleet, "a drain");
 
     fleet.codeco(&["uncordon", "edge-1/node-3"]).unwrap();
     let moves = |fleet: &Fleet| {
@@ -191,26 +192,28 @@ fn run_steps(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
     };
     fleet.until("a copy is moved to the node that is open again", moves).unwrap();
     settled(&fleet, has_third);
-    balancer.passed(&fleet, "a rebalance");
+    balancer.assert_no_request_failed(&fleet, "a rebalance");
 
     balancer.killed.set("node-3".to_owned()).unwrap();
     fleet.local.kill(Some(2));
     kill(&fleet);
     settled(&fleet, |nodes| !has_third(nodes));
-    balancer.passed(&fleet, "the loss of a node");
-    balancer.ends.store(true, Ordering::SeqCst);
+    balancer.assert_no_request_failed(&fleet, "the loss of a node");
+    balancer.should_stop.store(true, Ordering::SeqCst);
     thread.join().unwrap();
 }
 
-fn service_of_processes_answers_every_request_through_changes_moves_and_a_lost_node() {
+fn process_service_answers_every_request_despite_changes_and_a_lost_node() {
     run_steps(Fleet::start(SHAPE).unwrap(), |fleet| {
-        for (guard, _) in mentioning(&fleet.local.agents()[2].state.join("guard").display().to_string()) {
+        for (guard, _) in
+            processes_mentioning(&fleet.local.agents()[2].state.join("guard").display().to_string())
+        {
             kill_process(Pid::from_raw(guard.try_into().unwrap()).unwrap(), Signal::KILL).unwrap();
         }
     });
 }
 
-fn service_of_pods_answers_every_request_through_changes_moves_and_a_lost_node() {
+fn pod_service_answers_every_request_despite_changes_and_a_lost_node() {
     let (tools, folder) = (kubernetes(), codeco_tests::folder("codeco-traffic-").unwrap());
     let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
     // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.

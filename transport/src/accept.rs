@@ -27,19 +27,23 @@ pub(super) async fn run(endpoint: Endpoint, shared: Arc<Shared>, deliver: mpsc::
 
 /// Screens a first packet before spending resources on it: refuses it, sends a Retry, or begins the
 /// handshake.
-fn screen(incoming: Incoming, open: usize, shared: &Shared) -> Option<(Connecting, OwnedSemaphorePermit)> {
+fn screen(
+    incoming: Incoming,
+    open_connections: usize,
+    shared: &Shared,
+) -> Option<(Connecting, OwnedSemaphorePermit)> {
     let peer = incoming.remote_address();
     let limits = &shared.limits;
-    if open >= limits.connections_max {
+    if open_connections >= limits.connections_max {
         incoming.refuse();
-        let detail = format!("{open} connections are open, which is the limit");
+        let detail = format!("{open_connections} connections are open, which is the limit");
         shared.meter.refuse(peer, RefusalReason::TooManyConnections, detail);
         return None;
     }
     let under_way = limits.handshakes_max.saturating_sub(shared.handshakes.available_permits());
     if under_way >= limits.retry_from && !incoming.remote_address_validated() && incoming.may_retry() {
         shared.meter.retries.fetch_add(1, Ordering::Relaxed);
-        // Fails only if a Retry makes no sense, which was just checked.
+        // Fails only if `may_retry` is false, which was just checked.
         let _ = incoming.retry();
         return None;
     }
@@ -77,9 +81,9 @@ async fn serve(
         }
     };
     let protocol = protocol_of(&connection);
-    let joins = protocol == ALPN_JOIN;
+    let is_join = protocol == ALPN_JOIN;
     // Joins use a separate budget, so that unauthenticated clients cannot lock members out.
-    let permit = if joins {
+    let permit = if is_join {
         drop(permit);
         let Ok(permit) = shared.joins.clone().try_acquire_owned() else {
             let reason = RefusalReason::TooManyHandshakes;
@@ -92,22 +96,22 @@ async fn serve(
         permit
     };
     let served = async {
-        if joins {
+        if is_join {
             join::serve(&connection, &shared).await
         } else if protocol == ALPN_RENEW {
-            renew::serve(&connection, &shared, facts_of(&connection, &shared)?).await
+            renew::serve(&connection, &shared, peer_certificate(&connection, &shared)?).await
         } else {
             serve_member(&connection, &shared, &deliver).await
         }
     };
-    let late = || {
+    let timeout_refusal = || {
         (
             RefusalReason::HandshakeTimeout,
-            "hello and hand-over, or the join, were not over in time".to_owned(),
+            "the hello and accept, or the join, did not finish in time".to_owned(),
         )
     };
-    match timeout_at(deadline, served).await.unwrap_or_else(|_| Err(late())) {
-        Ok(()) if joins => join::linger(&connection, &shared).await,
+    match timeout_at(deadline, served).await.unwrap_or_else(|_| Err(timeout_refusal())) {
+        Ok(()) if is_join => join::linger(&connection, &shared).await,
         Ok(()) => {}
         Err((reason, detail)) => {
             connection.close(CloseReason::Refused(reason).code(), detail.as_bytes());
@@ -122,7 +126,10 @@ fn protocol_of(connection: &Connection) -> Vec<u8> {
     data.and_then(|data| data.protocol).unwrap_or_default()
 }
 
-fn facts_of(connection: &Connection, shared: &Shared) -> Result<PeerCertificate, (RefusalReason, String)> {
+fn peer_certificate(
+    connection: &Connection,
+    shared: &Shared,
+) -> Result<PeerCertificate, (RefusalReason, String)> {
     PeerCertificate::of(connection, shared.trust.domain(), &shared.admits)
         .ok_or_else(|| (RefusalReason::NoCertificate, "a member must show a certificate".to_owned()))?
         .map_err(|detail| (RefusalReason::WrongIdentity, detail))
@@ -133,17 +140,25 @@ async fn serve_member(
     shared: &Shared,
     deliver: &mpsc::Sender<PeerConnection>,
 ) -> Result<(), (RefusalReason, String)> {
-    let facts = facts_of(connection, shared)?;
-    if facts.chain.validity.not_after < shared.clock.now() {
-        let id = &facts.chain.id.identity;
+    let certificate = peer_certificate(connection, shared)?;
+    if certificate.chain.validity.not_after < shared.clock.now() {
+        let id = &certificate.chain.id.identity;
         let detail = format!("the certificate of {id} has expired: it may only get a fresh one");
         return Err((RefusalReason::CertificateExpired, detail));
     }
     let deadline = shared.limits.handshake_deadline;
-    let agreed = hello::answer(connection, shared.life, deadline).await;
-    let agreed = agreed.map_err(|e| (e.reason(), e.to_string()))?;
-    let peer = PeerConnection::new(connection.clone(), facts, agreed, false, deadline, shared.meter.clone())
-        .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;
+    let negotiated = hello::answer(connection, shared.life, deadline).await;
+    let negotiated = negotiated.map_err(|e| (e.reason(), e.to_string()))?;
+    // `false`: this side did not dial.
+    let peer = PeerConnection::new(
+        connection.clone(),
+        certificate,
+        negotiated,
+        false,
+        deadline,
+        shared.meter.clone(),
+    )
+    .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;
     // If the connection is not accepted before the deadline, it is closed as a handshake timeout.
     if deliver.send(peer).await.is_ok() {
         shared.meter.accepted.fetch_add(1, Ordering::Relaxed);

@@ -50,7 +50,7 @@ impl Backoff {
         self.failures = 0;
     }
 
-    /// Failures since the last success.
+    /// Returns the number of failures since the last success.
     #[must_use]
     pub fn failures(&self) -> u32 {
         self.failures
@@ -65,7 +65,7 @@ mod tests {
         BackoffBounds { first: Duration::from_millis(100), max: Duration::from_secs(2) };
 
     #[test]
-    fn backoff_waits_stay_within_bounds_that_double_and_reach_most_of_them() {
+    fn backoff_waits_spread_up_to_a_doubling_bound() {
         let mut random = fastrand::Rng::with_seed(7);
         for attempt in 0..100_u32 {
             let bound = Duration::from_millis(100 << attempt.min(10)).min(BOUNDS.max);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn backoff_after_success_starts_again_and_a_seed_repeats_it() {
+    fn backoff_resets_and_is_deterministic() {
         let waits = || {
             let mut random = fastrand::Rng::with_seed(1);
             let mut backoff = Backoff::new(BOUNDS);

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn close_reason_read_from_its_code_is_the_same() {
+    fn close_reason_round_trips_through_its_code() {
         let refusals = RefusalReason::ALL.iter().map(|reason| CloseReason::Refused(*reason));
         let others = [CloseReason::Dropped, CloseReason::Shutdown, CloseReason::Duplicate];
         let more =

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_that_would_lose_every_idle_connection_are_refused() {
+    fn keep_alive_longer_than_the_idle_timeout_is_refused() {
         let limits = Limits { keep_alive: Duration::from_secs(11), ..Limits::default() };
         assert!(limits.quic().unwrap_err().contains("keep_alive"));
         assert!(Limits::default().quic().is_ok());

@@ -45,7 +45,7 @@ pub enum ConnectionEnd {
     TimedOut,
     /// The peer does not know this connection any more: it has restarted, or closed it a while ago and we
     /// missed that (QUIC stateless reset, RFC 9000 §10.3).
-    #[error("the peer does not know this connection any more: it has restarted, or closed it unheard")]
+    #[error("the peer does not know this connection any more: it has restarted, or its close was lost")]
     Forgotten,
     /// Anything else.
     #[error("connection failed: {detail}")]
@@ -77,7 +77,7 @@ pub enum StreamError {
     #[error("no stream: {0}")]
     Ended(#[from] ConnectionEnd),
     /// The peer allows no more streams at the moment.
-    #[error("the peer let us open no {kind:?} stream within {} ms: it has too many open", deadline.as_millis())]
+    #[error("cannot open a {kind:?} stream within {} ms: the peer has too many open", deadline.as_millis())]
     Deadline {
         /// Kind of stream.
         kind: StreamKind,
@@ -110,12 +110,13 @@ pub struct PeerConnection {
 
 struct Inner {
     quic: Connection,
-    facts: PeerCertificate,
-    agreed: Negotiated,
+    certificate: PeerCertificate,
+    negotiated: Negotiated,
     binding: [u8; 16],
     /// Relay tags of the dialling side and of the accepting side.
     tags: (Tag, Tag),
     dialled: bool,
+    // Time allowed for sending or receiving the byte that names a stream's kind.
     kind_deadline: Duration,
     meter: Arc<Meter>,
     /// A stream whose kind byte has not arrived yet. Stored here to make `accept_bi` cancel safe.
@@ -144,15 +145,15 @@ impl PeerCertificate {
         trust_domain: &TrustDomain,
         expected: &ExpectedPeer,
     ) -> Option<Result<Self, String>> {
-        let shown = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-        let certificate = shown.first()?;
+        let presented = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        let certificate = presented.first()?;
         let read = || {
             let id = SpiffeId::of_certificate(certificate).map_err(|e| e.to_string())?;
             let identity = id.within(trust_domain).map_err(|e| e.to_string())?;
             if !expected.admits(&identity) {
                 return Err(format!("the peer is {identity}, but {expected} was expected"));
             }
-            let chain = ChainSummary::of(&shown).map_err(|e| e.to_string())?;
+            let chain = ChainSummary::of(&presented).map_err(|e| e.to_string())?;
             Ok(Self { identity, chain })
         };
         Some(read())
@@ -163,8 +164,8 @@ impl PeerConnection {
     /// Returns `None` if TLS cannot export keys, which does not happen after a completed handshake.
     pub(super) fn new(
         quic: Connection,
-        facts: PeerCertificate,
-        agreed: Negotiated,
+        certificate: PeerCertificate,
+        negotiated: Negotiated,
         dialled: bool,
         kind_deadline: Duration,
         meter: Arc<Meter>,
@@ -174,17 +175,17 @@ impl PeerConnection {
         let mut tags = ([0; 8], [0; 8]);
         quic.export_keying_material(&mut tags.0, TAG_LABEL, b"dialler").ok()?;
         quic.export_keying_material(&mut tags.1, TAG_LABEL, b"acceptor").ok()?;
-        let unnamed = Mutex::new(None);
+        let pending_stream = Mutex::new(None);
         let inner = Inner {
             quic,
-            facts,
-            agreed,
+            certificate,
+            negotiated,
             binding,
             tags,
             dialled,
             kind_deadline,
             meter,
-            pending_stream: unnamed,
+            pending_stream,
         };
         Some(Self { inner: Arc::new(inner) })
     }
@@ -192,13 +193,13 @@ impl PeerConnection {
     /// Returns the peer's identity, from its certificate.
     #[must_use]
     pub fn identity(&self) -> &Identity {
-        &self.inner.facts.identity
+        &self.inner.certificate.identity
     }
 
     /// Returns a summary of the chain that the peer presented in the handshake.
     #[must_use]
     pub fn chain(&self) -> &ChainSummary {
-        &self.inner.facts.chain
+        &self.inner.certificate.chain
     }
 
     /// Returns the peer's current address, which changes if the peer migrates.
@@ -225,17 +226,17 @@ impl PeerConnection {
         self.inner.quic.local_ip()
     }
 
-    /// Protocol version agreed on.
+    /// Returns the negotiated protocol version.
     #[must_use]
     pub fn protocol(&self) -> u16 {
-        self.inner.agreed.protocol
+        self.inner.negotiated.protocol
     }
 
-    /// Start of the peer's life, by its own report. Of two processes with one identity, the later life is the
-    /// member.
+    /// Returns the start of the peer's life, by its own report. If two processes have one identity, the one
+    /// that started later counts as the member.
     #[must_use]
     pub fn life(&self) -> u64 {
-        self.inner.agreed.life
+        self.inner.negotiated.life
     }
 
     /// Returns `true` if this side dialled.
@@ -326,22 +327,26 @@ impl PeerConnection {
                 let deadline = Instant::now() + self.inner.kind_deadline;
                 *slot = Some(PendingStream { send, receive, deadline });
             }
-            let Some(unnamed) = slot.as_mut() else { continue };
-            let mut first = [0; 1];
-            let read = timeout_at(unnamed.deadline, unnamed.receive.read(&mut first)).await;
+            let Some(pending) = slot.as_mut() else { continue };
+            let mut kind_byte = [0; 1];
+            let read = timeout_at(pending.deadline, pending.receive.read(&mut kind_byte)).await;
             let Some(PendingStream { send, receive, .. }) = slot.take() else { continue };
             let problem = match read {
-                Ok(Ok(Some(1))) => match StreamKind::of_byte(first[0]) {
+                Ok(Ok(Some(1))) => match StreamKind::of_byte(kind_byte[0]) {
+                    // Joins and renewals use connections of their own.
                     Some(kind) if !matches!(kind, StreamKind::Join | StreamKind::Renew) => {
                         return Ok((kind, send, receive));
                     }
-                    _ => format!("a stream starts with {}, which is no kind of stream here", first[0]),
+                    _ => format!(
+                        "a stream starts with {}, which is not a valid stream kind here",
+                        kind_byte[0]
+                    ),
                 },
-                Ok(Ok(_)) => "a stream ended before it said its kind".to_owned(),
+                Ok(Ok(_)) => "a stream ended before it sent its kind".to_owned(),
                 Ok(Err(ReadError::ConnectionLost(e))) => return Err(e.into()),
                 // The peer reset the stream itself.
                 Ok(Err(_)) => continue,
-                Err(_) => "a stream did not say its kind in time".to_owned(),
+                Err(_) => "a stream did not send its kind in time".to_owned(),
             };
             self.refuse_stream(send, receive, RefusalReason::UnknownStreamKind, &problem);
         }
@@ -360,17 +365,17 @@ impl PeerConnection {
         // An error means that the stream has already ended.
         let _ = send.reset(code);
         let _ = receive.stop(code);
-        self.note_refusal(reason, problem);
+        self.record_refusal(reason, problem);
     }
 
     /// Closes the connection because of bad input from the peer, and counts and reports the refusal.
     pub fn refuse(&self, reason: RefusalReason, problem: &str) {
-        self.note_refusal(reason, problem);
+        self.record_refusal(reason, problem);
         self.inner.quic.close(CloseReason::Refused(reason).code(), problem.as_bytes());
     }
 
     /// Counts and reports rejected input from the peer. The stream and the connection stay open.
-    pub fn note_refusal(&self, reason: RefusalReason, problem: &str) {
+    pub fn record_refusal(&self, reason: RefusalReason, problem: &str) {
         self.inner.meter.refuse(self.remote_addr(), reason, format!("{}: {problem}", self.identity()));
     }
 

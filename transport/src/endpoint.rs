@@ -75,7 +75,7 @@ pub enum ConnectError {
         deadline: Duration,
     },
     /// The peer is not trusted, or is not the expected member.
-    #[error("{addr} is not to be trusted ({reason}): {detail}")]
+    #[error("{addr} is not trusted ({reason}): {detail}")]
     NotTrusted {
         /// Address dialled.
         addr: SocketAddr,
@@ -106,7 +106,7 @@ pub enum ConnectError {
 
 impl ConnectError {
     /// Classifies an error during or just after the handshake, for the dialling side.
-    pub(super) fn of(addr: SocketAddr, error: &ConnectionError) -> Self {
+    pub(super) fn classify(addr: SocketAddr, error: &ConnectionError) -> Self {
         let detail = error.to_string();
         if let Some(reason) = RefusalReason::of_peers_close(error) {
             return Self::Refused { addr, reason, detail };
@@ -183,10 +183,16 @@ impl Transport {
         let server = server_config(tls, &limits, quic.clone())?;
         let mut key = [0; 16];
         fill_random(&mut key);
-        let own = credentials.identity().id;
-        let relaying = Relaying::new(own, u128::from_le_bytes(key), listen.is_ipv6());
-        let filter = |socket, mint| {
-            FilteredSocket::new(socket, mint, meter.clone(), Arc::clone(&impairments), relaying.clone())
+        let own_id = credentials.identity().id;
+        let relaying = Relaying::new(own_id, u128::from_le_bytes(key), listen.is_ipv6());
+        let filter = |socket, cid_generator| {
+            FilteredSocket::new(
+                socket,
+                cid_generator,
+                meter.clone(),
+                Arc::clone(&impairments),
+                relaying.clone(),
+            )
         };
         let endpoint = open(listen, server, reset_key, filter)
             .map_err(|source| BindError::Socket { addr: listen, source })?;
@@ -256,7 +262,7 @@ impl Transport {
         let deadline = shared.limits.handshake_deadline;
         let exchange = async {
             let (connection, _) = self.handshake(addr, &expected, ALPN_RENEW).await?;
-            renew::ask(&connection, addr, shared, request).await
+            renew::request_certificate(&connection, addr, shared, request).await
         };
         match timeout(deadline, exchange).await {
             Err(_) => Err(ConnectError::Timeout { addr, deadline }.into()),
@@ -271,18 +277,21 @@ impl Transport {
         alpn: &[u8],
     ) -> Result<(quinn::Connection, PeerCertificate), ConnectError> {
         let shared = &self.inner.shared;
-        let local = |detail: String| ConnectError::Local { addr, detail };
+        let local_error = |detail: String| ConnectError::Local { addr, detail };
         let (slot, trust, clock) = (shared.slot.clone(), shared.trust.clone(), shared.clock.clone());
         let tls = member_client_config(slot, trust, clock, expected.clone(), alpn)
-            .map_err(|e| local(e.to_string()))?;
-        let config = client_config(tls, shared.quic.clone()).map_err(|e| local(e.to_string()))?;
-        let connecting =
-            self.inner.endpoint.connect_with(config, addr, SERVER_NAME).map_err(|e| local(e.to_string()))?;
-        let quic = connecting.await.map_err(|e| ConnectError::of(addr, &e))?;
+            .map_err(|e| local_error(e.to_string()))?;
+        let config = client_config(tls, shared.quic.clone()).map_err(|e| local_error(e.to_string()))?;
+        let connecting = self
+            .inner
+            .endpoint
+            .connect_with(config, addr, SERVER_NAME)
+            .map_err(|e| local_error(e.to_string()))?;
+        let quic = connecting.await.map_err(|e| ConnectError::classify(addr, &e))?;
 
         let trust_domain = shared.slot.get().trust_domain().clone();
         match PeerCertificate::of(&quic, &trust_domain, expected) {
-            Some(Ok(facts)) => Ok((quic, facts)),
+            Some(Ok(certificate)) => Ok((quic, certificate)),
             other => {
                 let reason = RefusalReason::WrongIdentity;
                 quic.close(CloseReason::Refused(reason).code(), b"");
@@ -294,19 +303,20 @@ impl Transport {
 
     async fn dial(&self, addr: SocketAddr, expected: ExpectedPeer) -> Result<PeerConnection, ConnectError> {
         let shared = &self.inner.shared;
-        let local = |detail: String| ConnectError::Local { addr, detail };
-        let (quic, facts) = self.handshake(addr, &expected, ALPN_MEMBER).await?;
+        let local_error = |detail: String| ConnectError::Local { addr, detail };
+        let (quic, certificate) = self.handshake(addr, &expected, ALPN_MEMBER).await?;
         let deadline = shared.limits.handshake_deadline;
-        let agreed =
+        let negotiated =
             hello::initiate(&quic, shared.life, deadline).await.map_err(|e| match quic.close_reason() {
-                Some(closed) => ConnectError::of(addr, &closed),
+                Some(closed) => ConnectError::classify(addr, &closed),
                 None => {
                     quic.close(CloseReason::Refused(e.reason()).code(), e.to_string().as_bytes());
                     ConnectError::NotTrusted { addr, reason: e.reason(), detail: e.to_string() }
                 }
             })?;
-        PeerConnection::new(quic, facts, agreed, true, deadline, shared.meter.clone())
-            .ok_or_else(|| local("TLS exports no keys".to_owned()))
+        // `true`: this side dialled.
+        PeerConnection::new(quic, certificate, negotiated, true, deadline, shared.meter.clone())
+            .ok_or_else(|| local_error("TLS exports no keys".to_owned()))
     }
 
     /// The next member that dialled us; `None` once the transport is closed. Cancel safe.
@@ -317,7 +327,11 @@ impl Transport {
     /// Uses `credentials` for new connections; existing connections are unaffected. The trust domain must not
     /// change.
     pub fn renew(&self, credentials: Credentials) {
-        debug_assert_eq!(self.inner.shared.trust.domain(), credentials.trust_domain(), "kept for life");
+        debug_assert_eq!(
+            self.inner.shared.trust.domain(),
+            credentials.trust_domain(),
+            "the trust domain must not change"
+        );
         self.inner.shared.slot.set(credentials);
     }
 
@@ -345,12 +359,17 @@ impl Transport {
         Arc::clone(&self.inner.shared.slot)
     }
 
-    /// Injects faults into packets to and from `peers`, for `life` or until `heal` is called.
+    /// Injects faults into packets to and from `peers`, for `duration` or until `heal` is called.
     ///
     /// # Errors
     /// [`ImpairError`], also if faults are not enabled.
-    pub fn impair(&self, peers: Peers, impairment: Impairment, life: Duration) -> Result<(), ImpairError> {
-        self.inner.shared.impairments.add(peers, impairment, life)
+    pub fn impair(
+        &self,
+        peers: Peers,
+        impairment: Impairment,
+        duration: Duration,
+    ) -> Result<(), ImpairError> {
+        self.inner.shared.impairments.add(peers, impairment, duration)
     }
 
     /// Removes all fault rules and returns their number.
@@ -378,7 +397,7 @@ impl Transport {
         self.inner.endpoint.local_addr()
     }
 
-    /// Counters.
+    /// Returns the transport's counters.
     #[must_use]
     pub fn stats(&self) -> TransportStats {
         self.inner.shared.meter.snapshot()
@@ -407,12 +426,13 @@ fn open(
     reset_key: [u8; 32],
     filter: impl FnOnce(Arc<dyn AsyncUdpSocket>, CidGenerator) -> FilteredSocket,
 ) -> io::Result<Endpoint> {
-    let mint = CidGenerator::new();
+    let cid_generator = CidGenerator::new();
     let mut config = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &reset_key)));
-    config.cid_generator(move || Box::new(mint)).grease_quic_bit(false).supported_versions(vec![1]);
+    // The socket filter recognises QUIC packets by their fixed bit and version, so neither may vary.
+    config.cid_generator(move || Box::new(cid_generator)).grease_quic_bit(false).supported_versions(vec![1]);
     let runtime = Arc::new(TokioRuntime);
     let socket = runtime.wrap_udp_socket(std::net::UdpSocket::bind(addr)?)?;
-    let socket = Arc::new(filter(socket, mint));
+    let socket = Arc::new(filter(socket, cid_generator));
     Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)
 }
 

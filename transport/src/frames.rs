@@ -36,7 +36,7 @@ pub async fn read_frame<M: WireMessage>(stream: &mut RecvStream, deadline: Durat
 }
 
 async fn read_frame_inner<M: WireMessage>(stream: &mut RecvStream) -> Result<M, WireError> {
-    let failed = |expected| {
+    let to_wire_error = |expected| {
         move |error: ReadExactError| match error {
             ReadExactError::FinishedEarly(found) => WireError::Truncated { found, expected },
             ReadExactError::ReadError(ReadError::ConnectionLost(e)) => {
@@ -48,10 +48,10 @@ async fn read_frame_inner<M: WireMessage>(stream: &mut RecvStream) -> Result<M, 
     let mut envelope = [0; ENVELOPE_LEN];
     stream.read_exact(&mut envelope).await.map_err(|error| match error {
         ReadExactError::FinishedEarly(0) => WireError::Ended { kind: M::KIND },
-        error => failed(ENVELOPE_LEN)(error),
+        error => to_wire_error(ENVELOPE_LEN)(error),
     })?;
     let len = check_envelope::<M>(&envelope)?;
     let mut body = vec![0; len];
-    stream.read_exact(&mut body).await.map_err(failed(ENVELOPE_LEN + len))?;
+    stream.read_exact(&mut body).await.map_err(to_wire_error(ENVELOPE_LEN + len))?;
     M::from_body(&body)
 }

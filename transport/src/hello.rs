@@ -43,8 +43,8 @@ impl WireMessage for Welcome {
     codeco_protocol::codec!();
 }
 
-/// Follows [`Hello`] and [`Welcome`]: the start of the sender's life. It distinguishes a member from a copy
-/// of its disk.
+/// Follows [`Hello`] and [`Welcome`]: the start of the sender's life. It distinguishes a member from a
+/// process that runs on a clone of its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 struct LifeAnnouncement {
     began: u64,
@@ -99,7 +99,8 @@ pub(super) fn reason_of_wire(error: &WireError) -> RefusalReason {
     })
 }
 
-/// Returns `true` if `frame` decodes as a message of this exchange. See [`crate::hostile`].
+/// Fuzzing entry point (see [`crate::hostile`]): returns `true` if `frame` decodes as a message of this
+/// exchange.
 #[must_use]
 pub fn hello(frame: &[u8]) -> bool {
     wire::decode::<Hello>(frame).is_ok()
@@ -161,9 +162,9 @@ pub(super) async fn write_kind(send: &mut quinn::SendStream, kind: StreamKind) -
 
 /// Reads a stream's kind byte. Returns `None` if it is unknown or missing.
 pub(super) async fn read_kind(receive: &mut quinn::RecvStream) -> Result<Option<StreamKind>, WireError> {
-    let mut first = [0; 1];
-    match receive.read(&mut first).await {
-        Ok(Some(1)) => Ok(StreamKind::of_byte(first[0])),
+    let mut kind_byte = [0; 1];
+    match receive.read(&mut kind_byte).await {
+        Ok(Some(1)) => Ok(StreamKind::of_byte(kind_byte[0])),
         Ok(_) => Ok(None),
         Err(e) => Err(WireError::Stream { kind: 0, detail: e.to_string() }),
     }

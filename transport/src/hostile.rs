@@ -9,5 +9,5 @@ pub use crate::relay::hostile::{relayed, relayed_sample};
 /// # Errors
 /// Returns a description of the parse error.
 pub fn token_book(content: &[u8]) -> Result<usize, String> {
-    TokenBook::read(content)
+    TokenBook::count_tokens(content)
 }

@@ -81,7 +81,7 @@ impl Impairment {
     ///
     /// # Errors
     /// [`ImpairError::Invalid`].
-    pub fn check(&self, peers: &Peers, life: Duration) -> Result<(), ImpairError> {
+    pub fn check(&self, peers: &Peers, duration: Duration) -> Result<(), ImpairError> {
         let invalid =
             |field, found: String, expected: String| Err(ImpairError::Invalid { field, found, expected });
         if self.loss_per_million > MILLION {
@@ -91,12 +91,16 @@ impl Impairment {
                 format!("0 to {MILLION} of a million"),
             );
         }
-        let late = self.delay.0.saturating_add(self.jitter.0);
-        if late > DELAY_MAX.0 {
-            return invalid("delay", format!("{late} µs with jitter"), format!("at most {} µs", DELAY_MAX.0));
+        let total_delay = self.delay.0.saturating_add(self.jitter.0);
+        if total_delay > DELAY_MAX.0 {
+            return invalid(
+                "delay",
+                format!("{total_delay} µs with jitter"),
+                format!("at most {} µs", DELAY_MAX.0),
+            );
         }
-        if life.is_zero() || life > RULE_LIFE_MAX {
-            return invalid("for", format!("{} s", life.as_secs()), "above 0 s, at most a day".into());
+        if duration.is_zero() || duration > RULE_LIFE_MAX {
+            return invalid("for", format!("{} s", duration.as_secs()), "above 0 s, at most a day".into());
         }
         match peers {
             Peers::Only(list) | Peers::AllBut(list) if list.len() > ADDRESSES_MAX => {
@@ -147,20 +151,21 @@ struct State {
 impl State {
     fn action_for(&mut self, peer: SocketAddr, direction: Direction, now: Instant) -> PacketAction {
         self.rules.retain(|rule| rule.until > now);
-        let mut late = Micros(0);
-        for Rule { impairment: what, .. } in self.rules.iter().filter(|rule| rule.peers.contains(peer)) {
-            let cut = if direction == Direction::In { what.cut_inbound } else { what.cut_outbound };
-            if cut || self.rng.u32(0..MILLION) < what.loss_per_million {
+        let mut delay = Micros(0);
+        for Rule { impairment, .. } in self.rules.iter().filter(|rule| rule.peers.contains(peer)) {
+            let cut =
+                if direction == Direction::In { impairment.cut_inbound } else { impairment.cut_outbound };
+            if cut || self.rng.u32(0..MILLION) < impairment.loss_per_million {
                 return PacketAction::Drop;
             }
             if direction == Direction::Out {
-                late = Micros(late.0 + what.delay.0 + self.rng.u64(0..=what.jitter.0));
+                delay = Micros(delay.0 + impairment.delay.0 + self.rng.u64(0..=impairment.jitter.0));
             }
         }
-        if late.0 == 0 {
+        if delay.0 == 0 {
             PacketAction::Pass
         } else {
-            PacketAction::Delay(Duration::from_micros(late.0.min(DELAY_MAX.0)))
+            PacketAction::Delay(Duration::from_micros(delay.0.min(DELAY_MAX.0)))
         }
     }
 }
@@ -169,8 +174,9 @@ impl State {
 #[derive(Debug)]
 pub(super) struct Impairments {
     enabled: bool,
-    any: AtomicBool,
-    waiting: Arc<AtomicUsize>,
+    // Lets packets skip the lock while there are no rules.
+    has_rules: AtomicBool,
+    delayed_packets: Arc<AtomicUsize>,
     state: Mutex<State>,
 }
 
@@ -180,8 +186,8 @@ impl Impairments {
     pub(super) fn new(enabled: bool, seed: u64) -> Arc<Self> {
         Arc::new(Self {
             enabled,
-            any: AtomicBool::new(false),
-            waiting: Arc::default(),
+            has_rules: AtomicBool::new(false),
+            delayed_packets: Arc::default(),
             state: Mutex::new(State { rules: Vec::new(), rng: fastrand::Rng::with_seed(seed) }),
         })
     }
@@ -194,12 +200,17 @@ impl Impairments {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a rule that ends by itself after `life`.
-    pub(super) fn add(&self, peers: Peers, what: Impairment, life: Duration) -> Result<(), ImpairError> {
+    /// Adds a rule that ends by itself after `duration`.
+    pub(super) fn add(
+        &self,
+        peers: Peers,
+        impairment: Impairment,
+        duration: Duration,
+    ) -> Result<(), ImpairError> {
         if !self.enabled {
             return Err(ImpairError::Disabled);
         }
-        what.check(&peers, life)?;
+        impairment.check(&peers, duration)?;
         let mut state = self.state();
         if state.rules.len() >= RULES_MAX {
             return Err(ImpairError::Invalid {
@@ -208,29 +219,29 @@ impl Impairments {
                 expected: "fewer: heal first".into(),
             });
         }
-        state.rules.push(Rule { peers, impairment: what, until: Instant::now() + life });
-        self.any.store(true, Ordering::Release);
+        state.rules.push(Rule { peers, impairment, until: Instant::now() + duration });
+        self.has_rules.store(true, Ordering::Release);
         Ok(())
     }
 
     /// Removes all rules and returns their number.
     pub(super) fn heal(&self) -> usize {
         let mut state = self.state();
-        self.any.store(false, Ordering::Release);
+        self.has_rules.store(false, Ordering::Release);
         let now = Instant::now();
         std::mem::take(&mut state.rules).iter().filter(|rule| rule.until > now).count()
     }
 
     fn action_for(&self, peer: SocketAddr, direction: Direction) -> PacketAction {
-        if !self.any.load(Ordering::Acquire) {
+        if !self.has_rules.load(Ordering::Acquire) {
             return PacketAction::Pass;
         }
         let mut state = self.state();
-        let fate = state.action_for(peer, direction, Instant::now());
+        let action = state.action_for(peer, direction, Instant::now());
         if state.rules.is_empty() {
-            self.any.store(false, Ordering::Release);
+            self.has_rules.store(false, Ordering::Release);
         }
-        fate
+        action
     }
 
     /// Returns `true` if a packet from `peer` should be dropped.
@@ -251,11 +262,11 @@ impl Impairments {
             PacketAction::Drop => return true,
             PacketAction::Delay(wait) => wait,
         };
-        if self.waiting.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
+        if self.delayed_packets.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
+            self.delayed_packets.fetch_sub(1, Ordering::Relaxed);
             return true;
         }
-        let (socket, waiting) = (Arc::clone(socket), Arc::clone(&self.waiting));
+        let (socket, waiting) = (Arc::clone(socket), Arc::clone(&self.delayed_packets));
         let Transmit { destination, ecn, segment_size, src_ip, contents } = *transmit;
         let contents = contents.to_vec();
         tokio::spawn(async move {
@@ -278,7 +289,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn cut_loses_what_it_names_and_nothing_else_until_healed() {
+    fn cut_affects_only_its_peers_until_healed() {
         let net = Impairments::new(true, 1);
         net.add(Peers::AllBut(vec![A]), Impairment::CUT, MINUTE).unwrap();
         assert!(net.drops_inbound(B) && !net.drops_inbound(A));
@@ -290,8 +301,8 @@ mod tests {
     #[test]
     fn cut_of_one_direction_lets_the_other_pass() {
         let net = Impairments::new(true, 1);
-        let deaf = Impairment { cut_inbound: true, ..Impairment::default() };
-        net.add(Peers::Only(vec![B]), deaf, MINUTE).unwrap();
+        let inbound_only = Impairment { cut_inbound: true, ..Impairment::default() };
+        net.add(Peers::Only(vec![B]), inbound_only, MINUTE).unwrap();
         assert!(net.drops_inbound(B));
         assert_eq!(net.action_for(B, Direction::Out), PacketAction::Pass);
     }
@@ -320,8 +331,9 @@ mod tests {
 
     #[test]
     fn rule_out_of_range_or_without_permission_is_refused() {
-        let refused =
-            |what: Impairment, life| Impairments::new(true, 1).add(Peers::All, what, life).unwrap_err();
+        let refused = |impairment: Impairment, duration| {
+            Impairments::new(true, 1).add(Peers::All, impairment, duration).unwrap_err()
+        };
         let loss = Impairment { loss_per_million: MILLION + 1, ..Impairment::default() };
         assert_eq!(
             refused(loss, MINUTE).to_string(),

@@ -125,7 +125,10 @@ pub async fn join_or_found(config: &JoinConfig, key: &MemberKey) -> Result<(Cred
             let credentials = Credentials::new(key, &grant.certificate, &grant.ca)
                 .map_err(|e: CredentialsError| bad(e.to_string()))?;
             if credentials.identity().role != config.token.scope {
-                return Err(bad(format!("it makes us {}, not what the token says", credentials.identity())));
+                return Err(bad(format!(
+                    "it names {}, which is outside the token's scope",
+                    credentials.identity()
+                )));
             }
             Ok((credentials, founds))
         }
@@ -134,7 +137,7 @@ pub async fn join_or_found(config: &JoinConfig, key: &MemberKey) -> Result<(Cred
 
 async fn exchange(endpoint: &Endpoint, config: &JoinConfig, key: &MemberKey) -> Result<JoinReply, JoinError> {
     let JoinConfig { issuer, deadline, .. } = *config;
-    let broken = |e: &ConnectionError| JoinError::Connect(ConnectError::of(issuer, e));
+    let broken = |e: &ConnectionError| JoinError::Connect(ConnectError::classify(issuer, e));
     let tls = join_client_config(config.token.ca, config.clock.clone(), ExpectedPeer::Hub)?;
     let limits = Limits::default();
     let quic = limits.quic().map_err(|name| TlsError { detail: format!("limit {name}") })?;
@@ -149,13 +152,13 @@ async fn exchange(endpoint: &Endpoint, config: &JoinConfig, key: &MemberKey) -> 
         signing_request: key.signing_request()?,
     };
     let (mut send, mut receive) = connection.open_bi().await.map_err(|e| broken(&e))?;
-    let sent = async {
+    let round_trip = async {
         write_kind(&mut send, StreamKind::Join).await?;
         write_frame(&mut send, &request, deadline).await?;
         let _ = send.finish();
         read_frame::<JoinReply>(&mut receive, deadline).await
     };
-    sent.await.map_err(|source| match connection.close_reason() {
+    round_trip.await.map_err(|source| match connection.close_reason() {
         Some(closed) => broken(&closed),
         None => JoinError::Exchange { issuer, source },
     })
@@ -169,15 +172,15 @@ pub(super) async fn serve(connection: &Connection, shared: &Shared) -> Result<()
     let (mut send, mut receive) =
         connection.accept_bi().await.map_err(|e| (RefusalReason::of_handshake(&e), e.to_string()))?;
     if read_kind(&mut receive).await.map_err(bad_wire)? != Some(StreamKind::Join) {
-        let detail = "only requests to join are heard without a certificate".to_owned();
+        let detail = "only requests to join are accepted without a certificate".to_owned();
         return Err((RefusalReason::UnknownStreamKind, detail));
     }
     let request: JoinRequest = read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
     let token = request.token;
     let decision = match &shared.join {
         Some(handler) => handler.join(peer, request).await.map(|grant| {
-            let made = SpiffeId::of_certificate(&grant.certificate);
-            let founds = made.is_ok_and(|made| handler.is_founder(token, made.identity.id));
+            let new_member = SpiffeId::of_certificate(&grant.certificate);
+            let founds = new_member.is_ok_and(|new_member| handler.is_founder(token, new_member.identity.id));
             (grant, founds)
         }),
         None => Err(JoinRefusal {

@@ -42,28 +42,28 @@ pub enum ReachError {
 /// # Errors
 /// [`ReachError`].
 pub async fn probe_udp(address: SocketAddr, within: Duration) -> Result<Duration, ReachError> {
-    let any = match address {
+    let wildcard = match address {
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
-    let socket = UdpSocket::bind(any).await?;
+    let socket = UdpSocket::bind(wildcard).await?;
     socket.connect(address).await?;
     let mut ids = [0_u8; 2 * CID_LEN];
     getrandom::fill(&mut ids).map_err(|e| io::Error::other(e.to_string()))?;
-    let question = probe_packet(&ids);
+    let probe = probe_packet(&ids);
     let mut answer = [0_u8; 1_500];
     for _ in 0..TRIES {
-        let asked = Instant::now();
-        match socket.send(&question).await {
+        let sent_at = Instant::now();
+        match socket.send(&probe).await {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Err(ReachError::Closed),
             other => other?,
         };
-        let pause = within / TRIES;
+        let wait_per_try = within / TRIES;
         while let Ok(received) =
-            timeout(pause.saturating_sub(asked.elapsed()), socket.recv(&mut answer)).await
+            timeout(wait_per_try.saturating_sub(sent_at.elapsed()), socket.recv(&mut answer)).await
         {
             match received {
-                Ok(len) if is_answer(&answer[..len], &ids) => return Ok(asked.elapsed()),
+                Ok(len) if is_answer(&answer[..len], &ids) => return Ok(sent_at.elapsed()),
                 // Ignore unrelated datagrams.
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
@@ -81,6 +81,7 @@ fn probe_packet(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
     let mut datagram = vec![0xc0];
     datagram.extend(RESERVED_VERSION.to_be_bytes());
     for id in ids.chunks(CID_LEN) {
+        // The id's length, `CID_LEN`.
         datagram.push(8);
         datagram.extend(id);
     }
@@ -91,6 +92,7 @@ fn probe_packet(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
 /// Returns `true` for a version negotiation packet that echoes both ids, swapped (RFC 8999 §6).
 fn is_answer(datagram: &[u8], ids: &[u8; 2 * CID_LEN]) -> bool {
     let (ours, theirs) = ids.split_at(CID_LEN);
+    // Version 0 marks version negotiation; each 8 is an id's length.
     let mut expected = vec![0, 0, 0, 0, 8];
     expected.extend(theirs);
     expected.push(8);
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn reach_of_a_closed_or_a_silent_port_says_which() {
+    async fn reach_distinguishes_closed_from_silent_ports() {
         let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = silent.local_addr().unwrap();
         let error = probe_udp(address, Duration::from_millis(150)).await.unwrap_err();
@@ -114,19 +116,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reach_takes_only_an_answer_to_its_own_question() {
+    async fn reach_ignores_unrelated_datagrams() {
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = server.local_addr().unwrap();
-        let asking = tokio::spawn(probe_udp(address, Duration::from_secs(20)));
+        let probe = tokio::spawn(probe_udp(address, Duration::from_secs(20)));
         let mut buffer = [0; 1_500];
         let (len, from) = server.recv_from(&mut buffer).await.unwrap();
         assert_eq!((len, &buffer[1..5]), (DATAGRAM_LEN, &RESERVED_VERSION.to_be_bytes()[..]));
         server.send_to(&buffer[..len], from).await.unwrap();
         server.send_to(&[], from).await.unwrap();
-        assert!(!asking.is_finished());
+        assert!(!probe.is_finished());
+        // A version negotiation packet: the probe's two ids swapped, then the supported version 1.
         let answer =
             [&[0x80, 0, 0, 0, 0, 8][..], &buffer[15..23], &[8], &buffer[6..14], &[0, 0, 0, 1]].concat();
         server.send_to(&answer, from).await.unwrap();
-        asking.await.unwrap().unwrap();
+        probe.await.unwrap().unwrap();
     }
 }

@@ -143,6 +143,7 @@ impl RefusalReason {
     /// report an unexpected identity as alert 46, because rustls has no specific alert for it.
     fn of_alert(code: TransportErrorCode) -> Self {
         match u64::from(code) {
+            // Not an alert: QUIC's own CONNECTION_REFUSED.
             0x02 => Self::TooManyConnections,
             0x12a | 0x12b => Self::BadCertificate,
             0x12c => Self::Revoked,
@@ -248,12 +249,12 @@ impl Meter {
     }
 
     /// Counts an invalid datagram. These are cheap to send, so only the 1st, 2nd, 4th, 8th … is reported.
-    pub(super) fn garbage(&self, peer: SocketAddr) {
+    pub(super) fn record_garbage(&self, peer: SocketAddr) {
         let reason = RefusalReason::UnknownDatagram;
         let count = self.count(reason);
         if count.is_power_of_two() {
             // Keep the text constant, so that the reports are aggregated into one event.
-            let detail = "datagrams that belong to no connection and cannot start one (told at every doubling; \
+            let detail = "datagrams that belong to no connection and cannot start one (reported at every doubling; \
                           the metrics count each)";
             self.report(Refusal { peer, reason, detail: detail.to_owned() });
         }
@@ -274,7 +275,7 @@ impl Meter {
     pub(super) fn snapshot(&self) -> TransportStats {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         TransportStats {
-            refused: std::array::from_fn(|at| get(&self.refused[at])),
+            refused: std::array::from_fn(|index| get(&self.refused[index])),
             accepted: get(&self.accepted),
             dialled: get(&self.dialled),
             joined: get(&self.joined),
@@ -295,14 +296,14 @@ mod tests {
 
     #[test]
     fn reasons_have_distinct_texts_and_their_own_index() {
-        for (at, reason) in RefusalReason::ALL.iter().enumerate() {
-            assert_eq!(reason.index(), at);
+        for (index, reason) in RefusalReason::ALL.iter().enumerate() {
+            assert_eq!(reason.index(), index);
             assert_eq!(RefusalReason::ALL.iter().filter(|r| r.as_str() == reason.as_str()).count(), 1);
         }
     }
 
     #[test]
-    fn refusals_beyond_the_channel_are_counted_and_counted_as_unreported() {
+    fn refusals_that_overflow_the_channel_count_as_unreported() {
         let (reports, mut log) = mpsc::channel(2);
         let meter = Meter::new(Some(reports));
         for _ in 0..5 {
@@ -318,7 +319,7 @@ mod tests {
         let (reports, mut log) = mpsc::channel(100);
         let meter = Meter::new(Some(reports));
         for _ in 0..1_000 {
-            meter.garbage(peer());
+            meter.record_garbage(peer());
         }
         assert_eq!(meter.snapshot().refused(RefusalReason::UnknownDatagram), 1_000);
         assert_eq!(std::iter::from_fn(|| log.try_recv().ok()).count(), 10);

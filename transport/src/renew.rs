@@ -34,7 +34,7 @@ pub enum RenewError {
         source: WireError,
     },
     /// The issuer refused the request.
-    #[error("{addr} gives no certificate: {why}")]
+    #[error("{addr} refused to renew the certificate: {why}")]
     Refused {
         /// Address dialled.
         addr: SocketAddr,
@@ -44,23 +44,23 @@ pub enum RenewError {
 }
 
 /// Requests a certificate over a connection whose peer has been verified.
-pub(super) async fn ask(
+pub(super) async fn request_certificate(
     connection: &Connection,
     addr: SocketAddr,
     shared: &Shared,
     request: &RenewRequest,
 ) -> Result<RenewGrant, RenewError> {
     let deadline = shared.limits.handshake_deadline;
-    let broken = |e: &quinn::ConnectionError| RenewError::Connect(super::ConnectError::of(addr, e));
+    let broken = |e: &quinn::ConnectionError| RenewError::Connect(super::ConnectError::classify(addr, e));
     let (mut send, mut receive) = connection.open_bi().await.map_err(|e| broken(&e))?;
-    let sent = async {
+    let round_trip = async {
         write_kind(&mut send, StreamKind::Renew).await?;
         write_frame(&mut send, request, deadline).await?;
         // An error here means that the peer has reset the stream; the read below reports the details.
         let _ = send.finish();
         read_frame::<RenewReply>(&mut receive, deadline).await
     };
-    let reply = sent.await.map_err(|source| match connection.close_reason() {
+    let reply = round_trip.await.map_err(|source| match connection.close_reason() {
         Some(closed) => broken(&closed),
         None => RenewError::Exchange { addr, source },
     })?;
@@ -75,20 +75,20 @@ pub(super) async fn ask(
 pub(super) async fn serve(
     connection: &Connection,
     shared: &Shared,
-    facts: PeerCertificate,
+    certificate: PeerCertificate,
 ) -> Result<(), (RefusalReason, String)> {
     let deadline = shared.limits.handshake_deadline;
     let bad_wire = |e: WireError| (reason_of_wire(&e), format!("bad request for a certificate: {e}"));
     let (mut send, mut receive) =
         connection.accept_bi().await.map_err(|e| (RefusalReason::of_handshake(&e), e.to_string()))?;
     if read_kind(&mut receive).await.map_err(bad_wire)? != Some(StreamKind::Renew) {
-        let detail = "only requests for a certificate are heard here".to_owned();
+        let detail = "only requests for a certificate are accepted here".to_owned();
         return Err((RefusalReason::UnknownStreamKind, detail));
     }
     let request: RenewRequest = read_frame(&mut receive, deadline).await.map_err(bad_wire)?;
-    let expired = facts.chain.validity.not_after < shared.clock.now();
+    let expired = certificate.chain.validity.not_after < shared.clock.now();
     let decision = match &shared.renew {
-        Some(handler) => handler.renew(RenewRequester { chain: facts.chain, expired }, request).await,
+        Some(handler) => handler.renew(RenewRequester { chain: certificate.chain, expired }, request).await,
         None => Err("this process certifies nobody: ask a hub or the lead of the cluster".to_owned()),
     };
     let reply = match decision {

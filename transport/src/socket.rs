@@ -88,11 +88,13 @@ enum DatagramClass {
     Garbage,
 }
 
-/// Classifies a datagram according to RFC 9000 §17. The fixed bit is never greased here.
-fn classify(datagram: &[u8], mint: CidGenerator) -> DatagramClass {
+/// Classifies a datagram according to RFC 9000 §17. The endpoint disables greasing (RFC 9287), so the fixed
+/// bit is always set.
+fn classify(datagram: &[u8], cid_generator: CidGenerator) -> DatagramClass {
     const LONG_HEADER: u8 = 0x80;
     const FIXED_BIT: u8 = 0x40;
     match datagram {
+        // A long header: the version follows the first byte.
         [first, v @ .., _] if first & LONG_HEADER != 0 && v.len() >= 4 => {
             let version = u32::from_be_bytes([v[0], v[1], v[2], v[3]]);
             if version == super::reach::RESERVED_VERSION {
@@ -107,8 +109,9 @@ fn classify(datagram: &[u8], mint: CidGenerator) -> DatagramClass {
                 DatagramClass::Good
             }
         }
+        // A short header: the connection id follows the first byte.
         [first, rest @ ..] if first & (LONG_HEADER | FIXED_BIT) == FIXED_BIT && rest.len() >= CID_LEN => {
-            if mint.is_ours(&rest[..CID_LEN]) {
+            if cid_generator.is_ours(&rest[..CID_LEN]) {
                 DatagramClass::Good
             } else {
                 DatagramClass::Unknown
@@ -121,7 +124,7 @@ fn classify(datagram: &[u8], mint: CidGenerator) -> DatagramClass {
 /// A UDP socket that counts unexpected datagrams and keeps garbage from quinn.
 pub(super) struct FilteredSocket {
     inner: Arc<dyn AsyncUdpSocket>,
-    mint: CidGenerator,
+    cid_generator: CidGenerator,
     meter: Arc<Meter>,
     impairments: Arc<Impairments>,
     relaying: Relaying,
@@ -130,12 +133,12 @@ pub(super) struct FilteredSocket {
 impl FilteredSocket {
     pub(super) fn new(
         inner: Arc<dyn AsyncUdpSocket>,
-        mint: CidGenerator,
+        cid_generator: CidGenerator,
         meter: Arc<Meter>,
         impairments: Arc<Impairments>,
         relaying: Relaying,
     ) -> Self {
-        Self { inner, mint, meter, impairments, relaying }
+        Self { inner, cid_generator, meter, impairments, relaying }
     }
 
     /// Filters one receive entry, which may hold several datagrams of one sender coalesced by the kernel. The
@@ -147,11 +150,11 @@ impl FilteredSocket {
         }
         if relay::is_relayed(meta.addr) {
             // Only this process creates packets with virtual source addresses, so this one is spoofed.
-            self.meter.garbage(meta.addr);
+            self.meter.record_garbage(meta.addr);
             meta.len = 0;
             return;
         }
-        let mut any = false;
+        let mut has_quic = false;
         for datagram in buffer[..meta.len].chunks_mut(meta.stride.max(1)) {
             if datagram.first() == Some(&relay::MARKER) {
                 // If the entry is passed on for its other datagrams, quinn drops this one because it lacks
@@ -159,13 +162,13 @@ impl FilteredSocket {
                 self.receive_relayed(datagram, meta);
                 continue;
             }
-            let verdict = classify(datagram, self.mint);
-            any |= verdict != DatagramClass::Garbage;
-            if verdict != DatagramClass::Good {
-                self.meter.garbage(meta.addr);
+            let class = classify(datagram, self.cid_generator);
+            has_quic |= class != DatagramClass::Garbage;
+            if class != DatagramClass::Good {
+                self.meter.record_garbage(meta.addr);
             }
         }
-        if !any {
+        if !has_quic {
             meta.len = 0;
         }
     }
@@ -175,33 +178,33 @@ impl FilteredSocket {
     fn receive_relayed(&self, datagram: &mut [u8], meta: &RecvMeta) {
         match self.relaying.incoming(meta.addr, datagram) {
             Err(DroppedPacket { reason: RelayDrop::Malformed | RelayDrop::UnknownSender, .. }) => {
-                self.meter.garbage(meta.addr);
+                self.meter.record_garbage(meta.addr);
             }
             Err(DroppedPacket { reason: RelayDrop::OverBudget, so_far }) if so_far.is_power_of_two() => {
                 // Keep the text constant, so that the reports are aggregated into one event.
-                let detail = "more packets than are relayed for one member (told at every doubling)";
+                let detail = "more packets than are relayed for one member (reported at every doubling)";
                 self.meter.refuse(meta.addr, RefusalReason::Flood, detail);
             }
             Err(_) => {}
             Ok(Incoming::Deliver(from)) => {
                 let inner = &datagram[HEADER_LEN..];
-                if classify(inner, self.mint) == DatagramClass::Garbage {
-                    self.meter.garbage(meta.addr);
+                if classify(inner, self.cid_generator) == DatagramClass::Garbage {
+                    self.meter.record_garbage(meta.addr);
                 } else if !self.impairments.drops_inbound(from) {
                     self.relaying.deliver(from, meta.ecn, inner);
                 }
             }
             Ok(Incoming::Forward(hop)) => {
                 datagram[..HEADER_LEN].copy_from_slice(&hop.header);
-                let passed_on = Transmit {
+                let forwarded = Transmit {
                     destination: hop.to,
                     ecn: meta.ecn,
                     contents: datagram,
                     segment_size: None,
                     src_ip: hop.source,
                 };
-                if self.send(&passed_on).is_ok() {
-                    self.relaying.note_forwarded(passed_on.contents.len());
+                if self.send(&forwarded).is_ok() {
+                    self.relaying.record_forwarded(forwarded.contents.len());
                 } else {
                     // If the socket is full, drop the packet as a router would.
                     self.relaying.count_drop(RelayDrop::SendFailed);
@@ -217,7 +220,7 @@ impl FilteredSocket {
             return Ok(());
         }
         let size = transmit.segment_size.unwrap_or(transmit.contents.len()).max(1);
-        for (at, inner) in transmit.contents.chunks(size).enumerate() {
+        for (index, inner) in transmit.contents.chunks(size).enumerate() {
             let Some(hop) = self.relaying.outgoing(transmit.destination, inner.len()) else { continue };
             let packet = [&hop.header[..], inner].concat();
             let outer = Transmit {
@@ -228,9 +231,9 @@ impl FilteredSocket {
                 src_ip: hop.source,
             };
             match self.send(&outer) {
-                Ok(()) => self.relaying.note_sent(),
+                Ok(()) => self.relaying.record_sent(),
                 // Nothing has been sent yet, so quinn can retry the whole batch.
-                Err(error) if at == 0 && error.kind() == io::ErrorKind::WouldBlock => return Err(error),
+                Err(error) if index == 0 && error.kind() == io::ErrorKind::WouldBlock => return Err(error),
                 Err(_) => {
                     self.relaying.count_drop(RelayDrop::SendFailed);
                 }
@@ -307,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connection_id_from_the_mint_is_recognised_by_it_and_by_no_other() {
+    fn connection_id_is_recognised_only_by_its_generator() {
         let (mut ours, theirs) = (CidGenerator { key: 1 }, CidGenerator { key: 2 });
         for _ in 0..100 {
             let cid = ours.generate_cid();
@@ -318,21 +321,21 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_are_told_apart_by_their_first_bytes() {
-        let mut mint = CidGenerator { key: 1 };
-        let short = [&[0x40][..], &mint.generate_cid(), &[7; 20]].concat();
+    fn datagrams_are_classified_by_their_first_bytes() {
+        let mut cid_generator = CidGenerator { key: 1 };
+        let short = [&[0x40][..], &cid_generator.generate_cid(), &[7; 20]].concat();
         let initial = [&[0xc0, 0, 0, 0, 1][..], &[7; 40]].concat();
-        assert_eq!(classify(&short, mint), DatagramClass::Good);
-        assert_eq!(classify(&initial, mint), DatagramClass::Good);
+        assert_eq!(classify(&short, cid_generator), DatagramClass::Good);
+        assert_eq!(classify(&initial, cid_generator), DatagramClass::Good);
 
         let of_another_life = [&[0x40][..], &[9; 30]].concat();
         let of_another_version = [&[0xc0, 0xba, 0xba, 0, 1][..], &[7; 40]].concat();
-        assert_eq!(classify(&of_another_life, mint), DatagramClass::Unknown);
-        assert_eq!(classify(&of_another_version, mint), DatagramClass::Unknown);
+        assert_eq!(classify(&of_another_life, cid_generator), DatagramClass::Unknown);
+        assert_eq!(classify(&of_another_version, cid_generator), DatagramClass::Unknown);
 
         let without_fixed_bit = [&[0x00][..], &short[1..]].concat();
         for garbage in [&[][..], &[0x40], &[0xff; 5], b"\x16\x03\x01 not QUIC", &without_fixed_bit] {
-            assert_eq!(classify(garbage, mint), DatagramClass::Garbage, "{garbage:?}");
+            assert_eq!(classify(garbage, cid_generator), DatagramClass::Garbage, "{garbage:?}");
         }
     }
 }

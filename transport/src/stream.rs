@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stream_kind_read_from_its_byte_is_the_same_and_other_bytes_are_none() {
+    fn stream_kind_round_trips_through_its_byte() {
         let known: Vec<u8> =
             (0..=255).filter(|b| StreamKind::of_byte(*b).is_some_and(|kind| kind.byte() == *b)).collect();
         assert_eq!(known, [1, 2, 3, 4, 5, 6, 7]);

@@ -45,12 +45,13 @@ pub fn token_sync_child(
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
-    let pace = IntervalBounds { min: POLL_INTERVAL, max: IDLE_POLL_INTERVAL };
-    let kept = Arc::new(Mutex::new(Vec::new()));
+    let intervals = IntervalBounds { min: POLL_INTERVAL, max: IDLE_POLL_INTERVAL };
+    // The hashes that were last written to disk.
+    let last_stored = Arc::new(Mutex::new(Vec::new()));
     change_driven_child(
         "tokens",
         policy,
-        pace,
+        intervals,
         vec![member.shared_state.subscribe_fleet_changes()],
         move || {
             let published: Vec<(MemberId, Vec<_>)> = member.shared_state.with_views(|views| {
@@ -58,9 +59,9 @@ pub fn token_sync_child(
                     views.iter().filter_map(|view| Some((view.identity.id, view.api_tokens()?.to_vec())));
                 hubs.collect()
             });
-            let (tokens, kept) = (Arc::clone(&tokens), Arc::clone(&kept));
+            let (tokens, last_stored) = (Arc::clone(&tokens), Arc::clone(&last_stored));
             async move {
-                if *kept.lock().unwrap_or_else(PoisonError::into_inner) == published {
+                if *last_stored.lock().unwrap_or_else(PoisonError::into_inner) == published {
                     return Ok(());
                 }
                 let received = published.clone();
@@ -68,7 +69,7 @@ pub fn token_sync_child(
                     received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
                 });
                 write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-                *kept.lock().unwrap_or_else(PoisonError::into_inner) = published;
+                *last_stored.lock().unwrap_or_else(PoisonError::into_inner) = published;
                 Ok(())
             }
             .boxed()

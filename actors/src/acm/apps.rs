@@ -48,32 +48,32 @@ impl WireMessage for AppPages {
 pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
     let mut pages = AppPages::default();
     let mut size = 0;
-    let own = home.apps().map(|(uid, _)| uid);
-    let mut uids: Vec<AppUid> = own.chain(home.backups().map(|(uid, _)| uid)).collect();
+    let owned_uids = home.apps().map(|(uid, _)| uid);
+    let mut uids: Vec<AppUid> = owned_uids.chain(home.backups().map(|(uid, _)| uid)).collect();
     uids.sort_unstable();
     uids.dedup();
     for uid in uids.into_iter().filter(|uid| after.is_none_or(|after| *uid > after)) {
-        let own = home.apps().find(|(known, _)| *known == uid).map(|(_, app)| AppPage {
+        let owned = home.apps().find(|(other, _)| *other == uid).map(|(_, app)| AppPage {
             uid,
             records: home.records_of(uid),
             reports: app.reported_copies(),
             keepers: app.keepers().collect(),
         });
-        let copy = || {
-            let (_, copy) = home.backups().find(|(known, _)| *known == uid)?;
-            let AppRecords(records) = wire::decode(&copy.records).ok()?;
+        let from_backup = || {
+            let (_, backup) = home.backups().find(|(other, _)| *other == uid)?;
+            let AppRecords(records) = wire::decode(&backup.records).ok()?;
             Some(AppPage { uid, records, reports: Vec::new(), keepers: Vec::new() })
         };
-        let Some(page) = own.or_else(copy) else { continue };
-        let one = AppPages { apps: vec![page], more: false };
+        let Some(page) = owned.or_else(from_backup) else { continue };
+        let single = AppPages { apps: vec![page], more: false };
         // An application that alone exceeds the size of a response is skipped.
-        let Ok(bytes) = wire::encode(&one) else { continue };
+        let Ok(bytes) = wire::encode(&single) else { continue };
         if !pages.apps.is_empty() && size + bytes.len() > PAGE_BYTES {
             pages.more = true;
             break;
         }
         size += bytes.len();
-        pages.apps.extend(one.apps);
+        pages.apps.extend(single.apps);
     }
     pages
 }
@@ -100,6 +100,7 @@ pub async fn ask_apps(link: &codeco_transport::PeerConnection) -> Result<Vec<(Ap
         let pages: AppPages = wire::decode(&answer).map_err(|e| format!("its answer cannot be read: {e}"))?;
         let last = pages.apps.last().map(|page| page.uid);
         found.extend(pages.apps.iter().filter_map(|page| Some((page.uid, page.app()?))));
+        // Also stop if the cursor does not advance, so that a faulty peer cannot repeat a page.
         if !pages.more || last.is_none() || last <= after {
             break;
         }
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn home_that_cannot_be_asked_is_missed_only_by_who_asks_about_its_applications() {
+    fn unreachable_home_is_reported_only_for_matching_apps_that_it_owns() {
         let (home, name) = (MemberId(1), |name: &str| AppName::new(name).unwrap());
         let fact = |app: &str, owner| AppFact {
             uid: AppUid(1),

@@ -37,44 +37,46 @@ impl PeerConnectivity for SharedState {
 /// Sends the home the current clusters, keepers and other members. A restarting home gets them on the next
 /// call.
 pub fn update_home(shared_state: &SharedState, home: &HomeRef) {
-    let known = [
+    let inputs = [
         HomeInput::Clusters(cluster_facts(shared_state, boot_now())),
         HomeInput::Keepers(keepers(shared_state)),
         HomeInput::Peers(others(shared_state)),
     ];
     let nodes =
         shared_state.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(shared_state)));
-    for input in known.into_iter().chain(nodes) {
+    for input in inputs.into_iter().chain(nodes) {
         let _ = home.try_send(CoreMessage::Input(input));
     }
 }
 
 /// Returns the nodes that are alive, with the facts that they report.
 pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
-    let own = shared_state.own_view(boot_now());
-    let seen = |view: &View| {
+    let own_view = shared_state.own_view(boot_now());
+    let reported_node = |view: &View| {
         let (cluster, facts) = (view.identity.cluster()?.clone(), view.member()?.node.as_ref()?);
         Some(ReportedNode { cluster, id: view.identity.id, facts: facts.clone() })
     };
     let is_alive = |view: &&View| {
         matches!(shared_state.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
     };
-    shared_state.with_views(|views| views.iter().filter(is_alive).chain([&own]).filter_map(seen).collect())
+    shared_state.with_views(|views| {
+        views.iter().filter(is_alive).chain([&own_view]).filter_map(reported_node).collect()
+    })
 }
 
 /// Returns the clusters known to this process, sorted by name.
 #[must_use]
 pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
-    let own = shared_state.own_view(now);
-    shared_state.with_views(|views| clusters_of(views, &own, shared_state, now))
+    let own_view = shared_state.own_view(now);
+    shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now))
 }
 
 /// Returns the members that could store backups now. Members outside this member's cluster come first.
 #[must_use]
 pub fn keepers(shared_state: &SharedState) -> Vec<MemberId> {
     let links = shared_state.links();
-    let reached = links.values().map(|linked| linked.connection.identity());
-    keepers_of(&shared_state.own, reached, shared_state)
+    let connected = links.values().map(|linked| linked.connection.identity());
+    keepers_of(&shared_state.own, connected, shared_state)
 }
 
 /// The other members, and their applications.

@@ -37,7 +37,8 @@ struct Duplicate {
     since: Option<WallTime>,
 }
 
-/// Replicas that run twice, among the applications that a member owns or keeps backups of.
+/// Replicas that run twice, among the applications that a member owns or keeps backups of. The mutex holds
+/// the time of the next scan and the duplicates.
 #[derive(Debug, Default)]
 pub struct DuplicateReplicas(Mutex<(BootTime, BTreeMap<Name, Duplicate>)>);
 
@@ -49,19 +50,22 @@ impl DuplicateReplicas {
     /// Scans if a scan is due, and emits an event for each newly confirmed duplicate.
     pub(super) fn scan(&self, member: &Member, home: &Home) {
         let (now, mut state) = (boot_now(), self.state());
-        let (due, known) = &mut *state;
-        if now < *due {
+        let (next_scan, duplicates) = &mut *state;
+        if now < *next_scan {
             return;
         }
-        *due = now + SCAN_INTERVAL;
+        *next_scan = now + SCAN_INTERVAL;
         let found = fenced_twice(&member.shared_state, home, now);
-        known.retain(|name, double| found.get(name) == Some(&double.copies));
+        // Forget duplicates that have ended, or whose copies have changed: those must be confirmed anew.
+        duplicates.retain(|name, duplicate| found.get(name) == Some(&duplicate.copies));
         for (name, copies) in found {
+            // `APP/SERVICE-INDEX`
             let object = format!("{}/{}-{}", name.1, name.2, name.3);
-            let double = known.entry(name).or_insert(Duplicate { copies, first_seen: now, since: None });
-            if double.since.is_none() && now.since(double.first_seen) >= CONFIRM_AFTER {
-                double.since = Some(wall_now());
-                let message = format!("may run once only, and runs {}", double.copies);
+            let duplicate =
+                duplicates.entry(name).or_insert(Duplicate { copies, first_seen: now, since: None });
+            if duplicate.since.is_none() && now.since(duplicate.first_seen) >= CONFIRM_AFTER {
+                duplicate.since = Some(wall_now());
+                let message = format!("may run once only, and runs {}", duplicate.copies);
                 let (kind, reason, object_kind) = (EventType::Warning, "RunsTwice", "Replica");
                 member.events.record(NewEvent { kind, reason, object_kind, object, message });
             }
@@ -71,18 +75,21 @@ impl DuplicateReplicas {
     /// The condition of an application, while a replica of it runs twice.
     pub(super) fn condition(&self, namespace: &Namespace, app: &AppName) -> Option<Condition> {
         let state = self.state();
-        let of_app = state
+        let confirmed = state
             .1
             .iter()
-            .filter(|(name, double)| (&name.0, &name.1) == (namespace, app) && double.since.is_some());
-        let (since, messages): (Vec<_>, Vec<_>) = of_app
-            .map(|(name, double)| (double.since, format!("{}-{} runs {}", name.2, name.3, double.copies)))
+            .filter(|(name, duplicate)| (&name.0, &name.1) == (namespace, app) && duplicate.since.is_some());
+        let (since, messages): (Vec<_>, Vec<_>) = confirmed
+            .map(|(name, duplicate)| {
+                (duplicate.since, format!("{}-{} runs {}", name.2, name.3, duplicate.copies))
+            })
             .unzip();
         Some(Condition {
             kind: "RunsTwice".into(),
             status: ConditionStatus::True,
             reason: "TwoCopies".into(),
             message: messages.join("; "),
+            // Returns `None` if the application has no confirmed duplicate.
             last_transition_time: since.into_iter().flatten().min()?,
         })
     }
@@ -113,27 +120,30 @@ fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
     app.spec.services.iter().filter(|s| s.spec.partition == PartitionPolicy::Fence).map(|s| &s.name)
 }
 
+/// Returns the `fence` replicas that have more than one ready copy, each with a description of its copies.
 fn fenced_twice(shared_state: &SharedState, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
-    let own: BTreeMap<_, _> = home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
+    let owned: BTreeMap<_, _> =
+        home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
     // A hub has views of all nodes, so it also checks applications whose home is an agent.
-    let kept: BTreeMap<_, _> =
-        home.backups().filter(|(_, copy)| copy.adoption.fenced && shared_state.own.is_hub()).collect();
-    if own.is_empty() && kept.is_empty() {
+    let backups: BTreeMap<_, _> =
+        home.backups().filter(|(_, backup)| backup.adoption.fenced && shared_state.own.is_hub()).collect();
+    if owned.is_empty() && backups.is_empty() {
         return BTreeMap::new();
     }
     let is_fenced = |uid, service: &ServiceName| {
-        let copy = kept.get(&uid).and_then(|copy| copy.app(uid));
-        own.get(&uid)
+        let backup = backups.get(&uid).and_then(|backup| backup.app(uid));
+        owned
+            .get(&uid)
             .copied()
-            .or(copy.as_ref())
+            .or(backup.as_ref())
             .is_some_and(|app| fenced_services(app).any(|name| name == service))
     };
     let own_view = shared_state.own_view(now);
     shared_state.with_views(|views| {
-        let is_heard = |view: &&View| shared_state.liveness(view.identity.id) == Some(Liveness::Alive);
+        let is_alive = |view: &&View| shared_state.liveness(view.identity.id) == Some(Liveness::Alive);
         let mut running: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for view in
-            views.iter().filter(is_heard).chain([&own_view]).filter(|view| !has_tracking_failure(view))
+            views.iter().filter(is_alive).chain([&own_view]).filter(|view| !has_tracking_failure(view))
         {
             for fact in view
                 .replicas()

@@ -116,7 +116,8 @@ pub trait Fleet: Send + Sync + 'static {
     async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError>;
     /// The last versions of an application, oldest first.
     async fn history(&self, namespace: Namespace, name: AppName) -> Result<List<RevisionView>, ApiError>;
-    /// Replaces the copies of an application, or of one service, within their budget.
+    /// Replaces the copies of an application, or of one service, no faster than their disruption budget
+    /// allows.
     async fn restart(
         &self,
         namespace: Namespace,
@@ -132,15 +133,15 @@ pub trait Fleet: Send + Sync + 'static {
         &self,
         cluster: ClusterName,
         node: NodeName,
-        upkeep: Maintenance,
+        maintenance: Maintenance,
     ) -> Result<(), ApiError>;
     /// Drains a cluster, or lets it accept replicas again.
     async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError>;
     /// Accepts an operator's assertion that nothing runs in a cluster any more. Returns the number of this
     /// home's replicas that may now start elsewhere.
     async fn cluster_lost(&self, cluster: ClusterName) -> Result<u64, ApiError>;
-    /// Accepts an operator's assertion that the nodes missed by a cluster's lead, or a cluster missed by this
-    /// home, are gone.
+    /// Accepts an operator's assertion that missing nodes of a cluster, or the missing cluster itself, are
+    /// gone.
     async fn release_brake(&self, cluster: ClusterName) -> Result<BrakeView, ApiError>;
     /// Plans at most `moves` moves of a cluster's copies to better nodes, and starts them if `apply` is set.
     async fn rebalance(
@@ -167,7 +168,7 @@ pub trait Fleet: Send + Sync + 'static {
     async fn decisions(&self, filter: Filter) -> Result<List<DecisionView>, ApiError>;
     /// Actors of all members, or of one node.
     async fn actors(&self, filter: Filter) -> Result<List<ActorView>, ApiError>;
-    /// Models, and the gates of clusters.
+    /// Lists forecast models, and each cluster's gate, which decides whether their forecasts are used.
     async fn models(&self, filter: Filter) -> Result<List<ModelView>, ApiError>;
     /// Lists the placements that leads would have chosen for pods that other schedulers place.
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError>;
@@ -175,7 +176,7 @@ pub trait Fleet: Send + Sync + 'static {
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError>;
     /// Reads a log from a mark on. Returns a line with the next mark, then the bytes.
     async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError>;
-    /// A step of a command in a replica.
+    /// Runs one step of a command in a replica.
     async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError>;
     /// Declares a cluster lost and removes its nodes; refused while any of them answers. Returns a warning
     /// for each member that may still list them.
@@ -204,7 +205,7 @@ pub trait Fleet: Send + Sync + 'static {
     async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError>;
     /// Runs the health checks of members.
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError>;
-    /// A fault of a member's process or network. Only where faults are enabled.
+    /// Injects a fault into a member's process or network. Only where faults are enabled.
     async fn fault(&self, member: String, fault: FaultSpec) -> Result<(), ApiError>;
     /// Stops a drained node permanently; it must have no copies left. Removing the node is a separate
     /// request.

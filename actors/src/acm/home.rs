@@ -36,6 +36,7 @@ fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> 
     home_config.remembers_clusters = member.shared_state.own.is_hub();
     Arc::new(move || {
         let path = path.clone();
+        // Revisions start from the wall clock, so that they exceed those of earlier lives.
         let home_config = HomeConfig { first_revision: wall_now().0 << 16, ..home_config.clone() };
         async move {
             let opened = tokio::task::spawn_blocking(move || Journal::open(&path, WRITER))
@@ -97,12 +98,13 @@ impl Effects<Home> for HomeEffects {
             HomeOutput::Decided(decision) => {
                 self.member.decisions.append(&decision);
             }
-            HomeOutput::Note(note) => self.member.events.record(self.note(note)),
+            HomeOutput::Note(note) => self.member.events.record(self.event_of(note)),
             HomeOutput::Journal(_) | HomeOutput::Send { .. } => {}
         }
     }
 
     fn observe(&self, home: &Home) {
+        // The home has recovered, which is one condition of the member's readiness.
         self.member.readiness.met("home");
         self.publish_apps(home);
         self.member.duplicates.scan(&self.member, home);
@@ -110,7 +112,8 @@ impl Effects<Home> for HomeEffects {
 }
 
 impl HomeEffects {
-    fn note(&self, note: HomeNote) -> NewEvent {
+    /// Converts a note of the home to an event for users.
+    fn event_of(&self, note: HomeNote) -> NewEvent {
         use EventType::{Normal, Warning};
         let replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| NewEvent {
             kind,
@@ -128,7 +131,7 @@ impl HomeEffects {
         };
         match note {
             HomeNote::Applied(uid, name, generation) => {
-                app("Applied", name.to_string(), format!("specification {generation} of app {uid} was taken"))
+                app("Applied", name.to_string(), format!("specification {generation} of app {uid} was accepted"))
             }
             HomeNote::Removed(_, namespace, name) => app(
                 "Removed",
@@ -137,14 +140,14 @@ impl HomeEffects {
             ),
             HomeNote::Stalled(id, generation, waited) => {
                 let message = format!(
-                    "its copy of generation {generation} has not been ready for {} s: the change goes no further until it is; \
-                     `codeco logs` shows what it writes, `codeco rollback` restores the version before",
+                    "its copy of generation {generation} has not been ready for {} s: the rollout is paused until it is; \
+                     `codeco logs` shows its output, `codeco rollback` restores the previous version",
                     waited.0 / 1_000_000
                 );
                 replica(Warning, "RolloutStalled", &id, message)
             }
             HomeNote::Finished(id) => {
-                replica(Normal, "Finished", &id, "it has done its work, and is not run again".into())
+                replica(Normal, "Finished", &id, "it has finished and will not run again".into())
             }
             HomeNote::Accepted(id, cluster, node) => {
                 replica(Normal, "Accepted", &id, format!("cluster {cluster} runs it on node {node}"))
@@ -152,17 +155,18 @@ impl HomeEffects {
             HomeNote::HandedBack(id, cluster, why) => {
                 replica(Normal, "HandedBack", &id, format!("cluster {cluster} gave it back: {why}"))
             }
+            // The flag is true if the lost cluster has surely stopped its copy.
             HomeNote::ClusterLost(id, cluster, true) => replica(
                 Warning,
                 "ClusterLost",
                 &id,
-                format!("cluster {cluster} is not heard, and has stopped it: it may start elsewhere"),
+                format!("cluster {cluster} is not heard, and has stopped it: the replica may start elsewhere"),
             ),
             HomeNote::ClusterLost(id, cluster, false) => replica(
                 Warning,
                 "ClusterLost",
                 &id,
-                format!("cluster {cluster} is not heard, and may run it: a second copy may start elsewhere"),
+                format!("cluster {cluster} is not heard, and may still run it: a second copy may start elsewhere"),
             ),
             HomeNote::Reconciled(id, kept, dropped) => replica(
                 Normal,
@@ -170,15 +174,15 @@ impl HomeEffects {
                 &id,
                 format!("of two copies the one in {kept} stays; the one in {dropped} is stopped"),
             ),
-            HomeNote::AdoptedApp(uid, name, before) => NewEvent {
+            HomeNote::AdoptedApp(uid, name, previous_epoch) => NewEvent {
                 kind: Warning,
                 reason: "AppAdopted",
                 object_kind: "App",
                 object: name.to_string(),
                 message: format!(
-                    "its home {} has been silent for adoptAfter: this member speaks for app {uid} from now on; what runs is \
+                    "its home {} has been silent for adoptAfter: this member is the home of app {uid} from now on; running copies are \
                      left alone",
-                    before.owner
+                    previous_epoch.owner
                 ),
             },
             HomeNote::NotAdopted(uid, name) => NewEvent {
@@ -187,7 +191,7 @@ impl HomeEffects {
                 object_kind: "App",
                 object: name.to_string(),
                 message: format!(
-                    "its home has been silent for adoptAfter, but a service of app {uid} is fenced: nobody else may speak \
+                    "its home has been silent for adoptAfter, but a service of app {uid} has the policy fence: no other member may act \
                      for it, and it stays as it is until its home is back, or `codeco take-over`"
                 ),
             },
@@ -197,8 +201,8 @@ impl HomeEffects {
                 object_kind: "App",
                 object: name.to_string(),
                 message: format!(
-                    "every cluster has given back its replicas of app {uid}, but members that could adopt it have yet to hear \
-                     of its deletion: {}; those that are gone for good: `codeco node forget`",
+                    "every cluster has given back its replicas of app {uid}, but members that could adopt it have yet to learn \
+                     of its deletion: {}; if they are gone for good, run `codeco node forget`",
                     members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
                 ),
             },
@@ -220,14 +224,14 @@ impl HomeEffects {
             }
             HomeNote::CaughtUp(uid, name) => {
                 let message = format!(
-                    "the journal was older than what others know of app {uid}, as after a restore: theirs counts"
+                    "the journal was older than other members' state of app {uid}, as after a restore: their state is used"
                 );
                 NewEvent { kind: Warning, ..app("JournalBehind", name.to_string(), message) }
             }
-            HomeNote::TookOver(uid, name, before) => {
+            HomeNote::TookOver(uid, name, previous_epoch) => {
                 let message = format!(
-                    "by an operator's word this hub speaks for app {uid} in place of {}",
-                    before.owner
+                    "by an operator's word this hub is the home of app {uid} in place of {}",
+                    previous_epoch.owner
                 );
                 NewEvent { kind: Warning, ..app("AppTakenOver", name.to_string(), message) }
             }
@@ -238,7 +242,7 @@ impl HomeEffects {
                 object: self.member.name.clone(),
                 message: format!(
                     "{} of {} clusters are silent at once, so this home may be the one that is cut off: none counts as \
-                     lost until enough are heard again, or an operator says `codeco brake release CLUSTER`",
+                     lost until enough are heard again, or an operator runs `codeco brake release CLUSTER`",
                     missing.silent, missing.total
                 ),
             },
@@ -247,7 +251,7 @@ impl HomeEffects {
                 reason: "BrakeReleased",
                 object_kind: "Home",
                 object: self.member.name.clone(),
-                message: "enough clusters are heard again: what is still silent counts as lost in its time"
+                message: "enough clusters are heard again: those that are still silent will count as lost after the usual time"
                     .into(),
             },
             HomeNote::Unplaceable(id, why) => {

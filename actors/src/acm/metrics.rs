@@ -111,7 +111,7 @@ fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
     let ready = |app: &App| {
         let wanted = app.replicas.iter().filter(|((service, index), _)| app.wants(service, *index));
         let runs = wanted.filter(|(_, replica)| {
-            replica.mandate.as_ref().is_some_and(|mandate| mandate.run == Some(RunPhase::Ready))
+            replica.mandate.as_ref().is_some_and(|mandate| mandate.phase == Some(RunPhase::Ready))
         });
         u32::try_from(runs.count()).unwrap_or(u32::MAX)
     };

@@ -26,9 +26,9 @@ pub fn serve_api(
     tokens: Arc<ApiTokens>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(JoinHandle<()>, Arc<Refusals>), rustls::Error> {
-    let (refusals, refused) = Refusals::new();
+    let (refusals, reports) = Refusals::new();
     let refusals = Arc::new(refusals);
-    tokio::spawn(report_api_refusals(refused, Arc::clone(&refusals), Arc::clone(member)));
+    tokio::spawn(report_api_refusals(reports, Arc::clone(&refusals), Arc::clone(member)));
     let name =
         member.shared_state.own.cluster().map_or(member.name.clone(), |c| format!("{c}/{}", member.name));
     let server =
@@ -55,26 +55,26 @@ pub fn refusals_metric(refusals: &Refusals) -> Metric {
 
 /// Emits an event for each new refusal. Repeats within a minute only increase the event's count.
 async fn report_api_refusals(
-    mut refused: mpsc::Receiver<RefusalReport>,
+    mut reports: mpsc::Receiver<RefusalReport>,
     refusals: Arc<Refusals>,
     member: Arc<Member>,
 ) {
     let emit = |refusal: RefusalReport, times: u64| {
-        let who = refusal.name.as_deref().map_or(String::new(), |name| format!(" as {name}"));
-        let note = NewEvent {
+        let token_suffix = refusal.name.as_deref().map_or(String::new(), |name| format!(" as {name}"));
+        let event = NewEvent {
             kind: EventType::Warning,
             reason: "RequestRefused",
             object_kind: "Peer",
             object: refusal.peer.to_string(),
-            message: format!("{}{who}: {}", refusal.reason.as_str(), refusal.route),
+            message: format!("{}{token_suffix}: {}", refusal.reason.as_str(), refusal.route),
         };
-        member.events.record_times(note, times);
+        member.events.record_times(event, times);
     };
     let mut ticker = tokio::time::interval(Duration::from_secs(1));
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
         tokio::select! {
-            refusal = refused.recv() => match refusal {
+            refusal = reports.recv() => match refusal {
                 Some(refusal) => {
                     let times = refusal.unreported + 1;
                     emit(refusal, times);

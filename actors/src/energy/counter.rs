@@ -19,6 +19,7 @@ pub(super) fn increase(kind: CounterKind, last: MicroJoules, now: MicroJoules) -
         (Some(grown), _) => Some(grown),
         // The source restarted. Energy counted between the last reading and the restart is lost.
         (None, CounterKind::FromZero) => Some(now),
+        // The register wrapped: count up to its maximum, then from zero.
         (None, CounterKind::Register(largest)) => Some(largest?.checked_sub(last)?.saturating_add(now)),
     }
 }
@@ -28,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counter_that_goes_back_was_started_again_or_has_wrapped() {
+    fn counter_decrease_means_a_restart_or_a_wrap_around() {
         let grown =
             |kind, last, now| increase(kind, MicroJoules(last), MicroJoules(now)).map(|energy| energy.0);
         assert_eq!(grown(CounterKind::FromZero, 100, 130), Some(30));

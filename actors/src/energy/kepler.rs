@@ -53,7 +53,7 @@ pub enum KeplerError {
     },
     /// The response has no energy metric for the node.
     #[error(
-        "the answer has neither {NODE} nor, as of Kepler before 0.10, kepler_node_package_joules_total: is it Kepler's, \
+        "the answer has neither {NODE} nor, for Kepler before 0.10, kepler_node_package_joules_total: is it Kepler's, \
          and can it read the node's energy?"
     )]
     NoEnergy,
@@ -81,6 +81,7 @@ pub fn read_kepler(
     largest: impl Fn(&str) -> Option<MicroJoules>,
 ) -> Result<Exposition, KeplerError> {
     let mut found = Exposition::default();
+    // Keys of both maps: the zone type, then a name that is unique within the pod or node.
     let mut pods: BTreeMap<PodName, BTreeMap<(String, String), MicroJoules>> = BTreeMap::new();
     let mut zones: BTreeMap<(String, String), Zone> = BTreeMap::new();
     let mut bytes = Vec::new();
@@ -90,11 +91,11 @@ pub fn read_kepler(
         if read == 0 {
             break;
         }
-        let problem = |problem: String| KeplerError::Line { line, problem };
+        let line_error = |line_error: String| KeplerError::Line { line, problem: line_error };
         if read as u64 == LINE_MAX {
-            return Err(problem(format!("longer than {LINE_MAX} bytes")));
+            return Err(line_error(format!("longer than {LINE_MAX} bytes")));
         }
-        let Some(sample) = Sample::read(&bytes).map_err(problem)? else { continue };
+        let Some(sample) = Sample::read(&bytes).map_err(line_error)? else { continue };
         match sample.name {
             NODE => {
                 let (zone, path) = (sample.label("zone"), sample.label("path"));
@@ -105,8 +106,10 @@ pub fn read_kepler(
             }
             POD | LEGACY_CONTAINER => {
                 found.has_pods = true;
-                let space = if sample.name == POD { "pod_namespace" } else { "container_namespace" };
-                let pod = PodName { namespace: sample.label(space), name: sample.label("pod_name") };
+                let namespace_label =
+                    if sample.name == POD { "pod_namespace" } else { "container_namespace" };
+                let pod =
+                    PodName { namespace: sample.label(namespace_label), name: sample.label("pod_name") };
                 // Kepler before 0.10 also attributes a share of the node's idle power to each container.
                 if sample.label("mode") == "idle" || !wanted(&pod) {
                     continue;
@@ -114,10 +117,10 @@ pub fn read_kepler(
                 let (zone, container) = (sample.label("zone"), sample.label("container_id"));
                 let counters = pods.entry(pod).or_default();
                 // A pod that has just ended may be listed twice, with different `state` labels.
-                let known = counters.entry((zone_type(&zone), zone + &container)).or_default();
-                *known = sample.value.max(*known);
+                let highest = counters.entry((zone_type(&zone), zone + &container)).or_default();
+                *highest = sample.value.max(*highest);
                 if counters.len() > COUNTERS_MAX {
-                    return Err(problem(format!("more than {COUNTERS_MAX} counters of one pod")));
+                    return Err(line_error(format!("more than {COUNTERS_MAX} counters of one pod")));
                 }
             }
             _ => {
@@ -130,35 +133,38 @@ pub fn read_kepler(
             }
         }
         if zones.len() > COUNTERS_MAX {
-            return Err(problem(format!("more than {COUNTERS_MAX} zones of the node")));
+            return Err(line_error(format!("more than {COUNTERS_MAX} zones of the node")));
         }
     }
     if zones.is_empty() {
         return Err(KeplerError::NoEnergy);
     }
-    let whole = zones.keys().any(|(part, _)| part == "psys");
-    let counts = |part: &str| match part {
+    // Zones overlap: use `psys` alone if it is present, else the top-level zones. `core` and `uncore` never
+    // count.
+    let has_psys = zones.keys().any(|(part, _)| part == "psys");
+    let is_included = |part: &str| match part {
         "psys" => true,
         // Container counters before 0.10 have no zone.
-        "package" | "dram" | "other" | "gpu" => !whole,
+        "package" | "dram" | "other" | "gpu" => !has_psys,
         other => other.is_empty(),
     };
-    found.zones = zones.into_iter().filter(|((part, _), _)| counts(part)).map(|(_, zone)| zone).collect();
-    let counted = |counters: BTreeMap<(String, String), MicroJoules>| {
+    found.zones =
+        zones.into_iter().filter(|((part, _), _)| is_included(part)).map(|(_, zone)| zone).collect();
+    let included_counters = |counters: BTreeMap<(String, String), MicroJoules>| {
         counters
             .into_iter()
-            .filter(|((part, _), _)| counts(part))
+            .filter(|((part, _), _)| is_included(part))
             .map(|((_, key), value)| (key, value))
             .collect()
     };
-    found.pods = pods.into_iter().map(|(pod, counters)| (pod, counted(counters))).collect();
+    found.pods = pods.into_iter().map(|(pod, counters)| (pod, included_counters(counters))).collect();
     Ok(found)
 }
 
 /// Returns the zone's name without its socket number: `package-1` becomes `package`.
 fn zone_type(zone: &str) -> String {
-    let number = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
-    let name = zone.rsplit_once('-').filter(|(_, end)| number(end)).map_or(zone, |(name, _)| name);
+    let is_number = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_digit());
+    let name = zone.rsplit_once('-').filter(|(_, end)| is_number(end)).map_or(zone, |(name, _)| name);
     name.to_lowercase()
 }
 
@@ -172,12 +178,12 @@ struct Sample<'a> {
 impl<'a> Sample<'a> {
     /// Parses a line. Returns `None` for comments and unrelated metrics.
     fn read(line: &'a [u8]) -> Result<Option<Self>, String> {
-        let ours = |line: &[u8]| {
+        let is_relevant = |line: &[u8]| {
             line.starts_with(b"kepler_node_")
                 || line.starts_with(b"kepler_pod_")
                 || line.starts_with(b"kepler_container_")
         };
-        if !ours(line) {
+        if !is_relevant(line) {
             return Ok(None);
         }
         let line = std::str::from_utf8(line).map_err(|_| "not UTF-8".to_owned())?.trim();
@@ -213,7 +219,7 @@ impl<'a> Sample<'a> {
     fn label(&self, name: &str) -> String {
         self.labels
             .iter()
-            .find(|(known, _)| *known == name)
+            .find(|(label_name, _)| *label_name == name)
             .map(|(_, value)| value.clone())
             .unwrap_or_default()
     }
@@ -223,9 +229,9 @@ impl<'a> Sample<'a> {
 fn quoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut characters = text.char_indices();
-    while let Some((at, character)) = characters.next() {
+    while let Some((index, character)) = characters.next() {
         match character {
-            '"' => return Some((value, &text[at + 1..])),
+            '"' => return Some((value, &text[index + 1..])),
             '\\' => value.push(match characters.next()?.1 {
                 'n' => '\n',
                 other => other,
@@ -258,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_of_todays_kepler_is_read_and_parts_are_not_counted_twice() {
+    fn current_format_is_parsed_without_counting_zones_twice() {
         let found = read(
             r#"# HELP kepler_node_cpu_joules_total Energy consumption of cpu at node level in joules
 # TYPE kepler_node_cpu_joules_total counter
@@ -284,7 +290,7 @@ kepler_pod_cpu_joules_total{node_name="n",pod_id="2",pod_name="dns",pod_namespac
     }
 
     #[test]
-    fn zone_of_the_whole_platform_stands_for_its_parts() {
+    fn psys_zone_replaces_the_zones_it_covers() {
         let found = read(
             "kepler_node_cpu_joules_total{zone=\"package-0\",path=\"a\"} 5\nkepler_node_cpu_joules_total{zone=\"psys\",path=\"b\"} 9\n",
         );
@@ -292,7 +298,7 @@ kepler_pod_cpu_joules_total{node_name="n",pod_id="2",pod_name="dns",pod_namespac
     }
 
     #[test]
-    fn answer_of_kepler_before_its_tenth_release_means_the_same() {
+    fn legacy_format_is_parsed_too() {
         let found = read(
             r#"kepler_node_package_joules_total{instance="n",mode="dynamic",package="0",source="rapl"} 10
 kepler_node_package_joules_total{instance="n",mode="idle",package="0",source="rapl"} 20
@@ -311,8 +317,8 @@ kepler_container_joules_total{container_id="b",container_name="d",container_name
     }
 
     #[test]
-    fn answer_that_is_not_keplers_is_refused_whole_with_the_line_and_what_was_expected() {
-        for (text, said) in [
+    fn malformed_responses_are_rejected_with_a_precise_error() {
+        for (text, expected) in [
             ("", "neither kepler_node_cpu_joules_total nor"),
             ("<html>Not found</html>\n", "is it Kepler's"),
             (
@@ -326,7 +332,7 @@ kepler_container_joules_total{container_id="b",container_name="d",container_name
             (&format!("kepler_pod_{}", "x".repeat(100_000)), "longer than 16384 bytes"),
         ] {
             let error = read(text).unwrap_err();
-            assert!(error.contains(said), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
         let many: String =
             (0..200).map(|n| format!("kepler_node_cpu_joules_total{{zone=\"package-{n}\"}} 1\n")).collect();

@@ -94,13 +94,14 @@ pub struct AppAccount {
     last_reading: u64,
 }
 
+/// A tracked pod: its application, and the last value of each of its counters.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 struct Pod {
     app: AppUid,
     name: (String, String),
     counts: BTreeMap<String, MicroJoules>,
     /// Number of readings since the pod ended.
-    ended: u32,
+    readings_since_end: u32,
 }
 
 /// Accumulates readings into energy totals for the node and its applications.
@@ -109,7 +110,7 @@ pub struct Meter {
     /// Id of the boot to which the stored times and register values belong.
     boot: String,
     source: Option<EnergySource>,
-    at: Option<BootTime>,
+    last_read_at: Option<BootTime>,
     zones: BTreeMap<String, MicroJoules>,
     pods: BTreeMap<PodName, Pod>,
     readings: u64,
@@ -131,7 +132,7 @@ impl Meter {
         if self.boot != boot {
             // After a reboot every counter has restarted, and the registers' final values are unknown.
             boot.clone_into(&mut self.boot);
-            self.at = None;
+            self.last_read_at = None;
             self.zones.clear();
             self.pods
                 .values_mut()
@@ -150,64 +151,74 @@ impl Meter {
     /// Records a reading and returns the node's power since the previous one, if known. Ignores a reading
     /// that is not newer than the last.
     pub fn record(&mut self, reading: &Reading) -> Option<MilliWatts> {
-        if self.at.is_some_and(|at| reading.at <= at) {
+        if self.last_read_at.is_some_and(|at| reading.at <= at) {
             return None;
         }
         if self.source != Some(reading.source) {
-            (self.source, self.at) = (Some(reading.source), None);
+            (self.source, self.last_read_at) = (Some(reading.source), None);
             self.zones.clear();
         }
         self.readings += 1;
-        let before = self.at.replace(reading.at);
-        let span = before.map(|before| reading.at.since(before));
-        let (used, whole) = self.used(&reading.node, span);
+        let previous_at = self.last_read_at.replace(reading.at);
+        let span = previous_at.map(|previous_at| reading.at.since(previous_at));
+        let (used, is_complete) = self.node_energy_used(&reading.node, span);
         *self.node.entry(reading.source).or_default() += used;
         self.track_pods(reading);
         self.count_pods(reading);
         self.split_by_cpu_request(reading, used);
         self.evict_oldest();
         // Some virtual machines expose counters that never advance; zero power is not a measurement.
-        used.over(span?).filter(|power| whole && power.0 > 0)
+        used.over(span?).filter(|power| is_complete && power.0 > 0)
     }
 
     /// Returns the energy the node used since the last reading, and `true` if that figure is complete.
-    fn used(&mut self, drawn: &NodeConsumption, span: Option<Micros>) -> (MicroJoules, bool) {
-        let zones = match drawn {
+    fn node_energy_used(
+        &mut self,
+        consumption: &NodeConsumption,
+        span: Option<Micros>,
+    ) -> (MicroJoules, bool) {
+        let zones = match consumption {
             NodeConsumption::Power(power) => {
                 let span = span.unwrap_or_default();
-                let worked = span <= PAUSE_MAX;
-                self.gaps += u64::from(!worked);
-                return if worked { (power.during(span), true) } else { (MicroJoules(0), false) };
+                let was_running = span <= PAUSE_MAX;
+                self.gaps += u64::from(!was_running);
+                return if was_running { (power.during(span), true) } else { (MicroJoules(0), false) };
             }
             NodeConsumption::Counters(zones) => zones,
         };
-        let (mut used, mut whole) = (MicroJoules(0), true);
+        let (mut used, mut is_complete) = (MicroJoules(0), true);
         for zone in zones {
+            // A zone's first reading only sets the baseline.
             let Some(last) = self.zones.insert(zone.name.clone(), zone.value) else {
-                whole = false;
+                is_complete = false;
                 continue;
             };
             match increase(zone.kind, last, zone.value) {
                 Some(grown) => used += grown,
-                None => (whole, self.gaps) = (false, self.gaps + 1),
+                None => (is_complete, self.gaps) = (false, self.gaps + 1),
             }
         }
-        (used, whole && !zones.is_empty())
+        (used, is_complete && !zones.is_empty())
     }
 
     /// Tracks each pod from before its first count until after its last.
     fn track_pods(&mut self, reading: &Reading) {
-        self.pods.values_mut().for_each(|pod| pod.ended += 1);
-        for run in &reading.replicas {
-            let Some(name) = &run.pod else { continue };
+        self.pods.values_mut().for_each(|pod| pod.readings_since_end += 1);
+        for replica in &reading.replicas {
+            let Some(name) = &replica.pod else { continue };
             if let Some(pod) = self.pods.get_mut(name) {
-                pod.ended = 0;
+                pod.readings_since_end = 0;
             } else if self.pods.len() < PODS_MAX {
-                let pod = Pod { app: run.app, name: run.name.clone(), counts: BTreeMap::new(), ended: 0 };
+                let pod = Pod {
+                    app: replica.app,
+                    name: replica.name.clone(),
+                    counts: BTreeMap::new(),
+                    readings_since_end: 0,
+                };
                 self.pods.insert(name.clone(), pod);
             }
         }
-        self.pods.retain(|_, pod| pod.ended <= READINGS_AFTER_END);
+        self.pods.retain(|_, pod| pod.readings_since_end <= READINGS_AFTER_END);
     }
 
     /// Credits pod counters to their applications. A pod's counters start at zero, so its first value counts
@@ -231,23 +242,24 @@ impl Meter {
     /// Attributes the node's energy to replicas without pod counters, in proportion to their CPU requests.
     /// The share of unrequested CPU goes to no application.
     fn split_by_cpu_request(&mut self, reading: &Reading, used: MicroJoules) {
-        // Kepler's node counters are the CPU's RAPL registers.
+        // A share computed here is labelled `Rapl` even if the source is Kepler, whose node counters are the
+        // CPU's RAPL registers. Other sources keep their label.
         let source = reading.source.max(EnergySource::Rapl);
-        for run in reading.replicas.iter().filter(|run| run.pod.is_none()) {
-            let part = u128::from(used.0) * u128::from(run.cpu.0.min(reading.capacity.0));
-            let part = part.checked_div(u128::from(reading.capacity.0)).unwrap_or(0);
-            let part = MicroJoules(u64::try_from(part).unwrap_or(u64::MAX));
+        for replica in reading.replicas.iter().filter(|replica| replica.pod.is_none()) {
+            let share = u128::from(used.0) * u128::from(replica.cpu.0.min(reading.capacity.0));
+            let share = share.checked_div(u128::from(reading.capacity.0)).unwrap_or(0);
+            let share = MicroJoules(u64::try_from(share).unwrap_or(u64::MAX));
             // Zero means not measured yet, and must not be recorded as zero use.
             if used.0 > 0 {
-                self.credit(run.app, &run.name, source, part);
+                self.credit(replica.app, &replica.name, source, share);
             }
         }
     }
 
     fn credit(&mut self, app: AppUid, name: &(String, String), source: EnergySource, energy: MicroJoules) {
         let (namespace, name) = name.clone();
-        let fresh = AppAccount { namespace, name, energy: MicroJoules(0), last_reading: 0 };
-        let account = self.apps.entry((app, source)).or_insert(fresh);
+        let empty_account = AppAccount { namespace, name, energy: MicroJoules(0), last_reading: 0 };
+        let account = self.apps.entry((app, source)).or_insert(empty_account);
         account.energy += energy;
         account.last_reading = self.readings;
     }

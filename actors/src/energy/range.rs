@@ -7,7 +7,7 @@ const BINS: usize = 10;
 /// Cap on the sample count of a running mean, so that the mean keeps adapting.
 const SAMPLES_MAX: f64 = 200.0;
 /// Minimum spread of the observed loads for fitting a line.
-const SPREAD: f64 = 0.3;
+const LOAD_SPREAD_MIN: f64 = 0.3;
 /// Idle power as a share of full-load power, assumed until a line can be fitted. It is the median of
 /// published results (`codeco-bench power`).
 const IDLE_SHARE: f64 = 0.25;
@@ -35,6 +35,7 @@ struct Bin {
 #[derive(Debug, Clone, Default)]
 pub struct PowerRange {
     bins: [Bin; BINS],
+    // Idle and full-load power in watts, as last returned by `estimate`.
     published: Option<(f64, f64)>,
 }
 
@@ -54,23 +55,30 @@ impl PowerRange {
     /// Returns idle and full-load power in watts, from a line fitted to the measurements. Assumes a typical
     /// machine's idle share if the observed loads are too similar.
     fn fit(&self) -> Option<(f64, f64)> {
-        let seen = || self.bins.iter().filter(|bin| bin.count > 0.0);
-        let count = seen().map(|_| 1.0).sum::<f64>();
+        let filled_bins = || self.bins.iter().filter(|bin| bin.count > 0.0);
+        let count = filled_bins().map(|_| 1.0).sum::<f64>();
         if count == 0.0 {
             return None;
         }
-        let (load, watts) =
-            (seen().map(|b| b.load).sum::<f64>() / count, seen().map(|b| b.watts).sum::<f64>() / count);
-        let (least, most) = seen().fold((1.0_f64, 0.0_f64), |(a, b), bin| (a.min(bin.load), b.max(bin.load)));
-        if most - least >= SPREAD {
-            let square: f64 = seen().map(|bin| (bin.load - load).powi(2)).sum();
-            let slope = seen().map(|bin| (bin.load - load) * (bin.watts - watts)).sum::<f64>() / square;
-            let idle = watts - slope * load;
+        let (mean_load, mean_watts) = (
+            filled_bins().map(|b| b.load).sum::<f64>() / count,
+            filled_bins().map(|b| b.watts).sum::<f64>() / count,
+        );
+        let (load_min, load_max) =
+            filled_bins().fold((1.0_f64, 0.0_f64), |(a, b), bin| (a.min(bin.load), b.max(bin.load)));
+        if load_max - load_min >= LOAD_SPREAD_MIN {
+            // Least squares over the bins. A falling line or a negative idle power is implausible: use the
+            // fallback.
+            let sum_of_squares: f64 = filled_bins().map(|bin| (bin.load - mean_load).powi(2)).sum();
+            let slope =
+                filled_bins().map(|bin| (bin.load - mean_load) * (bin.watts - mean_watts)).sum::<f64>()
+                    / sum_of_squares;
+            let idle = mean_watts - slope * mean_load;
             if slope > 0.0 && idle >= 0.0 {
                 return Some((idle, idle + slope));
             }
         }
-        let full = watts / (IDLE_SHARE + (1.0 - IDLE_SHARE) * load);
+        let full = mean_watts / (IDLE_SHARE + (1.0 - IDLE_SHARE) * mean_load);
         Some((IDLE_SHARE * full, full))
     }
 
@@ -85,9 +93,9 @@ impl PowerRange {
         declared: Option<(MilliWatts, MilliWatts)>,
     ) -> Option<(MilliWatts, MilliWatts)> {
         let (idle, full) = self.fit()?;
-        let off = |told: f64, now: f64| (told - now).abs() > CHANGE_MIN * told;
-        let told = self.published.filter(|told| !off(told.0, idle) && !off(told.1, full));
-        let (idle, full) = *self.published.insert(told.unwrap_or((idle, full)));
+        let has_moved = |old: f64, now: f64| (old - now).abs() > CHANGE_MIN * old;
+        let still_valid = self.published.filter(|told| !has_moved(told.0, idle) && !has_moved(told.1, full));
+        let (idle, full) = *self.published.insert(still_valid.unwrap_or((idle, full)));
         let milliwatts = |watts: f64| MilliWatts((watts * 1e3).round() as u64);
         let idle_known = declared.map_or(milliwatts(idle), |(idle, _)| idle);
         Some((idle_known, idle_known + milliwatts(full - idle)))
@@ -117,20 +125,20 @@ mod tests {
     }
 
     #[test]
-    fn range_of_a_node_whose_load_never_changes_is_that_of_a_typical_one_with_its_power() {
+    fn range_at_constant_load_assumes_the_typical_idle_share() {
         let mut range = PowerRange::default();
         range.learn(0.2, watts(40));
         assert_eq!(range.estimate(None), Some((watts(25), watts(100))));
     }
 
     #[test]
-    fn range_is_told_anew_only_when_it_is_off_by_a_tenth() {
+    fn range_changes_only_when_it_is_off_by_a_tenth() {
         let mut range = PowerRange::default();
         range.learn(1.0, watts(100));
-        let told = range.estimate(None);
+        let published = range.estimate(None);
         range.learn(1.0, watts(110));
-        assert_eq!(range.estimate(None), told, "105 W are no news");
+        assert_eq!(range.estimate(None), published, "a mean of 105 W is too close");
         (0..9).for_each(|_| range.learn(1.0, watts(200)));
-        assert_ne!(range.estimate(None), told);
+        assert_ne!(range.estimate(None), published);
     }
 }

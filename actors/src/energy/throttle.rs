@@ -19,28 +19,28 @@ impl EnergyThrottle {
     /// Returns `true` if `fact` should be published now: a field other than a counter has changed, or a
     /// counter has grown by a tenth. Smaller changes wait for `PUBLISH_INTERVAL`.
     pub fn should_publish(&mut self, now: BootTime, fact: &EnergyFact) -> bool {
-        let worth = self.published.as_ref().is_none_or(|(at, told)| {
-            *told != *fact && (now.since(*at) >= PUBLISH_INTERVAL || differs_significantly(told, fact))
+        let is_due = self.published.as_ref().is_none_or(|(at, published)| {
+            *published != *fact
+                && (now.since(*at) >= PUBLISH_INTERVAL || differs_significantly(published, fact))
         });
-        if worth {
+        if is_due {
             self.published = Some((now, fact.clone()));
         }
-        worth
+        is_due
     }
 }
 
 fn differs_significantly(published: &EnergyFact, fact: &EnergyFact) -> bool {
-    let known: BTreeMap<_, _> =
+    let published_energy: BTreeMap<_, _> =
         published.apps.iter().map(|app| ((app.app, app.source), app.energy)).collect();
-    let grown = |told: MicroJoules, now: MicroJoules| now.0.saturating_sub(told.0) > told.0 / 10;
-    (published.source, &published.trouble, published.range) != (fact.source, &fact.trouble, fact.range)
+    let grew_by_a_tenth = |old: MicroJoules, now: MicroJoules| now.0.saturating_sub(old.0) > old.0 / 10;
+    (published.source, &published.problem, published.range) != (fact.source, &fact.problem, fact.range)
         || published.power.is_some() != fact.power.is_some()
         || published.apps.len() != fact.apps.len()
-        || grown(published.node, fact.node)
-        || fact
-            .apps
-            .iter()
-            .any(|app| known.get(&(app.app, app.source)).is_none_or(|told| grown(*told, app.energy)))
+        || grew_by_a_tenth(published.node, fact.node)
+        || fact.apps.iter().any(|app| {
+            published_energy.get(&(app.app, app.source)).is_none_or(|old| grew_by_a_tenth(*old, app.energy))
+        })
 }
 
 #[cfg(test)]
@@ -48,22 +48,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn news_of_counts_become_rarer_as_they_grow() {
-        let mut news = EnergyThrottle::default();
+    fn updates_become_rarer_as_counters_grow() {
+        let mut throttle = EnergyThrottle::default();
         let steady =
             |second: u64| EnergyFact { node: MicroJoules(second * 50_000_000), ..EnergyFact::default() };
-        let told = |news: &mut EnergyThrottle, seconds: std::ops::Range<u64>| {
-            seconds.step_by(30).filter(|s| news.should_publish(BootTime(s * 1_000_000), &steady(*s))).count()
+        let count_published = |throttle: &mut EnergyThrottle, seconds: std::ops::Range<u64>| {
+            seconds
+                .step_by(30)
+                .filter(|s| throttle.should_publish(BootTime(s * 1_000_000), &steady(*s)))
+                .count()
         };
-        let first_hour = told(&mut news, 0..3_600);
+        let first_hour = count_published(&mut throttle, 0..3_600);
         assert!(first_hour < 40, "{first_hour}");
-        let a_day = told(&mut news, 3_600..90_000);
+        let a_day = count_published(&mut throttle, 3_600..90_000);
         assert!(a_day <= 288, "at most every five minutes: {a_day}");
         let last = BootTime(100_000_000_000);
-        assert!(news.should_publish(last, &EnergyFact { trouble: "x".into(), ..steady(100_000) }));
+        assert!(throttle.should_publish(last, &EnergyFact { problem: "x".into(), ..steady(100_000) }));
         assert!(
-            !news.should_publish(last, &EnergyFact { trouble: "x".into(), ..steady(100_000) }),
-            "told already"
+            !throttle.should_publish(last, &EnergyFact { problem: "x".into(), ..steady(100_000) }),
+            "already published"
         );
     }
 }

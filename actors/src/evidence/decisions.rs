@@ -19,7 +19,7 @@ use crate::clock::wall_now;
 /// Maximum number of decisions in memory.
 const DECISIONS_MAX: usize = 2_000;
 /// Bytes of one segment on disk.
-const SEGMENT: u64 = 4 << 20;
+const SEGMENT_BYTES: u64 = 4 << 20;
 /// Name and version of the placement policy; changes whenever the decision logic does.
 pub const POLICY: &str = "weighted-parts/2";
 
@@ -56,6 +56,7 @@ pub fn decision_view(decision: &Decision) -> DecisionView {
             .map(|candidate| InputAge {
                 name: format!("facts of {}", candidate.name),
                 age_ms: match candidate.age.0 {
+                    // An unknown age stays `u64::MAX`.
                     u64::MAX => u64::MAX,
                     micros => micros / 1_000,
                 },
@@ -72,6 +73,7 @@ pub fn decision_view(decision: &Decision) -> DecisionView {
 }
 
 fn candidate_view(candidate: &score::Candidate, level: Level) -> Candidate {
+    // Only clusters bid, so the part `bid` is hidden in a choice of nodes.
     let parts: Vec<ScorePart> = candidate
         .parts
         .iter()
@@ -92,24 +94,27 @@ fn candidate_view(candidate: &score::Candidate, level: Level) -> Candidate {
     Candidate { name: candidate.name.clone(), total, parts, filtered_by, bid }
 }
 
+/// Derives a cluster's bid from its filter reason. Returns `None` if the cluster was not asked, or its lead
+/// is unreachable.
 fn bid_of(candidate: &score::Candidate) -> Option<Bid> {
-    let plain = |answer| Some(Bid { answer, age_ms: None, total: None });
+    let without_score = |answer| Some(Bid { answer, age_ms: None, total: None });
     match candidate.filter_reason.as_ref().map(ToString::to_string) {
         None => {
             let total = candidate.parts.iter().find(|part| part.name == "bid").map(|part| part.raw);
             Some(Bid { answer: BidAnswer::Yes, age_ms: None, total })
         }
-        Some(why) if why.starts_with("did not bid") => plain(BidAnswer::Silent),
+        Some(why) if why.starts_with("did not bid") => without_score(BidAnswer::Silent),
         Some(why) if why.starts_with("not in this round") || why.starts_with("its lead") => None,
-        Some(_) => plain(BidAnswer::No),
+        Some(_) => without_score(BidAnswer::No),
     }
 }
 
+/// Groups the excluded candidates by filter reason.
 fn filters(candidates: &[score::Candidate]) -> Vec<FilterCount> {
     let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for candidate in candidates {
-        if let Some(obstacle) = &candidate.filter_reason {
-            by_reason.entry(obstacle.to_string()).or_default().push(candidate.name.clone());
+        if let Some(filter_reason) = &candidate.filter_reason {
+            by_reason.entry(filter_reason.to_string()).or_default().push(candidate.name.clone());
         }
     }
     by_reason
@@ -132,13 +137,14 @@ fn reason(decision: &Decision, feasible: &[&score::Candidate]) -> String {
             format!("{cause}: {winner}, together with other replicas; by itself {} would be best", first.name)
         }
         (Some(winner), [first, second, ..]) => {
-            let gap = |name: &str, of: &score::Candidate| {
-                of.parts.iter().find(|part| part.name == name).map_or(0.0, |part| part.contribution)
+            // A lower score is better: find the part in which the winner gains most over the runner-up.
+            let contribution = |name: &str, candidate: &score::Candidate| {
+                candidate.parts.iter().find(|part| part.name == name).map_or(0.0, |part| part.contribution)
             };
             let widest = first
                 .parts
                 .iter()
-                .map(|part| (part.name, gap(part.name, second) - part.contribution))
+                .map(|part| (part.name, contribution(part.name, second) - part.contribution))
                 .max_by(|a, b| a.1.total_cmp(&b.1));
             match widest {
                 Some((name, gain)) if gain > 0.0 => {
@@ -176,7 +182,7 @@ impl DecisionLog {
     /// Opens the log kept at `path`.
     #[must_use]
     pub fn open(path: &Path) -> Self {
-        let (file, old) = RingFile::open::<DecisionView>(path, SEGMENT);
+        let (file, old) = RingFile::open::<DecisionView>(path, SEGMENT_BYTES);
         let skip = old.len().saturating_sub(DECISIONS_MAX);
         Self { inner: Arc::new(Mutex::new((old.into_iter().skip(skip).collect(), file))) }
     }

@@ -14,7 +14,7 @@ use crate::clock::wall_now;
 /// Maximum number of events in memory.
 const EVENTS_MAX: usize = 2_000;
 /// Bytes of one segment on disk.
-const SEGMENT: u64 = 1 << 20;
+const SEGMENT_BYTES: u64 = 1 << 20;
 /// An identical event within this interval is counted as a repeat.
 const REPEAT_MS: u64 = 60_000;
 
@@ -60,6 +60,7 @@ impl Events {
         self.by_number.insert(self.next, (digest, event));
         self.newest.insert(digest, self.next);
         self.next += 1;
+        // Evict the oldest event, and its index entry unless a newer event has the same digest.
         if self.by_number.len() > EVENTS_MAX
             && let Some((number, (digest, _))) = self.by_number.pop_first()
             && self.newest.get(&digest) == Some(&number)
@@ -83,7 +84,7 @@ impl EventLog {
     /// Opens the log of `member`, kept at `path`.
     #[must_use]
     pub fn open(member: &str, path: &Path) -> Self {
-        let (file, old) = RingFile::open::<EventView>(path, SEGMENT);
+        let (file, old) = RingFile::open::<EventView>(path, SEGMENT_BYTES);
         let mut events = Events::default();
         for event in old {
             let digest = digest(&event.reason, &event.object, &event.message);
@@ -98,55 +99,55 @@ impl EventLog {
     }
 
     /// Records an event.
-    pub fn record(&self, note: NewEvent) {
-        self.record_at(wall_now(), note, 1);
+    pub fn record(&self, event: NewEvent) {
+        self.record_at(wall_now(), event, 1);
     }
 
     /// Records an event that happened `times` times.
-    pub fn record_times(&self, note: NewEvent, times: u64) {
-        self.record_at(wall_now(), note, times);
+    pub fn record_times(&self, event: NewEvent, times: u64) {
+        self.record_at(wall_now(), event, times);
     }
 
-    fn record_at(&self, now: WallTime, note: NewEvent, times: u64) {
-        let object = EventObject { kind: note.object_kind.to_owned(), name: note.object };
-        let digest = digest(note.reason, &object, &note.message);
+    fn record_at(&self, now: WallTime, new_event: NewEvent, times: u64) {
+        let object = EventObject { kind: new_event.object_kind.to_owned(), name: new_event.object };
+        let digest = digest(new_event.reason, &object, &new_event.message);
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let repeats = inner.events.newest(digest).is_some_and(|event| {
-            event.reason == note.reason
+        let is_repeat = inner.events.newest(digest).is_some_and(|event| {
+            event.reason == new_event.reason
                 && event.object == object
-                && event.message == note.message
+                && event.message == new_event.message
                 && now.0.saturating_sub(event.at.0) < REPEAT_MS
         });
-        let repeated = if repeats { inner.events.take(digest) } else { None };
-        let before = repeated.as_ref().map_or(0, |event| event.count);
+        let repeated = if is_repeat { inner.events.take(digest) } else { None };
+        let count_before = repeated.as_ref().map_or(0, |event| event.count);
         let event = if let Some(mut event) = repeated {
             event.count += times;
             event.at = now;
             event
         } else {
             // Log only the first occurrence; repeats just increase the count.
-            match note.kind {
+            match new_event.kind {
                 EventType::Normal => {
-                    tracing::info!(reason = note.reason, object = %object, "{}", note.message);
+                    tracing::info!(reason = new_event.reason, object = %object, "{}", new_event.message);
                 }
                 EventType::Warning => {
-                    tracing::warn!(reason = note.reason, object = %object, "{}", note.message);
+                    tracing::warn!(reason = new_event.reason, object = %object, "{}", new_event.message);
                 }
             }
             EventView {
                 at: now,
-                kind: note.kind,
-                reason: note.reason.to_owned(),
+                kind: new_event.kind,
+                reason: new_event.reason.to_owned(),
                 object,
                 member: self.member.to_string(),
-                message: note.message,
+                message: new_event.message,
                 count: times,
                 first_at: now,
             }
         };
         // Write only when the count reaches the next power of two, so a flood of repeats causes few disk
         // writes.
-        if before == 0 || before.ilog2() != event.count.ilog2() {
+        if count_before == 0 || count_before.ilog2() != event.count.ilog2() {
             inner.file.push(&event);
         }
         inner.events.push(digest, event);
@@ -180,7 +181,7 @@ fn has_same_content(one: &EventView, other: &EventView) -> bool {
 mod tests {
     use super::*;
 
-    fn note(message: &str) -> NewEvent {
+    fn new_event(message: &str) -> NewEvent {
         NewEvent {
             kind: EventType::Warning,
             reason: "ActorFailed",
@@ -195,31 +196,31 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("events.jsonl");
         let log = EventLog::open("n1", &path);
-        log.record_at(WallTime(1_000), note("a"), 1);
-        log.record_at(WallTime(2_000), note("b"), 1);
-        log.record_at(WallTime(3_000), note("a"), 1);
-        log.record_at(WallTime(3_000 + REPEAT_MS), note("a"), 1);
+        log.record_at(WallTime(1_000), new_event("a"), 1);
+        log.record_at(WallTime(2_000), new_event("b"), 1);
+        log.record_at(WallTime(3_000), new_event("a"), 1);
+        log.record_at(WallTime(3_000 + REPEAT_MS), new_event("a"), 1);
         let seen = |log: &EventLog| -> Vec<(String, u64)> {
             log.list().into_iter().map(|event| (event.message, event.count)).collect()
         };
         let expected = [("b".to_owned(), 1), ("a".to_owned(), 2), ("a".to_owned(), 1)];
         assert_eq!(seen(&log), expected);
-        let mut again = seen(&EventLog::open("n1", &path));
-        again.sort();
+        let mut reopened = seen(&EventLog::open("n1", &path));
+        reopened.sort();
         let mut expected = expected.to_vec();
         expected.sort();
-        assert_eq!(again, expected);
+        assert_eq!(reopened, expected);
     }
 
     #[test]
-    fn oldest_event_is_forgotten_and_begins_anew_when_it_comes_again() {
+    fn evicted_event_starts_a_new_count_when_it_recurs() {
         let folder = tempfile::tempdir().unwrap();
         let log = EventLog::open("n1", &folder.path().join("events.jsonl"));
         for number in 0..=EVENTS_MAX {
-            log.record_at(WallTime(1), note(&number.to_string()), 1);
+            log.record_at(WallTime(1), new_event(&number.to_string()), 1);
         }
         for again in ["0", "2"] {
-            log.record_at(WallTime(2), note(again), 1);
+            log.record_at(WallTime(2), new_event(again), 1);
         }
         let list = log.list();
         assert_eq!(list.len(), EVENTS_MAX);

@@ -28,8 +28,8 @@ impl RingFile {
     #[must_use]
     pub fn open<T: DeserializeOwned>(path: &Path, segment_max: u64) -> (Self, Vec<T>) {
         let mut items = Vec::new();
-        for segment in [older(path), path.to_owned()] {
-            read(&segment, &mut items);
+        for segment in [older_segment(path), path.to_owned()] {
+            read_segment(&segment, &mut items);
         }
         let file = OpenOptions::new().create(true).append(true).open(path).ok();
         let len = file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |metadata| metadata.len());
@@ -53,18 +53,18 @@ impl RingFile {
     }
 
     fn rotate(&mut self) {
-        if std::fs::rename(&self.path, older(&self.path)).is_ok() {
+        if std::fs::rename(&self.path, older_segment(&self.path)).is_ok() {
             self.file = File::create(&self.path).ok();
             self.len = 0;
         }
     }
 }
 
-fn older(path: &Path) -> PathBuf {
+fn older_segment(path: &Path) -> PathBuf {
     path.with_extension("old")
 }
 
-fn read<T: DeserializeOwned>(path: &Path, items: &mut Vec<T>) {
+fn read_segment<T: DeserializeOwned>(path: &Path, items: &mut Vec<T>) {
     let Ok(file) = File::open(path) else { return };
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();

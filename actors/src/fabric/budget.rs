@@ -10,7 +10,7 @@ pub(super) struct Budget {
     per_second: u64,
     depth: u64,
     left: u64,
-    at: BootTime,
+    filled_at: BootTime,
     /// Total number of refusals.
     refused: u64,
 }
@@ -18,14 +18,16 @@ pub(super) struct Budget {
 impl Budget {
     /// Creates a full bucket.
     pub(super) fn new(per_second: u64, depth: u64, now: BootTime) -> Self {
-        Self { per_second, depth, left: depth, at: now, refused: 0 }
+        Self { per_second, depth, left: depth, filled_at: now, refused: 0 }
     }
 
     fn fill(&mut self, now: BootTime) {
-        let gained = now.since(self.at).0.saturating_mul(self.per_second) / 1_000_000;
+        let gained = now.since(self.filled_at).0.saturating_mul(self.per_second) / 1_000_000;
+        // Keep the old time until a whole token is gained, so that frequent calls do not round every gain to
+        // zero.
         if gained > 0 {
             self.left = self.left.saturating_add(gained).min(self.depth);
-            self.at = now;
+            self.filled_at = now;
         }
     }
 
@@ -53,9 +55,10 @@ impl Budget {
         if self.try_consume(now, amount) {
             return None;
         }
-        let lacks = amount.saturating_sub(self.left);
+        let deficit = amount.saturating_sub(self.left);
         self.left = 0;
-        Some(Micros((lacks.saturating_mul(1_000_000) / self.per_second.max(1)).min(5_000_000)))
+        // The delay is capped at five seconds.
+        Some(Micros((deficit.saturating_mul(1_000_000) / self.per_second.max(1)).min(5_000_000)))
     }
 }
 
@@ -64,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn budget_used_up_is_refused_until_time_has_filled_it() {
+    fn empty_budget_refuses_until_it_refills() {
         let mut budget = Budget::new(10, 20, BootTime(0));
         let taken = (0..100).filter(|_| budget.try_consume(BootTime(0), 1)).count();
         assert_eq!(taken, 20);
@@ -79,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn budget_that_waits_keeps_the_rate() {
+    fn budget_delays_to_keep_the_rate() {
         let mut budget = Budget::new(1_000, 1_000, BootTime(0));
         assert_eq!(budget.consume_or_delay(BootTime(0), 1_000), None);
         assert_eq!(budget.consume_or_delay(BootTime(0), 500), Some(Micros(500_000)));

@@ -13,6 +13,7 @@ pub struct GossipCounters([AtomicU64; KINDS.len()]);
 
 impl GossipCounters {
     pub(super) fn count_message(&self, message: &GossipMessage) {
+        // The numbers are indices into `KINDS`.
         self.count(match message {
             GossipMessage::State(_) | GossipMessage::Relay { .. } | GossipMessage::Sealed(_) => 0,
             GossipMessage::Hints(_) => 1,
@@ -24,6 +25,7 @@ impl GossipCounters {
     }
 
     pub(super) fn count_probe(&self) {
+        // The index of "probes" in `KINDS`.
         self.count(4);
     }
 

@@ -29,9 +29,9 @@ pub(super) struct Echoes {
 impl Echoes {
     /// Registers an echo to `member`. Returns `false` if one is still pending or the table is full.
     fn try_start(&mut self, member: MemberId, nonce: u32, now: BootTime) -> bool {
-        let waits = self.pending.get(&member).is_some_and(|(_, since)| now.since(*since) < ECHO_TIMEOUT);
-        let room = self.pending.len() < PENDING_MAX || self.pending.contains_key(&member);
-        if waits || !room {
+        let is_pending = self.pending.get(&member).is_some_and(|(_, since)| now.since(*since) < ECHO_TIMEOUT);
+        let has_room = self.pending.len() < PENDING_MAX || self.pending.contains_key(&member);
+        if is_pending || !has_room {
             return false;
         }
         self.pending.insert(member, (nonce, now));
@@ -39,16 +39,16 @@ impl Echoes {
     }
 
     fn on_reply(&mut self, member: MemberId, nonce: u32, now: BootTime) {
-        let Some((asked, since)) = self.pending.get(&member).copied() else { return };
+        let Some((sent_nonce, since)) = self.pending.get(&member).copied() else { return };
         // The reply belongs to an earlier echo, or is forged.
-        if asked != nonce {
+        if sent_nonce != nonce {
             return;
         }
         self.pending.remove(&member);
         // A round trip below the clock's resolution must not be recorded as zero.
         let round_trip = Micros(now.since(since).0.max(1));
-        let least = self.round_trips.entry(member).or_insert(round_trip);
-        *least = (*least).min(round_trip);
+        let shortest = self.round_trips.entry(member).or_insert(round_trip);
+        *shortest = (*shortest).min(round_trip);
     }
 
     fn take(&mut self, now: BootTime) -> BTreeMap<MemberId, Micros> {
@@ -88,7 +88,7 @@ mod tests {
     const MILLI: u64 = 1_000;
 
     #[test]
-    fn echo_is_measured_from_its_question_and_asked_one_at_a_time() {
+    fn echoes_go_one_at_a_time_and_yield_the_shortest_round_trip() {
         let mut echoes = Echoes::default();
         assert!(echoes.try_start(A, 7, BootTime(0)));
         assert!(!echoes.try_start(A, 8, BootTime(MILLI)), "an answer is under way");
@@ -98,11 +98,11 @@ mod tests {
         echoes.on_reply(A, 9, BootTime(15 * MILLI));
         let taken = echoes.take(BootTime(20 * MILLI));
         assert_eq!(taken, BTreeMap::from([(A, Micros::from_millis(2))]), "the least of both");
-        assert!(echoes.take(BootTime(21 * MILLI)).is_empty(), "each is told once");
+        assert!(echoes.take(BootTime(21 * MILLI)).is_empty(), "each is returned once");
     }
 
     #[test]
-    fn echo_that_was_not_asked_for_or_comes_too_late_counts_for_nothing() {
+    fn unsolicited_or_late_echo_replies_are_ignored() {
         let mut echoes = Echoes::default();
         echoes.on_reply(A, 7, BootTime(0));
         assert!(echoes.try_start(A, 7, BootTime(0)));

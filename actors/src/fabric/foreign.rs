@@ -34,14 +34,15 @@ impl ForeignAddresses {
         if self.clusters.len() >= CLUSTERS_MAX && !self.clusters.contains_key(cluster) {
             return false;
         }
-        let known = self.clusters.entry(cluster.clone()).or_default();
-        if known.contains(&(member, address)) {
+        let members = self.clusters.entry(cluster.clone()).or_default();
+        if members.contains(&(member, address)) {
             return false;
         }
-        known.retain(|(other, at)| *other != member && *at != address);
-        known.push((member, address));
-        if known.len() > MEMBERS_MAX {
-            known.remove(0);
+        // The hint replaces any older one for the same member or the same address.
+        members.retain(|(other, other_address)| *other != member && *other_address != address);
+        members.push((member, address));
+        if members.len() > MEMBERS_MAX {
+            members.remove(0);
         }
         true
     }
@@ -50,16 +51,16 @@ impl ForeignAddresses {
 impl SharedState {
     /// Stores address hints about members of other clusters.
     pub(super) fn add_foreign_hints(&self, hints: &[Hint]) {
-        let mut news = false;
+        let mut has_new = false;
         let mut foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
         for Hint { identity, address } in hints {
             let Some(cluster) = identity.cluster() else { continue };
             if Some(cluster) != self.own.cluster() {
-                news |= foreign.insert(cluster, identity.id, *address);
+                has_new |= foreign.insert(cluster, identity.id, *address);
             }
         }
         drop(foreign);
-        if news {
+        if has_new {
             self.notify_address_change();
         }
     }
@@ -67,17 +68,19 @@ impl SharedState {
     /// Returns the addresses of the leads of clusters other than `peer`'s.
     pub(super) fn foreign_hints(&self, peer: &Identity) -> Vec<Hint> {
         let links = self.links();
-        let other =
+        let is_in_other_cluster =
             |identity: &Identity| identity.cluster().is_some() && identity.cluster() != peer.cluster();
         let mut hints: BTreeMap<MemberId, Hint> = self.with_views(|views| {
-            let leads = views.iter().filter(|view| view.cluster().is_some() && other(&view.identity));
+            let leads =
+                views.iter().filter(|view| view.cluster().is_some() && is_in_other_cluster(&view.identity));
             leads
                 .filter_map(|view| {
                     let id = view.identity.id;
-                    let seen = links.get(&id).map(|linked| linked.connection.remote_addr());
+                    let observed = links.get(&id).map(|linked| linked.connection.remote_addr());
                     // Prefer the observed address, unless the lead declares that it cannot be dialled.
-                    let seen = seen.filter(|seen| !is_relayed(*seen) && !view.dials_out_only());
-                    let address = seen.or_else(|| self.dialable(view, peer.cluster()))?;
+                    let observed =
+                        observed.filter(|observed| !is_relayed(*observed) && !view.dials_out_only());
+                    let address = observed.or_else(|| self.dialable(view, peer.cluster()))?;
                     Some((id, Hint { identity: view.identity.clone(), address }))
                 })
                 .take(CLUSTERS_MAX)
@@ -90,6 +93,8 @@ impl SharedState {
                 if let Some((id, address)) = members.last() {
                     let role = codeco_protocol::ids::Role::Node(cluster.clone());
                     let identity = Identity { role, id: *id };
+                    // A relayed address is valid only in this process, so the hint names the member without
+                    // an address.
                     let address = if is_relayed(*address) { NOWHERE } else { *address };
                     hints.entry(*id).or_insert(Hint { identity, address });
                 }
@@ -101,19 +106,19 @@ impl SharedState {
     /// Returns the addresses to dial in clusters whose lead is not connected.
     pub(super) fn foreign_to_dial(&self) -> Vec<(ClusterName, MemberId, SocketAddr)> {
         let links = self.links();
-        let led: Vec<ClusterName> = self.with_views(|views| {
-            let leads = |view: &&codeco_membership::View| {
+        let with_connected_lead: Vec<ClusterName> = self.with_views(|views| {
+            let is_connected_lead = |view: &&codeco_membership::View| {
                 let id = view.identity.id;
                 links.contains_key(&id) && view.member().is_some_and(|fact| fact.lead == Some(id))
             };
-            let leads = views.iter().filter(leads);
+            let leads = views.iter().filter(is_connected_lead);
             leads.filter_map(|view| view.cluster().map(|fact| fact.cluster.clone())).collect()
         });
         let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
         let missing = foreign
             .clusters
             .iter()
-            .filter(|(cluster, _)| !led.contains(cluster))
+            .filter(|(cluster, _)| !with_connected_lead.contains(cluster))
             .take(CONNECTED_CLUSTERS_MAX);
         missing
             .flat_map(|(cluster, members)| {
@@ -136,12 +141,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn foreign_addresses_are_bounded_and_the_newest_word_on_a_member_or_an_address_counts() {
+    fn foreign_addresses_are_bounded_and_the_newest_hint_wins() {
         let mut foreign = ForeignAddresses::default();
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         let cluster = ClusterName::new("west").unwrap();
         assert!(foreign.insert(&cluster, MemberId(1), at(1)));
-        assert!(!foreign.insert(&cluster, MemberId(1), at(1)), "no news");
+        assert!(!foreign.insert(&cluster, MemberId(1), at(1)), "already known");
         assert!(foreign.insert(&cluster, MemberId(1), at(2)), "it has moved");
         assert!(foreign.insert(&cluster, MemberId(2), at(2)), "another one is there now");
         assert_eq!(foreign.clusters[&cluster], [(MemberId(2), at(2))]);

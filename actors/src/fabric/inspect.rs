@@ -71,8 +71,8 @@ pub enum InspectRequest {
     },
     /// Returns the signed list of authorities and revocations that the member uses. Any member may ask.
     Trust,
-    /// Returns the start of the member's current life: eight bytes, little-endian. Any member may ask. Only
-    /// members of protocol version 1 do; later versions receive the value when they connect.
+    /// Returns the start of the member's current life: eight bytes, little-endian. Any member may ask, but
+    /// only those of protocol version 1 need to: later versions receive the value when they connect.
     Life,
     /// Lists the applications that the member owns, after the given uid:
     /// [`AppPages`](crate::acm::apps::AppPages).

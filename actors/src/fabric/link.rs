@@ -56,12 +56,12 @@ pub(super) async fn run(
     role: SessionRole,
     links: ChildRef<LinksMessage>,
     outbox: mpsc::Sender<Outgoing>,
-    waiting: mpsc::Receiver<Outgoing>,
+    outbox_receiver: mpsc::Receiver<Outgoing>,
 ) {
     let mut tasks = JoinSet::new();
-    tasks.spawn(send_gossip(Arc::clone(&shared_state), Arc::clone(&connection), waiting));
-    tasks.spawn(probes(Arc::clone(&shared_state), Arc::clone(&connection), links.clone()));
-    tasks.spawn(streams(Arc::clone(&shared_state), Arc::clone(&connection), links.clone(), outbox));
+    tasks.spawn(send_gossip(Arc::clone(&shared_state), Arc::clone(&connection), outbox_receiver));
+    tasks.spawn(receive_probes(Arc::clone(&shared_state), Arc::clone(&connection), links.clone()));
+    tasks.spawn(serve_streams(Arc::clone(&shared_state), Arc::clone(&connection), links.clone(), outbox));
     if role == SessionRole::Open {
         tasks.spawn(open_session(Arc::clone(&shared_state), Arc::clone(&connection)));
     }
@@ -83,26 +83,26 @@ async fn send_to_links_actor(links: &ChildRef<LinksMessage>, message: LinksMessa
 async fn send_gossip(
     shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
-    mut waiting: mpsc::Receiver<Outgoing>,
+    mut outbox_receiver: mpsc::Receiver<Outgoing>,
 ) {
     let peer = connection.identity().clone();
     let same_cluster = peer.cluster().is_some() && peer.cluster() == shared_state.own.cluster();
-    let mut version = shared_state.subscribe_own_facts();
+    let mut own_fact_changes = shared_state.subscribe_own_facts();
     let mut view_changes = shared_state.subscribe_cluster_view_changes();
     let mut address_changes = shared_state.subscribe_address_changes();
-    let mut point = shared_state.subscribe_own_point();
+    let mut point_changes = shared_state.subscribe_own_point();
     let Ok((mut send, _recv)) = connection.open_bi(StreamKind::Gossip).await else { return };
     let mut sender = GossipSender::new(peer.clone(), same_cluster, boot_now());
     loop {
         // Any change from here on wakes the loop again.
-        version.mark_unchanged();
+        own_fact_changes.mark_unchanged();
         view_changes.mark_unchanged();
         address_changes.mark_unchanged();
-        point.mark_unchanged();
+        point_changes.mark_unchanged();
         let messages = match sender.poll_messages(boot_now(), &mut &*shared_state) {
-            Ok(words) => words,
+            Ok(polled) => polled,
             Err(error) => {
-                tracing::error!(%peer, %error, "nobody is told");
+                tracing::error!(%peer, %error, "cannot produce gossip for this peer");
                 return;
             }
         };
@@ -114,20 +114,21 @@ async fn send_gossip(
         let wait = Duration::from_micros(sender.next_deadline().since(boot_now()).0);
         // The watch senders live as long as the shared state, so `changed` never fails.
         let outgoing = tokio::select! {
-            _ = version.changed() => None,
+            _ = own_fact_changes.changed() => None,
             _ = view_changes.changed(), if sender.wakes_on_view_change() => None,
             _ = address_changes.changed() => None,
-            _ = point.changed() => None,
+            _ = point_changes.changed() => None,
             () = tokio::time::sleep(wait) => None,
-            outgoing = waiting.recv() => match outgoing {
+            outgoing = outbox_receiver.recv() => match outgoing {
                 None => return,
                 some => some,
             },
         };
+        // Drain the outbox before sending again.
         let mut next = outgoing;
         while let Some(outgoing) = next {
             sender.handle(boot_now(), outgoing, &&*shared_state);
-            next = waiting.try_recv().ok();
+            next = outbox_receiver.try_recv().ok();
         }
     }
 }
@@ -140,7 +141,8 @@ async fn write(shared_state: &SharedState, send: &mut SendStream, message: &Goss
     Ok(())
 }
 
-async fn probes(
+/// Receives this peer's probes, within a rate limit.
+async fn receive_probes(
     shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     links: ChildRef<LinksMessage>,
@@ -150,7 +152,8 @@ async fn probes(
     while let Ok(datagram) = connection.read_datagram().await {
         if !budget.try_consume(boot_now(), 1) {
             if budget.should_report() {
-                connection.note_refusal(RefusalReason::Flood, "more probes than a member sends are dropped");
+                connection
+                    .record_refusal(RefusalReason::Flood, "more probes than a member sends are dropped");
             }
             continue;
         }
@@ -166,7 +169,7 @@ async fn probes(
 }
 
 /// Serves the streams this peer opens.
-async fn streams(
+async fn serve_streams(
     shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
     links: ChildRef<LinksMessage>,
@@ -183,6 +186,7 @@ async fn streams(
                 return;
             }
         };
+        // Reap finished tasks, so that the length counts only open streams.
         while served.try_join_next().is_some() {}
         if served.len() >= STREAMS_MAX {
             tracing::warn!(peer = %connection.identity(), "stream refused: {STREAMS_MAX} are open already");
@@ -190,8 +194,8 @@ async fn streams(
         }
         if let Some(wait) = budget.consume_or_delay(boot_now(), 1) {
             if budget.should_report() {
-                let problem = "more streams than a member opens: it is held back";
-                connection.note_refusal(RefusalReason::Flood, problem);
+                let problem = "too many streams: the peer is throttled";
+                connection.record_refusal(RefusalReason::Flood, problem);
             }
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
         }
@@ -201,8 +205,9 @@ async fn streams(
         served.spawn(async move {
             match kind {
                 StreamKind::Gossip => receive_gossip(shared_state, connection, recv, links, outbox).await,
+                // `true`: the side that accepts the stream is the session's server.
                 StreamKind::ActorSession => join_session(&shared_state, &connection, send, recv, true).await,
-                StreamKind::Introspection => answer(&shared_state, &connection, send, recv).await,
+                StreamKind::Introspection => answer_inspection(&shared_state, &connection, send, recv).await,
                 StreamKind::Control | StreamKind::ChannelTunnel | StreamKind::Join | StreamKind::Renew => {
                     let problem = format!("a stream of kind {kind:?} is not served here");
                     connection.refuse_stream(send, recv, RefusalReason::UnknownStreamKind, &problem);
@@ -223,15 +228,16 @@ async fn receive_gossip(
     let peer = connection.identity();
     let in_own_cluster =
         |other: &Identity| other.cluster().is_some() && other.cluster() == shared_state.own.cluster();
-    let mut frames = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND, boot_now());
-    let mut rumors_left = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
-    let mut asked: BTreeMap<MemberId, BootTime> = BTreeMap::new();
+    let mut frame_budget = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND, boot_now());
+    let mut rumor_budget = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
+    // The time of the last request for all facts of each owner.
+    let mut last_resync: BTreeMap<MemberId, BootTime> = BTreeMap::new();
     loop {
         // Throttle a peer that sends too much: flow control makes its messages queue on its own side.
-        if let Some(wait) = frames.consume_or_delay(boot_now(), 1) {
-            if frames.should_report() {
+        if let Some(wait) = frame_budget.consume_or_delay(boot_now(), 1) {
+            if frame_budget.should_report() {
                 let problem = "more gossip than a member has to tell: it is held back";
-                connection.note_refusal(RefusalReason::Flood, problem);
+                connection.record_refusal(RefusalReason::Flood, problem);
             }
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
         }
@@ -248,11 +254,13 @@ async fn receive_gossip(
             }
         };
         match message {
+            // `State` and `Relay` are the unsigned forms of facts, and are never applied.
             GossipMessage::State(_) => {
                 let problem = format!("gossip: facts of {peer} without its signatures");
-                connection.note_refusal(RefusalReason::Forged, &problem);
+                connection.record_refusal(RefusalReason::Forged, &problem);
             }
             GossipMessage::Sealed(sealed) if sealed.owner == *peer => {
+                // `true`: the facts come from their owner itself.
                 match shared_state.learn_sealed(boot_now(), sealed, true) {
                     Ok(()) | Err(LearnError::State(StateError::Old { .. })) => {}
                     Err(LearnError::State(error)) => {
@@ -272,40 +280,40 @@ async fn receive_gossip(
             GossipMessage::Sealed(sealed) if in_own_cluster(peer) && in_own_cluster(&sealed.owner) => {
                 if sealed.owner != shared_state.own
                     && let Some(answer) =
-                        handle_forwarded_facts(&shared_state, &connection, &mut asked, sealed)
+                        handle_forwarded_facts(&shared_state, &connection, &mut last_resync, sealed)
                 {
-                    // If the outbox is full, the request is repeated at the next change of that map.
+                    // If the outbox is full, the request is repeated when the owner's facts next change.
                     drop(outbox.try_send(answer));
                 }
             }
             GossipMessage::Relay { owner, .. } if in_own_cluster(peer) && in_own_cluster(&owner) => {
                 let problem = format!("gossip: facts of {owner} without its signatures");
-                connection.note_refusal(RefusalReason::Forged, &problem);
+                connection.record_refusal(RefusalReason::Forged, &problem);
             }
-            GossipMessage::Have(marks) if in_own_cluster(peer) => {
-                if outbox.try_send(Outgoing::PeerAsks(marks)).is_err() {
+            GossipMessage::Have(versions) if in_own_cluster(peer) => {
+                if outbox.try_send(Outgoing::PeerAsks(versions)).is_err() {
                     return;
                 }
             }
-            GossipMessage::Offer(marks) if in_own_cluster(peer) => {
-                if outbox.try_send(Outgoing::PeerOffers(marks)).is_err() {
+            GossipMessage::Offer(versions) if in_own_cluster(peer) => {
+                if outbox.try_send(Outgoing::PeerOffers(versions)).is_err() {
                     return;
                 }
             }
             GossipMessage::Rumors(rumors) if in_own_cluster(peer) => {
                 let (from, now) = (peer.id, boot_now());
-                let mut taken = rumors;
-                taken.retain(|_| {
-                    let fits = rumors_left.try_consume(now, 1);
-                    if !fits && rumors_left.should_report() {
+                let mut admitted = rumors;
+                admitted.retain(|_| {
+                    let fits = rumor_budget.try_consume(now, 1);
+                    if !fits && rumor_budget.should_report() {
                         let problem = "more rumors than a member has to tell are dropped";
-                        connection.note_refusal(RefusalReason::Flood, problem);
+                        connection.record_refusal(RefusalReason::Flood, problem);
                     }
                     fits
                 });
                 // Rumors dropped on a full mailbox are recovered when differing membership views are
                 // exchanged.
-                drop(links.try_send(LinksMessage::Rumors { from, rumors: taken }));
+                drop(links.try_send(LinksMessage::Rumors { from, rumors: admitted }));
             }
             GossipMessage::Point(point) => shared_state.record_point(peer.id, point),
             GossipMessage::Hints(hints) => {
@@ -325,44 +333,45 @@ async fn receive_gossip(
     }
 }
 
-/// Applies facts that the peer forwards. Either records the peer's version of the map, or requests the map
-/// from the local version on. Facts without a valid signature of their owner are counted and reported, and
-/// change nothing.
+/// Applies facts that the peer forwards. Either records the peer's version of the owner's map of facts, or
+/// requests the map from the local version on. Facts without a valid signature of their owner are counted and
+/// reported, and change nothing.
 fn handle_forwarded_facts(
     shared_state: &SharedState,
     connection: &PeerConnection,
-    asked: &mut BTreeMap<MemberId, BootTime>,
+    last_resync: &mut BTreeMap<MemberId, BootTime>,
     sealed: SealedDelta,
 ) -> Option<Outgoing> {
     let (owner, delta) = (sealed.owner.clone(), &sealed.delta);
-    let theirs = MapVersion { incarnation: delta.incarnation, version: delta.to };
+    let peer_version = MapVersion { incarnation: delta.incarnation, version: delta.to };
     if shared_state.is_forgotten(owner.id) {
         // Record the version as if the facts were stored, so that they are not forwarded again.
-        return Some(Outgoing::PeerHas(vec![(owner.id, theirs)]));
+        return Some(Outgoing::PeerHas(vec![(owner.id, peer_version)]));
     }
     match shared_state.learn_sealed(boot_now(), sealed, false) {
         Ok(()) => {
             shared_state.on_map_delivered(owner.id);
-            Some(Outgoing::PeerHas(vec![(owner.id, theirs)]))
+            Some(Outgoing::PeerHas(vec![(owner.id, peer_version)]))
         }
         Err(LearnError::Forged(why)) => {
-            connection.note_refusal(RefusalReason::Forged, &format!("gossip: {why}"));
+            connection.record_refusal(RefusalReason::Forged, &format!("gossip: {why}"));
             None
         }
         Err(LearnError::State(StateError::Gap { .. } | StateError::Old { .. })) => {
-            let ours = shared_state.mark(owner.id).unwrap_or_default();
-            Some(Outgoing::Ask(owner.id, ours))
+            let local_version = shared_state.map_version(owner.id).unwrap_or_default();
+            Some(Outgoing::Ask(owner.id, local_version))
         }
         Err(error) => {
             // Request the map from the beginning, but not too often.
             let now = boot_now();
-            let lately = asked.get(&owner.id).is_some_and(|at| now.since(*at) < RESYNC_INTERVAL);
-            if lately || asked.len() >= LIST_MAX {
+            let asked_recently =
+                last_resync.get(&owner.id).is_some_and(|at| now.since(*at) < RESYNC_INTERVAL);
+            if asked_recently || last_resync.len() >= LIST_MAX {
                 return None;
             }
             tracing::debug!(peer = %connection.identity(), %owner, ?error, "asked for facts from the beginning");
-            asked.insert(owner.id, now);
-            Some(Outgoing::Ask(owner.id, MapVersion { incarnation: theirs.incarnation, version: 0 }))
+            last_resync.insert(owner.id, now);
+            Some(Outgoing::Ask(owner.id, MapVersion { incarnation: peer_version.incarnation, version: 0 }))
         }
     }
 }
@@ -387,7 +396,7 @@ async fn join_session(
 }
 
 /// Answers one inspection request.
-async fn answer(
+async fn answer_inspection(
     shared_state: &SharedState,
     connection: &PeerConnection,
     mut send: SendStream,
@@ -401,12 +410,13 @@ async fn answer(
                 Some(reason) => {
                     connection.refuse_stream(send, recv, reason, &format!("introspection: {error}"));
                 }
-                None => tracing::debug!(peer = %from, %error, "no question came"),
+                None => tracing::debug!(peer = %from, %error, "no request arrived"),
             }
             return;
         }
     };
     let answer = match shared_state.inspector.get() {
+        // Any member may ask these two, even while this one is still starting.
         _ if request == InspectRequest::Trust => trust_list(shared_state),
         _ if request == InspectRequest::Life => Ok(shared_state.incarnation().to_le_bytes().to_vec()),
         Some(inspector) => inspector.answer(from, request).await,
@@ -436,7 +446,7 @@ pub(super) fn send_rumor(shared_state: &SharedState, to: MemberId, rumor: Rumor)
     if let Some(linked) = shared_state.links().get(&to)
         && linked.outbox.try_send(Outgoing::Rumor(rumor)).is_err()
     {
-        tracing::debug!(?to, "rumor not told");
+        tracing::debug!(?to, "rumor not sent");
     }
 }
 

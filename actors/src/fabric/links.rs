@@ -30,8 +30,9 @@ use codeco_membership::spread::sender::OUTBOX_MAX;
 const MAILBOX_MAX: u64 = 8_192;
 /// Interval between refreshes of live members' views, dial targets and relays.
 const REFRESH: Micros = Micros::from_millis(500);
-/// Minimum interval between ticks; `TICK_MAX` is the maximum.
+/// Minimum interval between ticks.
 const TICK: Duration = Duration::from_millis(75);
+/// Maximum interval between ticks.
 const TICK_MAX: Duration = Duration::from_millis(300);
 /// Time for which the actor ticks at its fastest rate after a connection has changed.
 const FAST_TICK_PERIOD: Micros = Micros::from_secs(3);
@@ -165,7 +166,8 @@ struct LinksState {
     targets: BTreeMap<SocketAddr, Target>,
     routes: Routes,
     rng: fastrand::Rng,
-    session_with: Option<MemberId>,
+    // The lead for which sessions were last opened.
+    followed_lead: Option<MemberId>,
     /// Members with which a session is needed but not open.
     missing: BTreeMap<MemberId, MissingSession>,
     /// The actor ticks at its fastest rate until then, because a connection has changed.
@@ -244,7 +246,7 @@ impl Actor for LinksActor {
             targets,
             routes: Routes::default(),
             rng,
-            session_with: None,
+            followed_lead: None,
             missing: BTreeMap::new(),
             fast_tick_until: now + FAST_TICK_PERIOD,
             tasks,
@@ -273,14 +275,14 @@ impl Actor for LinksActor {
                 }
                 Err(_) => {}
             },
-            LinksMessage::Dialled(at, connection) => match self.refuse_if_superseded(&connection) {
+            LinksMessage::Dialled(address, connection) => match self.refuse_if_superseded(&connection) {
                 Ok(()) => {
-                    if let Some(target) = state.targets.get_mut(&at) {
+                    if let Some(target) = state.targets.get_mut(&address) {
                         target.reached(connection.identity().id);
                     }
                     self.on_connected(now, *connection, state);
                 }
-                Err(error) => self.dial_failed(now, at, RouteKind::of(&connection), &error, state),
+                Err(error) => self.dial_failed(now, address, RouteKind::of(&connection), &error, state),
             },
             LinksMessage::DialFailed { target, way, error } => {
                 self.dial_failed(now, target, way, &error, state);
@@ -320,6 +322,7 @@ impl Actor for LinksActor {
             LinksMessage::Panic => panic!("a fault was injected"),
         }
         let soon = now + Micros::from(TICK);
+        // Tick at the fastest rate after a connection change; otherwise when the membership core asks for it.
         self.alarm.set(if now < state.fast_tick_until {
             soon
         } else {
@@ -339,17 +342,17 @@ impl Actor for LinksActor {
 }
 
 impl LinksActor {
-    /// Refuses the earlier of two processes with one identity: a member that moved or restarted, or a copy of
-    /// its disk.
+    /// Refuses the earlier of two processes with one identity: a member that moved or restarted, or a clone
+    /// of its disk.
     fn refuse_if_superseded(&self, connection: &PeerConnection) -> Result<(), ConnectError> {
         let member = connection.identity().id;
-        let gossiped = self.shared_state.mark(member).map(|mark| mark.incarnation);
+        let gossiped_life = self.shared_state.map_version(member).map(|mark| mark.incarnation);
         let present = self.shared_state.link(member).map(|present| present.life());
-        if Some(connection.life()) >= gossiped.max(present) {
+        if Some(connection.life()) >= gossiped_life.max(present) {
             return Ok(());
         }
         let detail = "another process with this identity has begun a later life: is one a copy of the other's disk? Stop one, \
-                      and have it join anew";
+                      and let it join again";
         let (addr, reason) = (connection.remote_addr(), RefusalReason::Superseded);
         connection.refuse(reason, detail);
         Err(ConnectError::NotTrusted { addr, reason, detail: detail.to_owned() })
@@ -377,17 +380,18 @@ impl LinksActor {
         if let Some(target) = state.targets.get_mut(&address) {
             target.reached(identity.id);
         }
-        let lower_dialled = |c: &PeerConnection| c.is_dialled() == (self.shared_state.own.id < identity.id);
+        let is_dialled_by_lower_id =
+            |c: &PeerConnection| c.is_dialled() == (self.shared_state.own.id < identity.id);
         if let Some(old) = self.shared_state.link(identity.id)
             && old.end().is_none()
             && old.life() == connection.life()
         {
-            let stays = match (old.is_relayed(), connection.is_relayed()) {
+            let keep_old = match (old.is_relayed(), connection.is_relayed()) {
                 (false, true) => true,
                 (true, false) => false,
-                _ => lower_dialled(&old) && !lower_dialled(&connection),
+                _ => is_dialled_by_lower_id(&old) && !is_dialled_by_lower_id(&connection),
             };
-            if stays {
+            if keep_old {
                 connection.close(CloseReason::Duplicate);
                 return;
             }
@@ -396,9 +400,10 @@ impl LinksActor {
         self.shared_state.clear_forgotten(identity.id);
         self.shared_state.router.register_member(&identity);
         let role = self.session_role(&identity, connection.is_dialled());
-        let (outbox, waiting) = mpsc::channel(OUTBOX_MAX);
+        let (outbox, outbox_receiver) = mpsc::channel(OUTBOX_MAX);
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
-        let task = link::run(shared_state, Arc::clone(&connection), role, myself, outbox.clone(), waiting);
+        let task =
+            link::run(shared_state, Arc::clone(&connection), role, myself, outbox.clone(), outbox_receiver);
         let tasks = Arc::new(AbortOnDropHandle::new(tokio::spawn(task)));
         let linked = PeerLink { connection: Arc::clone(&connection), outbox, tasks };
         if let Some(old) = self.shared_state.set_link(identity.id, Some(linked)) {
@@ -420,11 +425,11 @@ impl LinksActor {
     fn session_role(&self, peer: &Identity, dialled: bool) -> SessionRole {
         let lead = self.config.observer.lead();
         let to_my_lead = lead == Some(peer.id) && peer.cluster() == self.shared_state.own.cluster();
-        let i_lead = lead == Some(self.shared_state.own.id);
-        let abroad = !peer.is_hub()
+        let is_lead = lead == Some(self.shared_state.own.id);
+        let in_other_cluster = !peer.is_hub()
             && !self.shared_state.own.is_hub()
             && peer.cluster() != self.shared_state.own.cluster();
-        if to_my_lead || (i_lead && peer.is_hub()) || (abroad && dialled) {
+        if to_my_lead || (is_lead && peer.is_hub()) || (in_other_cluster && dialled) {
             SessionRole::Open
         } else {
             SessionRole::Wait
@@ -435,10 +440,10 @@ impl LinksActor {
     /// made.
     fn follow_lead(&self, state: &mut LinksState) {
         let lead = self.config.observer.lead();
-        if lead.is_none() || lead == state.session_with {
+        if lead.is_none() || lead == state.followed_lead {
             return;
         }
-        state.session_with = lead;
+        state.followed_lead = lead;
         for linked in self.shared_state.links().values() {
             let identity = linked.connection.identity().clone();
             let dialled = linked.connection.is_dialled();
@@ -455,13 +460,13 @@ impl LinksActor {
     /// up. The member with the lower id opens a session; the other does so only if that fails to happen.
     fn find_missing_sessions(&self, now: BootTime, state: &mut LinksState) {
         let lead = self.config.observer.lead();
-        let i_lead = lead == Some(self.shared_state.own.id);
-        let kept = self.config.observer.pinned_members();
+        let is_lead = lead == Some(self.shared_state.own.id);
+        let pinned = self.config.observer.pinned_members();
         let links = self.shared_state.links();
         let wanted = links.iter().filter(|(member, linked)| {
             let peer = linked.connection.identity();
-            let of_ours = peer.cluster() == self.shared_state.own.cluster();
-            ((of_ours && kept.contains(member)) || (i_lead && peer.is_hub()))
+            let in_own_cluster = peer.cluster() == self.shared_state.own.cluster();
+            ((in_own_cluster && pinned.contains(member)) || (is_lead && peer.is_hub()))
                 && !self.shared_state.sessions.is_up(peer)
         });
         let wanted: BTreeMap<MemberId, Arc<PeerConnection>> =
@@ -474,12 +479,12 @@ impl LinksActor {
                 missing.since = now;
                 continue;
             }
-            let patience = if self.shared_state.own.id < member || i_lead {
+            let delay = if self.shared_state.own.id < member || is_lead {
                 SESSION_MISSING
             } else {
                 SESSION_MISSING_LONG
             };
-            if now.since(missing.since) >= Micros(patience.0 << missing.tries.min(SESSION_TRIES_MAX)) {
+            if now.since(missing.since) >= Micros(delay.0 << missing.tries.min(SESSION_TRIES_MAX)) {
                 *missing = MissingSession { since: now, tries: missing.tries + 1 };
                 tokio::spawn(link::run_session(Arc::clone(&self.shared_state), connection));
             }
@@ -494,13 +499,14 @@ impl LinksActor {
         end: &ConnectionEnd,
         state: &mut LinksState,
     ) {
+        // Ignore the end of a connection that a newer one has replaced.
         let Some(current) = self.shared_state.link(member).filter(|current| current.stable_id() == stable_id)
         else {
             return;
         };
         self.shared_state.set_link(member, None);
         tracing::info!(?member, %end, "disconnected");
-        let parting = match end {
+        let disconnect_reason = match end {
             ConnectionEnd::ByPeer { reason: CloseReason::Shutdown | CloseReason::Removed, .. } => {
                 DisconnectReason::Left
             }
@@ -518,9 +524,14 @@ impl LinksActor {
             state.routes.refused(now, member);
             self.on_refused(&current.identity().role, *reason);
         }
-        self.drive_membership(now, MembershipInput::Disconnected { member, reason: parting }, state);
+        self.drive_membership(
+            now,
+            MembershipInput::Disconnected { member, reason: disconnect_reason },
+            state,
+        );
+        // Redial at once.
         for target in state.targets.values_mut().filter(|target| target.last_member == Some(member)) {
-            target.next = now;
+            target.next_dial = now;
         }
     }
 
@@ -544,18 +555,19 @@ impl LinksActor {
         if !from.is_hub() && from.cluster() != own.cluster() {
             return;
         }
-        let mut moved = false;
+        let mut addresses_changed = false;
         for Hint { identity, address } in hints.into_iter().take(TARGETS_MAX) {
-            let ours = identity.cluster().is_some() && identity.cluster() == own.cluster();
-            let room = state.addresses.len() < TARGETS_MAX || state.addresses.contains_key(&identity.id);
-            if !ours || identity == *own || !room || self.shared_state.is_forgotten(identity.id) {
+            let in_own_cluster = identity.cluster().is_some() && identity.cluster() == own.cluster();
+            let has_room = state.addresses.len() < TARGETS_MAX || state.addresses.contains_key(&identity.id);
+            if !in_own_cluster || identity == *own || !has_room || self.shared_state.is_forgotten(identity.id)
+            {
                 continue;
             }
-            let known = state.addresses.insert(identity.id, (identity.clone(), address));
-            moved |= known.is_none_or(|(_, before)| before != address);
+            let previous = state.addresses.insert(identity.id, (identity.clone(), address));
+            addresses_changed |= previous.is_none_or(|(_, before)| before != address);
             self.drive_membership(now, MembershipInput::Discovered(identity), state);
         }
-        if moved {
+        if addresses_changed {
             let peers = state.addresses.values().map(|(_, address)| *address);
             let peers = peers.filter(|address| !is_relayed(*address));
             self.config.observer.on_peer_addresses(peers.collect());
@@ -588,6 +600,7 @@ impl LinksActor {
         }
     }
 
+    /// Passes an input to the membership core and carries out its outputs.
     fn drive_membership(&self, now: BootTime, input: MembershipInput, state: &mut LinksState) {
         let mut out = Vec::new();
         state.membership.handle(now, input, &mut out);

@@ -31,24 +31,24 @@ impl SharedState {
     /// Returns `true` if `peer` may relay for this member.
     fn is_relay(&self, peer: &Identity, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) -> bool {
         // The lead of the own cluster is known; for other clusters, rely on the peer's own claim.
-        let abroad = peer.cluster() != self.own.cluster();
-        let leads = |view: &View| view.member().is_some_and(|fact| fact.lead == Some(peer.id));
+        let in_other_cluster = peer.cluster() != self.own.cluster();
+        let claims_to_lead = |view: &View| view.member().is_some_and(|fact| fact.lead == Some(peer.id));
         peer.is_hub()
             || configured.contains(&peer.id)
             || lead == Some(peer.id)
-            || (abroad && self.with_views(|views| views.get(peer.id).is_some_and(leads)))
+            || (in_other_cluster && self.with_views(|views| views.get(peer.id).is_some_and(claims_to_lead)))
     }
 
     /// Updates which connected peers may relay for this member, and whether this member relays. Must be
     /// called periodically.
     pub(super) fn update_relays(&self, lead: Option<MemberId>, configured: &BTreeSet<MemberId>) {
         let relaying = self.transport.relaying();
-        relaying.serve(self.own.is_hub() || lead == Some(self.own.id));
+        relaying.set_serves(self.own.is_hub() || lead == Some(self.own.id));
         let (links, mut relays) = (self.links(), Vec::new());
         for linked in links.values().filter(|linked| !linked.connection.is_relayed()) {
             let peer = linked.connection.identity();
-            let relay = self.is_relay(peer, lead, configured);
-            relaying.admit(&linked.connection, relay);
+            let is_relay = self.is_relay(peer, lead, configured);
+            relaying.admit(&linked.connection, is_relay);
             let rank = match (configured.contains(&peer.id), peer.is_hub()) {
                 (true, _) => 0,
                 (false, true) => 1,
@@ -56,7 +56,7 @@ impl SharedState {
             };
             // Packets relayed by the leads of other clusters are accepted, but those leads are never asked to
             // relay.
-            if relay && (rank < 2 || lead == Some(peer.id)) {
+            if is_relay && (rank < 2 || lead == Some(peer.id)) {
                 relays.push((rank, peer.id));
             }
         }
@@ -75,27 +75,27 @@ impl SharedState {
         connection.is_relayed().then(|| self.transport.relaying().via(connection.remote_addr())).flatten()
     }
 
-    /// Returns the address at which members of cluster `of` can dial the owner of `view`: the address it
+    /// Returns the address at which members of `from_cluster` can dial the owner of `view`: the address it
     /// publishes, or the observed one if it listens on all addresses. [`NOWHERE`] if no address was observed,
     /// or if only its own cluster can dial it.
-    pub(super) fn dialable(&self, view: &View, of: Option<&ClusterName>) -> Option<SocketAddr> {
+    pub(super) fn dialable(&self, view: &View, from_cluster: Option<&ClusterName>) -> Option<SocketAddr> {
         let published = view.member()?.address;
-        if view.dials_out_only() && view.identity.cluster() != of {
+        if view.dials_out_only() && view.identity.cluster() != from_cluster {
             return Some(NOWHERE);
         }
-        if let Some(told) = published.filter(|told| !told.ip().is_unspecified()) {
-            return Some(told);
+        if let Some(address) = published.filter(|address| !address.ip().is_unspecified()) {
+            return Some(address);
         }
-        let seen = self.link(view.identity.id).map(|connection| connection.remote_addr());
-        Some(seen.filter(|seen| !is_relayed(*seen)).unwrap_or(NOWHERE))
+        let observed = self.link(view.identity.id).map(|connection| connection.remote_addr());
+        Some(observed.filter(|observed| !is_relayed(*observed)).unwrap_or(NOWHERE))
     }
 
     /// Translates received hints to local addresses: a member that cannot be dialled gets its virtual
     /// address.
     pub(super) fn read_hints(&self, hints: Vec<Hint>) -> Vec<Hint> {
         // Another member's virtual address means nothing here.
-        let meant = hints.into_iter().filter(|hint| !is_relayed(hint.address));
-        meant
+        let usable = hints.into_iter().filter(|hint| !is_relayed(hint.address));
+        usable
             .map(|hint| {
                 let address = if hint.has_address() {
                     hint.address
@@ -115,16 +115,16 @@ impl SharedState {
         };
         let relaying = self.transport.relaying();
         let failed = |error: RelayError| ConnectError::Local { addr: address, detail: error.to_string() };
-        let mut last = failed(RelayError::NotConnected);
+        let mut last_error = failed(RelayError::NotConnected);
         for relay in relays {
             match relaying.open(member, relay) {
-                Err(error) => last = failed(error),
+                Err(error) => last_error = failed(error),
                 Ok(address) => match self.transport.connect(address, expected.clone()).await {
                     Ok(connection) => return Ok(connection),
-                    Err(error) => last = error,
+                    Err(error) => last_error = error,
                 },
             }
         }
-        Err(last)
+        Err(last_error)
     }
 }

@@ -23,11 +23,13 @@ const DIRECT_TRIES: u32 = 2;
 pub(super) const RELAYS_PER_TRY: usize = 2;
 /// Delay from opening a relayed connection to the first direct attempt, if there was none before.
 const UPGRADE_SOON: Micros = Micros::from_millis(500);
-/// Shortest interval between direct attempts while a relayed connection is up; `UPGRADE_LAST` is the longest.
+/// Shortest interval between direct attempts while a relayed connection is up.
 const UPGRADE_FIRST: Micros = Micros::from_secs(60);
+/// Longest interval between direct attempts while a relayed connection is up.
 const UPGRADE_LAST: Micros = Micros::from_secs(3_600);
-/// Initial back-off after a member has refused this one; `REFUSED_LAST` is the maximum.
+/// Initial back-off after a member has refused this one.
 const REFUSED_FIRST: Micros = Micros::from_millis(500);
+/// Maximum back-off after a member has refused this one.
 const REFUSED_LAST: Micros = Micros::from_secs(30);
 /// Maximum number of members tracked. An evicted member is tried directly first.
 const MEMBERS_MAX: usize = codeco_membership::MEMBERS_MAX;
@@ -64,11 +66,10 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    /// Returns the route to try next; `None` if there is none. `addressed` is true if the member's address is
-    /// known, and `relays` is the number of available relays.
-    pub(super) fn choose(&self, member: MemberId, addressed: bool, relays: usize) -> Option<RouteKind> {
+    /// Returns the route to try next; `None` if there is none. `relays` is the number of available relays.
+    pub(super) fn choose(&self, member: MemberId, has_address: bool, relays: usize) -> Option<RouteKind> {
         let route = self.members.get(&member).copied().unwrap_or_default();
-        match (addressed, relays > 0) {
+        match (has_address, relays > 0) {
             (false, false) => None,
             (false, true) => Some(RouteKind::Relayed),
             (true, false) => Some(RouteKind::Direct),
@@ -88,6 +89,7 @@ impl Routes {
         relays.iter().cycle().skip(first).take(relays.len().min(RELAYS_PER_TRY)).copied().collect()
     }
 
+    /// Returns the state of the route to `member`. A full table is cleared to make room.
     fn route(&mut self, member: MemberId) -> &mut Route {
         if self.members.len() >= MEMBERS_MAX && !self.members.contains_key(&member) {
             self.members.clear();
@@ -108,8 +110,9 @@ impl Routes {
     /// Records that `member` accepted the connection and then closed it because of this member's identity or
     /// messages.
     pub(super) fn refused(&mut self, now: BootTime, member: MemberId) {
-        let lately = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_LAST);
-        let wait = lately.map_or(REFUSED_FIRST, |(_, wait)| Micros((wait.0 * 2).min(REFUSED_LAST.0)));
+        // The back-off doubles if the previous one ended recently; otherwise it starts afresh.
+        let recent = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_LAST);
+        let wait = recent.map_or(REFUSED_FIRST, |(_, wait)| Micros((wait.0 * 2).min(REFUSED_LAST.0)));
         if self.refused.len() >= MEMBERS_MAX && !self.refused.contains_key(&member) {
             self.refused.clear();
         }
@@ -139,9 +142,9 @@ impl Routes {
     /// case.
     pub(super) fn upgrade_due(&mut self, now: BootTime, member: MemberId) -> bool {
         let Some(route) = self.members.get_mut(&member) else { return false };
-        let Some((due, again)) = route.upgrade.filter(|(due, _)| *due <= now) else { return false };
+        let Some((due, interval)) = route.upgrade.filter(|(due, _)| *due <= now) else { return false };
         debug_assert!(due <= now);
-        route.upgrade = Some((now + again, Micros((again.0 * 2).min(UPGRADE_LAST.0))));
+        route.upgrade = Some((now + interval, Micros((interval.0 * 2).min(UPGRADE_LAST.0))));
         true
     }
 
@@ -160,7 +163,7 @@ mod tests {
     const R: [MemberId; 3] = [MemberId(11), MemberId(12), MemberId(13)];
 
     #[test]
-    fn member_is_dialled_directly_twice_then_by_turns_and_by_what_there_is() {
+    fn routes_alternate_after_two_direct_failures() {
         let mut routes = Routes::default();
         let mut ways = Vec::new();
         for _ in 0..8 {
@@ -170,13 +173,13 @@ mod tests {
         }
         use RouteKind::{Direct as D, Relayed as R};
         assert_eq!(ways, [D, D, R, R, D, R, D, R]);
-        assert_eq!(routes.choose(M, true, 0), Some(D), "nobody relays");
+        assert_eq!(routes.choose(M, true, 0), Some(D), "no relay");
         assert_eq!(routes.choose(M, false, 1), Some(R), "nobody knows where it is");
         assert_eq!(routes.choose(M, false, 0), None);
     }
 
     #[test]
-    fn way_that_has_worked_is_used_again_until_it_fails() {
+    fn working_route_is_reused_until_it_fails() {
         let mut routes = Routes::default();
         for _ in 0..2 {
             routes.failed(M, RouteKind::Direct);
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_way_beside_a_relayed_connection_is_tried_soon_if_it_never_was_and_ever_more_rarely() {
+    fn direct_route_is_retried_at_doubling_intervals_while_relayed() {
         let mut routes = Routes::default();
         assert!(!routes.upgrade_due(BootTime(u64::MAX), M), "not connected at all");
         routes.connected(BootTime(0), M, RouteKind::Relayed);
@@ -212,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn member_that_refuses_is_left_alone_ever_longer_and_dialled_soon_after_a_while_without_that() {
+    fn refusal_back_off_doubles_and_resets_after_a_quiet_period() {
         let (mut routes, mut now, mut waits) = (Routes::default(), BootTime(0), Vec::new());
         let first_try = |routes: &Routes, from: BootTime| {
             let tries = (0..).map(|tenths| from + Micros::from_millis(100 * tenths));
@@ -232,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn relays_are_asked_from_the_best_and_all_of_them_in_the_end() {
+    fn relays_are_tried_in_rotation_best_first() {
         let mut routes = Routes::default();
         assert_eq!(routes.pick(M, &R), [R[0], R[1]]);
         routes.failed(M, RouteKind::Relayed);

@@ -56,17 +56,19 @@ pub struct SharedState {
     /// Counters of the gossip sent to other members.
     pub sent: GossipCounters,
     state: Mutex<OwnState>,
-    /// Latest version of this member's own facts. `flushed_version` is the version released for sending to
-    /// peers.
+    /// Latest version of this member's own facts.
     written_version: watch::Sender<u64>,
+    // Rate limit of `flush_facts_soon`.
     urgent_flush_pacing: Mutex<Pacing>,
+    // The version of the own facts that has been released for sending to peers.
     flushed_version: watch::Sender<u64>,
     views: RwLock<Views>,
     /// Sequence number of the latest change to a view of a member of this cluster.
     cluster_view_changes: watch::Sender<u64>,
-    /// Log of the changes to the fact maps of this cluster's members. `address_changes` counts possible
-    /// changes of the addresses at which members can be dialled.
+    /// Log of the changes to the fact maps of this cluster's members. A member's map holds all facts that it
+    /// has published.
     map_change_log: Mutex<maps::MapChangeLog>,
+    // Counts possible changes of the addresses at which members can be dialled.
     address_changes: watch::Sender<u64>,
     /// Counts changes to the knowledge of clusters and their members: liveness, connections, and facts that
     /// concern more than their owner.
@@ -81,12 +83,13 @@ pub struct SharedState {
     /// Pending and completed round-trip measurements.
     pub(super) echoes: Mutex<super::echo::Echoes>,
     /// True if this member is the home of any application, and so must reach all clusters.
-    home: AtomicBool,
+    is_home: AtomicBool,
     /// True if this member's home has a service with one replica per node, and so needs the list of all
     /// nodes.
     pub(crate) home_wants_nodes: AtomicBool,
-    /// This member's network coordinate, once known. `link_changes` counts connections opened and closed.
+    /// This member's network coordinate, once known.
     own_point: watch::Sender<Option<Coordinate>>,
+    // Counts connections opened and closed.
     link_changes: watch::Sender<u64>,
     /// Outstanding requests for other members' fact maps, with the peer that was asked.
     map_requests: Mutex<MapRequests>,
@@ -100,7 +103,8 @@ pub struct SharedState {
 
 /// Raises `number` to `to`. It never decreases, whatever the order of concurrent callers.
 fn raise(number: &watch::Sender<u64>, to: u64) {
-    number.send_if_modified(|known| std::mem::replace(known, to.max(*known)) < to);
+    // Stores the maximum, and notifies subscribers only if the number grew.
+    number.send_if_modified(|current| std::mem::replace(current, to.max(*current)) < to);
 }
 
 /// Maximum number of cached public keys. An evicted key is requested again.
@@ -119,7 +123,7 @@ pub(super) enum LearnError {
 
 impl std::fmt::Debug for SharedState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Commons({})", self.own)
+        write!(f, "SharedState({})", self.own)
     }
 }
 
@@ -128,7 +132,7 @@ impl SharedState {
     #[must_use]
     pub fn new(
         transport: Transport,
-        post: Arc<ControlRouter>,
+        router: Arc<ControlRouter>,
         sessions: Sessions,
         incarnation: u64,
     ) -> Arc<Self> {
@@ -141,7 +145,7 @@ impl SharedState {
         Arc::new(Self {
             own,
             transport,
-            router: post,
+            router,
             sessions,
             inspector: OnceLock::new(),
             sent: GossipCounters::default(),
@@ -159,7 +163,7 @@ impl SharedState {
             relays: RwLock::default(),
             foreign: Mutex::default(),
             echoes: Mutex::default(),
-            home: AtomicBool::new(false),
+            is_home: AtomicBool::new(false),
             home_wants_nodes: AtomicBool::new(false),
             own_point: watch::Sender::new(None),
             link_changes: watch::Sender::new(0),
@@ -172,7 +176,7 @@ impl SharedState {
 
     /// Returns the incarnation of this member's own fact map.
     pub(super) fn incarnation(&self) -> u64 {
-        self.state().mark().incarnation
+        self.state().map_version().incarnation
     }
 
     fn state(&self) -> MutexGuard<'_, OwnState> {
@@ -199,14 +203,14 @@ impl SharedState {
 
     /// Like `flush_facts`, but rate-limited. For changes that a user or peer is waiting for.
     pub fn flush_facts_soon(&self) {
-        let mut hurried = self.urgent_flush_pacing.lock().unwrap_or_else(PoisonError::into_inner);
-        if hurried.may_hurry(boot_now(), self.size()) {
+        let mut pacing = self.urgent_flush_pacing.lock().unwrap_or_else(PoisonError::into_inner);
+        if pacing.try_send_urgent(boot_now(), self.member_count()) {
             self.flush_facts();
         }
     }
 
     /// Returns the number of known members, dead or alive.
-    fn size(&self) -> usize {
+    fn member_count(&self) -> usize {
         self.liveness.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
@@ -221,7 +225,7 @@ impl SharedState {
                 continue;
             }
             let now = boot_now();
-            let wait = pacing.due(now, self.size()).since(now);
+            let wait = pacing.due(now, self.member_count()).since(now);
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
             let latest = *written.borrow_and_update();
             raise(&self.flushed_version, latest);
@@ -249,9 +253,9 @@ impl SharedState {
     ) -> Result<(), LearnError> {
         let owner = sealed.owner.clone();
         // The same facts arrive from several peers: verify the signature only if they are new.
-        let news = !sealed.delta.facts.is_empty()
+        let is_new = !sealed.delta.facts.is_empty()
             && self.with_views(|views| views.is_newer(owner.id, &sealed.delta));
-        if news {
+        if is_new {
             let key = self.key_of(&sealed)?;
             let is_signed = |text: &[u8], signature: &[u8]| {
                 codeco_transport::identity::is_signed_by(&key, text, signature)
@@ -261,9 +265,9 @@ impl SharedState {
         } else if !from_owner {
             return Ok(());
         }
-        let for_all = news && concerns_all(&sealed.delta);
+        let concerns_fleet = is_new && concerns_all(&sealed.delta);
         let apply = |views: &mut Views| {
-            if news {
+            if is_new {
                 views.apply_sealed(now, sealed, from_owner)
             } else {
                 // A heartbeat or a duplicate. It comes from the owner, so the owner's view is fresh.
@@ -271,7 +275,7 @@ impl SharedState {
                 views.apply(now, &owner, Delta { incarnation, from, to: to.min(from), facts: Vec::new() })
             }
         };
-        self.change_view(&owner, for_all, apply).map_err(LearnError::State)
+        self.change_view(&owner, concerns_fleet, apply).map_err(LearnError::State)
     }
 
     /// Returns the public key that must have signed these facts.
@@ -286,7 +290,7 @@ impl SharedState {
         }
         let (chain, key) = trust
             .key_of(&sealed.chain)
-            .map_err(|why| LearnError::Forged(format!("the certificates of {owner} prove nothing: {why}")))?;
+            .map_err(|why| LearnError::Forged(format!("the certificates of {owner} are not valid: {why}")))?;
         if chain.id.identity != *owner {
             let found = chain.id.identity;
             return Err(LearnError::Forged(format!("certificates of {found} came with facts of {owner}")));
@@ -298,32 +302,34 @@ impl SharedState {
         Ok(key)
     }
 
+    /// Applies a change to `owner`'s view and notifies the subscribers that it affects. `concerns_fleet` is
+    /// true if the facts concern more than their owner.
     fn change_view(
         &self,
         owner: &Identity,
-        for_all: bool,
+        concerns_fleet: bool,
         apply: impl FnOnce(&mut Views) -> Result<(), StateError>,
     ) -> Result<(), StateError> {
         let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
         let address = |views: &Views| views.get(owner.id).and_then(|view| view.member()?.address);
-        let before = address(&views);
-        let mark = |views: &Views| views.get(owner.id).map(View::mark);
-        let known = mark(&views);
+        let old_address = address(&views);
+        let version_of = |views: &Views| views.get(owner.id).map(View::map_version);
+        let old_version = version_of(&views);
         apply(&mut views)?;
-        let news = mark(&views) != known;
-        if news && for_all {
+        let has_changed = version_of(&views) != old_version;
+        if has_changed && concerns_fleet {
             self.notify_fleet_change();
         }
-        if let Some(mark) = mark(&views).filter(|_| news)
+        if let Some(version) = version_of(&views).filter(|_| has_changed)
             && owner.cluster().is_some()
             && owner.cluster() == self.own.cluster()
         {
             let number =
-                self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).record(owner.id, mark);
+                self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).record(owner.id, version);
             raise(&self.cluster_view_changes, number);
         }
         // Address hints also name the lead of each cluster, so a fact of general interest may change them.
-        if before != address(&views) || (news && for_all) {
+        if old_address != address(&views) || (has_changed && concerns_fleet) {
             self.notify_address_change();
         }
         Ok(())
@@ -420,12 +426,12 @@ impl SharedState {
         self.cluster_view_changes.subscribe()
     }
 
-    /// Returns `true` if `mark`, a peer's version of the map of a member of this cluster, is newer than the
-    /// local one.
-    pub(super) fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
+    /// Returns `true` if `version`, a peer's version of the map of a member of this cluster, is newer than
+    /// the local one.
+    pub(super) fn is_news(&self, owner: MemberId, version: MapVersion) -> bool {
         owner != self.own.id
             && !self.is_forgotten(owner)
-            && is_behind(self.mark(owner).unwrap_or_default(), mark)
+            && is_behind(self.map_version(owner).unwrap_or_default(), version)
     }
 
     /// Records that a requested map, or a part of it, has arrived.
@@ -451,8 +457,8 @@ impl SharedState {
     }
 
     /// Returns the locally known version of one member's map.
-    pub(super) fn mark(&self, member: MemberId) -> Option<MapVersion> {
-        self.with_views(|views| views.get(member).map(View::mark))
+    pub(super) fn map_version(&self, member: MemberId) -> Option<MapVersion> {
+        self.with_views(|views| views.get(member).map(View::map_version))
     }
 
     /// Returns this member's own view, as other members see it now.
@@ -463,13 +469,13 @@ impl SharedState {
 
     /// Records whether this member is the home of any application.
     pub fn set_home(&self, home: bool) {
-        self.home.store(home, Ordering::Relaxed);
+        self.is_home.store(home, Ordering::Relaxed);
     }
 
     /// Returns `true` if this member is the home of any application.
     #[must_use]
     pub fn is_home(&self) -> bool {
-        self.home.load(Ordering::Relaxed)
+        self.is_home.load(Ordering::Relaxed)
     }
 
     /// Returns the assumed liveness of a member.
@@ -506,9 +512,10 @@ impl SharedState {
         Arc::clone(&self.links.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Sets or removes the connection to a member, and returns the previous one.
     pub(super) fn set_link(&self, member: MemberId, linked: Option<PeerLink>) -> Option<PeerLink> {
-        let fresh = linked.as_ref().map(|linked| Arc::clone(&linked.connection));
-        let before = {
+        let new_connection = linked.as_ref().map(|linked| Arc::clone(&linked.connection));
+        let previous = {
             let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
             let links = Arc::make_mut(&mut links);
             match linked {
@@ -517,17 +524,17 @@ impl SharedState {
             }
         };
         let relaying = self.transport.relaying();
-        if let Some(before) = &before {
-            relaying.withdraw(member, before.connection.stable_id());
+        if let Some(previous) = &previous {
+            relaying.withdraw(member, previous.connection.stable_id());
         }
         // Only hubs count as relays at once; the next relay check decides for other members.
-        if let Some(fresh) = fresh.filter(|fresh| !fresh.is_relayed()) {
-            relaying.admit(&fresh, fresh.identity().is_hub());
+        if let Some(new_connection) = new_connection.filter(|new_connection| !new_connection.is_relayed()) {
+            relaying.admit(&new_connection, new_connection.identity().is_hub());
         }
         self.link_changes.send_modify(|version| *version += 1);
         self.notify_fleet_change();
         self.notify_address_change();
-        before
+        previous
     }
 
     /// Subscribes to connections opening and closing.
@@ -609,30 +616,30 @@ impl GossipSource for &SharedState {
         self.state().sealed(from, &chain)
     }
 
-    fn marks(&self) -> Vec<(MemberId, MapVersion)> {
-        let own = (self.own.id, self.state().mark());
-        self.with_views(|views| maps::marks(own, self.own.cluster(), views))
+    fn map_versions(&self) -> Vec<(MemberId, MapVersion)> {
+        let own = (self.own.id, self.state().map_version());
+        self.with_views(|views| maps::versions(own, self.own.cluster(), views))
     }
 
-    fn ahead(
+    fn newer_than_peer(
         &self,
         since: u64,
         peer: MemberId,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<(MemberId, MapVersion)> {
-        self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).ahead(since, peer, known)
+        self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).newer_than_peer(since, peer, known)
     }
 
-    fn lacking(
+    fn requested_deltas(
         &self,
         wants: &BTreeSet<MemberId>,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<SealedDelta> {
-        self.with_views(|views| maps::lacking(self.own.cluster(), views, wants, known))
+        self.with_views(|views| maps::requested_deltas(self.own.cluster(), views, wants, known))
     }
 
-    fn mark(&self, owner: MemberId) -> Option<MapVersion> {
-        SharedState::mark(self, owner)
+    fn map_version(&self, owner: MemberId) -> Option<MapVersion> {
+        SharedState::map_version(self, owner)
     }
 
     fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {

@@ -22,21 +22,21 @@ fn open(path: &Path) -> OpenedJournal<Line> {
 }
 
 #[test]
-fn journal_written_is_read_back_after_any_cut_of_its_last_batch() {
+fn journal_survives_truncation_anywhere_in_its_last_batch() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("j");
     let mut journal = open(&path).journal;
     journal.append(&[line("one"), line("two")]).unwrap();
-    let kept = std::fs::metadata(&path).unwrap().len();
+    let first_batch_end = std::fs::metadata(&path).unwrap().len();
     journal.append(&[line("three")]).unwrap();
     let whole = std::fs::read(&path).unwrap();
-    for cut in usize::try_from(kept).unwrap()..whole.len() {
+    for cut in usize::try_from(first_batch_end).unwrap()..whole.len() {
         std::fs::write(&path, &whole[..cut]).unwrap();
         let opened = open(&path);
         assert_eq!(opened.records, [line("one"), line("two")], "cut at {cut}");
         let mut journal = opened.journal;
         journal.append(&[line("four")]).unwrap();
-        assert_eq!(open(&path).records.len(), 3, "and goes on after the cut");
+        assert_eq!(open(&path).records.len(), 3, "appending works after the cut");
     }
     std::fs::write(&path, &whole).unwrap();
     assert_eq!(open(&path).records.len(), 3);
@@ -50,6 +50,7 @@ fn journal_with_a_flipped_bit_before_its_end_is_refused_and_left_untouched() {
     journal.append(&[line("one")]).unwrap();
     journal.append(&[line("two")]).unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
+    // Past the batch's length and checksum: a byte of the first payload.
     bytes[HEADER_LEN + 9] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
     let error = Journal::<Line>::open(&path, "test").unwrap_err();
@@ -58,7 +59,7 @@ fn journal_with_a_flipped_bit_before_its_end_is_refused_and_left_untouched() {
 }
 
 #[test]
-fn journal_grown_by_zeros_that_never_reached_the_disk_is_cut() {
+fn journal_drops_trailing_zeros() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("j");
     open(&path).journal.append(&[line("one")]).unwrap();
@@ -72,7 +73,7 @@ fn journal_grown_by_zeros_that_never_reached_the_disk_is_cut() {
 /// A file may grow to its new length before the whole batch reaches the disk; the missing bytes read as
 /// zeros.
 #[test]
-fn journal_whose_last_batch_ends_in_zeros_from_any_byte_on_is_cut_before_it() {
+fn journal_drops_a_partly_zeroed_last_batch() {
     let one = format::batch(&[line("one")]).unwrap();
     let two = format::batch(&[line("two"), line("three")]).unwrap();
     let mut whole = format::header("test").to_vec();
@@ -83,21 +84,22 @@ fn journal_whose_last_batch_ends_in_zeros_from_any_byte_on_is_cut_before_it() {
         assert!(records.is_empty(), "header torn at {torn}");
     }
     whole.extend(one);
-    let kept = whole.len();
+    let first_batch_end = whole.len();
     for torn in 0..two.len() {
         let bytes = [&whole[..], &two[..torn], &vec![0; two.len() - torn][..]].concat();
         let read = format::read::<Line>(path, &bytes);
-        let (records, good) = read.unwrap_or_else(|error| panic!("torn at {torn}: {error}"));
-        assert_eq!((records, good), (vec![line("one")], kept as u64), "torn at {torn}");
+        let (records, valid_len) = read.unwrap_or_else(|error| panic!("torn at {torn}: {error}"));
+        assert_eq!((records, valid_len), (vec![line("one")], first_batch_end as u64), "torn at {torn}");
     }
 }
 
 #[test]
-fn journal_of_another_format_or_kind_is_refused_by_name() {
+fn journal_of_an_unknown_format_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("j");
     open(&path);
     let mut bytes = std::fs::read(&path).unwrap();
+    // The format number follows the eight magic bytes.
     bytes[8] = 99;
     std::fs::write(&path, &bytes).unwrap();
     let error = Journal::<Line>::open(&path, "test").unwrap_err().to_string();
@@ -107,7 +109,7 @@ fn journal_of_another_format_or_kind_is_refused_by_name() {
 }
 
 #[test]
-fn journal_compacted_holds_the_new_records_and_goes_on() {
+fn journal_accepts_appends_after_compaction() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("j");
     let mut journal = open(&path).journal;

@@ -31,7 +31,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time until which this process holds the Lease; `None` if it does not hold it.
 pub type LeaseExpiry = watch::Receiver<Option<BootTime>>;
 
-/// A process's application for a Lease.
+/// The settings with which a process competes for a Lease.
 #[derive(Debug, Clone)]
 pub struct Candidacy {
     /// Name of the Lease, in the namespace of this process's pod or of the kubeconfig's context.
@@ -75,7 +75,7 @@ impl Candidate {
     /// Returns the spec to write, if any: a renewal or a takeover.
     fn next_spec(&mut self, found: Option<&Record>, now: BootTime, wall: Timestamp) -> Option<LeaseSpec> {
         let time = Some(MicroTime(wall));
-        let taken = |transitions| LeaseSpec {
+        let takeover_spec = |transitions| LeaseSpec {
             holder_identity: Some(self.candidacy.holder.clone()),
             lease_duration_seconds: Some(self.candidacy.duration_seconds),
             acquire_time: time.clone(),
@@ -83,7 +83,7 @@ impl Candidate {
             lease_transitions: Some(transitions),
             ..LeaseSpec::default()
         };
-        let Some(found) = found else { return Some(taken(0)) };
+        let Some(found) = found else { return Some(takeover_spec(0)) };
         let holder = found.spec.holder_identity.as_deref().unwrap_or_default();
         if holder == self.candidacy.holder && found.term == self.candidacy.term {
             return Some(LeaseSpec { renew_time: time, ..found.spec.clone() });
@@ -95,11 +95,12 @@ impl Candidate {
                 now
             }
         };
-        let lasts = found.spec.lease_duration_seconds.unwrap_or(self.candidacy.duration_seconds);
-        let is_over = holder.is_empty()
+        let duration_seconds = found.spec.lease_duration_seconds.unwrap_or(self.candidacy.duration_seconds);
+        // The Lease is available if it was released, its holder has a lower term, or it has expired.
+        let is_available = holder.is_empty()
             || found.term < self.candidacy.term
-            || now.since(since) >= Micros::from_secs(u64::try_from(lasts).unwrap_or(0));
-        is_over.then(|| taken(found.spec.lease_transitions.unwrap_or(0).saturating_add(1)))
+            || now.since(since) >= Micros::from_secs(u64::try_from(duration_seconds).unwrap_or(0));
+        is_available.then(|| takeover_spec(found.spec.lease_transitions.unwrap_or(0).saturating_add(1)))
     }
 }
 
@@ -113,8 +114,8 @@ impl Record {
     }
 }
 
-async fn with_timeout<T>(asked: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
+async fn with_timeout<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
     }
@@ -123,16 +124,16 @@ async fn with_timeout<T>(asked: impl Future<Output = kube::Result<T>>) -> Result
 /// Writes `spec` over `found`. Fails if another process has changed the Lease since it was read.
 async fn write(
     api: &Api<Lease>,
-    wants: &Candidacy,
+    candidacy: &Candidacy,
     found: Option<Lease>,
     spec: LeaseSpec,
 ) -> Result<Lease, String> {
     let is_new = found.is_none();
     let mut lease = found.unwrap_or_else(|| Lease {
-        metadata: ObjectMeta { name: Some(wants.name.clone()), ..ObjectMeta::default() },
+        metadata: ObjectMeta { name: Some(candidacy.name.clone()), ..ObjectMeta::default() },
         spec: None,
     });
-    if let Some(term) = wants.term {
+    if let Some(term) = candidacy.term {
         lease.annotations_mut().insert(TERM.to_owned(), format!("{}/{}", term.number, term.owner));
     }
     lease.spec = Some(spec);
@@ -140,57 +141,57 @@ async fn write(
     if is_new {
         with_timeout(api.create(&parameters, &lease)).await
     } else {
-        with_timeout(api.replace(&wants.name, &parameters, &lease)).await
+        with_timeout(api.replace(&candidacy.name, &parameters, &lease)).await
     }
 }
 
 /// Acquires and renews the Lease whenever it is available, and releases it once `stopped` becomes true.
 pub async fn keep(
     client: Client,
-    wants: Candidacy,
+    candidacy: Candidacy,
     held: watch::Sender<Option<BootTime>>,
     mut stopped: watch::Receiver<bool>,
 ) {
     let api: Api<Lease> = Api::default_namespaced(client);
-    let mut candidate = Candidate { candidacy: wants.clone(), observed: None };
-    let mut own = None;
+    let mut candidate = Candidate { candidacy: candidacy.clone(), observed: None };
+    let mut last_written = None;
     let mut has_warned = false;
     loop {
-        let result = step(&api, &mut candidate, &mut own, &held).await;
+        let result = step(&api, &mut candidate, &mut last_written, &held).await;
         if let Err(error) = &result
             && !has_warned
         {
-            tracing::warn!(error, "the Lease {} is not to be had: {}", wants.name, wants.impact);
+            tracing::warn!(error, "the Lease {} cannot be acquired: {}", candidacy.name, candidacy.impact);
         }
         has_warned = result.is_err();
         tokio::select! {
-            () = tokio::time::sleep(wants.renew_every()) => {}
+            () = tokio::time::sleep(candidacy.renew_every()) => {}
             // A dropped sender also stops the loop.
             _ = stopped.wait_for(|stop| *stop) => break,
         }
     }
     if held.send_replace(None).is_some()
-        && let Err(error) = release(&api, &wants).await
+        && let Err(error) = release(&api, &candidacy).await
     {
         tracing::info!(
             error,
-            "the Lease {} was not given back; it ends in {} s",
-            wants.name,
-            wants.duration_seconds
+            "the Lease {} was not released; it expires in {} s",
+            candidacy.name,
+            candidacy.duration_seconds
         );
     }
 }
 
-/// Runs one round of the election. `own` is the Lease as last written, which saves a read while no other
-/// process changes it.
+/// Runs one round of the election. `last_written` is the Lease as last written, which saves a read while no
+/// other process changes it.
 async fn step(
     api: &Api<Lease>,
     candidate: &mut Candidate,
-    own: &mut Option<Lease>,
+    last_written: &mut Option<Lease>,
     held: &watch::Sender<Option<BootTime>>,
 ) -> Result<(), String> {
     let now = boot_now();
-    let found = match own.take() {
+    let found = match last_written.take() {
         Some(written) => Some(written),
         None => with_timeout(api.get_opt(&candidate.candidacy.name)).await?,
     };
@@ -199,7 +200,7 @@ async fn step(
         held.send_replace(None);
         return Ok(());
     };
-    *own = Some(write(api, &candidate.candidacy, found, spec).await?);
+    *last_written = Some(write(api, &candidate.candidacy, found, spec).await?);
     if held.send_replace(Some(now + candidate.candidacy.renew_within())).is_none() {
         tracing::info!("holds the Lease {}", candidate.candidacy.name);
     }
@@ -207,14 +208,14 @@ async fn step(
 }
 
 /// Releases the Lease, so that the next candidate can take it at once.
-async fn release(api: &Api<Lease>, wants: &Candidacy) -> Result<(), String> {
-    let Some(found) = with_timeout(api.get_opt(&wants.name)).await? else { return Ok(()) };
+async fn release(api: &Api<Lease>, candidacy: &Candidacy) -> Result<(), String> {
+    let Some(found) = with_timeout(api.get_opt(&candidacy.name)).await? else { return Ok(()) };
     let spec = found.spec.clone().unwrap_or_default();
-    if spec.holder_identity.as_ref() != Some(&wants.holder) {
+    if spec.holder_identity.as_ref() != Some(&candidacy.holder) {
         return Ok(());
     }
     let free = LeaseSpec { holder_identity: Some(String::new()), lease_duration_seconds: Some(1), ..spec };
-    write(api, wants, Some(found), free).await.map(drop)
+    write(api, candidacy, Some(found), free).await.map(drop)
 }
 
 #[cfg(test)]
@@ -227,15 +228,15 @@ mod tests {
         BootTime::default() + Micros::from_secs(seconds)
     }
 
-    fn candidate(own: &str, term: Option<Term>) -> Candidate {
-        let wants = Candidacy {
+    fn candidate(holder: &str, term: Option<Term>) -> Candidate {
+        let candidacy = Candidacy {
             name: "it".into(),
-            holder: own.into(),
+            holder: holder.into(),
             term,
             duration_seconds: 15,
             impact: "nothing",
         };
-        Candidate { candidacy: wants, observed: None }
+        Candidate { candidacy, observed: None }
     }
 
     fn record(spec: &LeaseSpec, term: Option<Term>) -> Record {
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_is_renewed_by_its_holder_and_taken_over_once_its_record_has_rested_for_as_long_as_it_lasts() {
+    fn lease_is_taken_over_once_unchanged_for_its_duration() {
         let wall = Timestamp::UNIX_EPOCH;
         let (mut one, mut two) = (candidate("one", None), candidate("two", None));
         let first = one.next_spec(None, at(0), wall).unwrap();
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn higher_term_takes_the_lease_at_once_and_a_lower_one_only_where_nobody_renews_it() {
+    fn higher_term_takes_the_lease_at_once_and_lower_term_after_expiry() {
         let term = |number| Some(Term { number, owner: MemberId::default() });
         let wall = Timestamp::UNIX_EPOCH;
         let (mut old, mut new) = (candidate("old", term(4)), candidate("new", term(5)));
@@ -276,8 +277,8 @@ mod tests {
         assert_eq!(old.next_spec(Some(&taken), at(2), wall), None, "it hears of its successor");
         // Terms start over when the agents are reinstalled.
         assert!(old.next_spec(Some(&taken), at(17), wall).is_some());
-        let mut again = candidate("old", term(6));
-        let wish = again.next_spec(Some(&first), at(1), wall).unwrap();
-        assert_eq!(wish.lease_transitions, Some(1), "elected again");
+        let mut reelected = candidate("old", term(6));
+        let spec = reelected.next_spec(Some(&first), at(1), wall).unwrap();
+        assert_eq!(spec.lease_transitions, Some(1), "elected again");
     }
 }

@@ -24,9 +24,10 @@ const IN_CLUSTER: &str = "in-cluster";
 /// The name of this program in the API server's log.
 const USER_AGENT: &str = concat!("codeco/", env!("CARGO_PKG_VERSION"));
 
-/// Interval between HTTP/2 keep-alive pings; `PING_MAX` is their timeout. Both are as in client-go. Without
-/// pings, a watch would not notice that its API server has silently disappeared.
+/// Interval between HTTP/2 keep-alive pings, as in client-go. Without pings, a watch would not notice that
+/// its API server has silently disappeared.
 const PING_EVERY: Duration = Duration::from_secs(30);
+/// Timeout of a keep-alive ping, as in client-go.
 const PING_MAX: Duration = Duration::from_secs(15);
 
 /// Returns a client for the cluster in a kubeconfig file, or for that of this process's own pod
@@ -34,24 +35,24 @@ const PING_MAX: Duration = Duration::from_secs(15);
 ///
 /// # Errors
 /// A description of the problem with the file or with the pod's service account.
-pub async fn client(from: &str) -> Result<Client, String> {
-    client_as(USER_AGENT, from).await
+pub async fn client(source: &str) -> Result<Client, String> {
+    client_as(USER_AGENT, source).await
 }
 
 /// Like `client`, but with `program` as the user agent.
 ///
 /// # Errors
 /// As [`client`].
-pub async fn client_as(program: &'static str, from: &str) -> Result<Client, String> {
-    let mut config = if from == IN_CLUSTER {
+pub async fn client_as(program: &'static str, source: &str) -> Result<Client, String> {
+    let mut config = if source == IN_CLUSTER {
         Config::incluster().map_err(|error| error.to_string())?
     } else {
-        let file = Kubeconfig::read_from(from).map_err(|error| error.to_string())?;
+        let file = Kubeconfig::read_from(source).map_err(|error| error.to_string())?;
         let options = KubeConfigOptions::default();
         Config::from_custom_kubeconfig(file, &options).await.map_err(|error| error.to_string())?
     };
     config.headers.push((header::USER_AGENT, HeaderValue::from_static(program)));
-    // Kube's default client supports proxies.
+    // Only kube's default client supports proxies, so use it if one is configured.
     if config.proxy_url.is_some() {
         return Client::try_from(config).map_err(|error| error.to_string());
     }

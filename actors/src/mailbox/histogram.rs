@@ -27,7 +27,7 @@ impl WaitHistogram {
         self.buckets[magnitude.min(BUCKETS - 1)].fetch_add(1, Relaxed);
     }
 
-    /// The wait in microseconds that `permille` of 1,000 samples stay below, rounded up to a power of two;
+    /// Returns the quantile `permille` / 1,000 of the waits in microseconds, rounded up to a power of two;
     /// `None` without samples.
     #[must_use]
     pub fn quantile_us(&self, permille: u64) -> Option<u64> {

@@ -150,22 +150,24 @@ struct Status {
 struct Rate {
     born: Instant,
     /// Time of the previous sample, and the number of messages handled until then.
-    mark: Option<(Instant, u64)>,
-    last: f64,
+    previous_sample: Option<(Instant, u64)>,
+    last_rate: f64,
 }
 
 impl Rate {
     #[allow(clippy::cast_precision_loss)]
     fn sample(&mut self, now: Instant, handled: u64) -> f64 {
-        let (since, before) = match self.mark {
-            Some((at, _)) if now.duration_since(at) < RATE_SPAN_MIN => return self.last,
-            Some((at, before)) if now.duration_since(at) <= RATE_SPAN_MAX => (at, before),
+        // Repeat the last rate if the previous sample is too recent; average over the whole life if it is too
+        // old or missing.
+        let (since, handled_before) = match self.previous_sample {
+            Some((at, _)) if now.duration_since(at) < RATE_SPAN_MIN => return self.last_rate,
+            Some((at, handled_before)) if now.duration_since(at) <= RATE_SPAN_MAX => (at, handled_before),
             _ => (self.born, 0),
         };
         let seconds = now.duration_since(since).as_secs_f64().max(0.001);
-        self.mark = Some((now, handled));
-        self.last = handled.saturating_sub(before) as f64 / seconds;
-        self.last
+        self.previous_sample = Some((now, handled));
+        self.last_rate = handled.saturating_sub(handled_before) as f64 / seconds;
+        self.last_rate
     }
 }
 
@@ -245,7 +247,7 @@ impl Introspection {
                 status: Mutex::new(Status {
                     state: ActorState::Starting,
                     last_error: None,
-                    rate: Rate { born: Instant::now(), mark: None, last: 0.0 },
+                    rate: Rate { born: Instant::now(), previous_sample: None, last_rate: 0.0 },
                 }),
             })
         };
@@ -264,7 +266,8 @@ impl Introspection {
         lock(&self.actors).get(path).cloned()
     }
 
-    /// Returns the paths of the actors that were given up on. While there are any, the process is not ready.
+    /// Returns the paths of the actors whose supervisor has given up restarting them. While there are any,
+    /// the process is not ready.
     #[must_use]
     pub fn given_up(&self) -> Vec<String> {
         let actors = lock(&self.actors);
@@ -302,10 +305,10 @@ mod tests {
     }
 
     #[test]
-    fn rate_counts_from_the_last_look_and_from_the_start_when_nobody_has_looked_for_long() {
+    fn rate_counts_from_the_previous_sample_unless_that_is_too_old() {
         let born = Instant::now();
         let at = |seconds: f64| born + Duration::from_secs_f64(seconds);
-        let mut rate = Rate { born, mark: None, last: 0.0 };
+        let mut rate = Rate { born, previous_sample: None, last_rate: 0.0 };
         assert!((rate.sample(at(10.0), 50) - 5.0).abs() < 1e-9);
         assert!((rate.sample(at(12.0), 250) - 100.0).abs() < 1e-9);
         assert!((rate.sample(at(12.1), 9_999) - 100.0).abs() < 1e-9, "too soon to tell anything new");
@@ -313,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn error_text_is_cut() {
+    fn error_text_is_truncated() {
         let list = Introspection::default();
         let entry = list.register("a", None);
         entry.set_error(&"ä".repeat(10_000));

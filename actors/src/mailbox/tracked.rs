@@ -141,6 +141,7 @@ impl<M: Send + 'static> TrackedRef<M> {
     /// # Errors
     /// [`SendError::NotRunning`] with the message.
     pub fn send(&self, message: M) -> Result<(), SendError<M>> {
+        // Only counts the message: no queue reaches this limit.
         self.entry.counters().admit(u64::MAX);
         self.push(message)
     }
@@ -179,6 +180,7 @@ impl<M: Send + 'static> TrackedRef<M> {
         }
     }
 
+    /// Sends a message that `admit` has already counted.
     fn push(&self, message: M) -> Result<(), SendError<M>> {
         let tracked =
             Tracked { message: Some(message), sent_at: Instant::now(), entry: Arc::clone(&self.entry) };

@@ -42,7 +42,7 @@ pub fn facts(readings: &Readings) -> Vec<(String, String)> {
     add("boot-id", readings.boot_id.clone());
     add("cores", Some(readings.cores.to_string()));
     add("cpu", readings.cpuinfo.as_deref().and_then(cpu_model));
-    add("disk", readings.disk.map(|(all, _)| all.to_string()));
+    add("disk", readings.disk.map(|(total, _)| total.to_string()));
     add("disk-free", readings.disk_free_percent.map(|percent| format!("{percent}%")));
     add("kernel", Some(readings.kernel.0.clone()));
     add("machine", readings.machine.clone());
@@ -80,10 +80,10 @@ fn cpu_model(cpuinfo: &str) -> Option<String> {
 
 /// Describes the virtualisation. x86 guests detect a hypervisor by a CPU flag.
 fn virtualisation(cpuinfo: &str, readings: &Readings) -> String {
-    let guest = cpu_field(cpuinfo, "flags").is_some_and(|f| f.split(' ').any(|flag| flag == "hypervisor"));
-    let machine = if guest { "vm" } else { "none seen" };
+    let is_guest = cpu_field(cpuinfo, "flags").is_some_and(|f| f.split(' ').any(|flag| flag == "hypervisor"));
+    let machine = if is_guest { "vm" } else { "none seen" };
     match readings.container {
-        Some(engine) if guest => format!("{engine} in a {machine}"),
+        Some(engine) if is_guest => format!("{engine} in a {machine}"),
         Some(engine) => engine.to_owned(),
         None => machine.to_owned(),
     }
@@ -93,9 +93,9 @@ fn virtualisation(cpuinfo: &str, readings: &Readings) -> String {
 /// so that the fact rarely changes and does not flap at a boundary.
 #[must_use]
 pub(crate) fn free_percent(disk: Option<(Bytes, Bytes)>, published: Option<u64>) -> Option<u64> {
-    let (all, free) = disk?;
-    let now = free.0.saturating_mul(100).checked_div(all.0)?.min(100);
-    Some(published.filter(|told| told.abs_diff(now) < 5).unwrap_or(now))
+    let (total, free) = disk?;
+    let current = free.0.saturating_mul(100).checked_div(total.0)?.min(100);
+    Some(published.filter(|previous| previous.abs_diff(current) < 5).unwrap_or(current))
 }
 
 #[cfg(test)]
@@ -119,12 +119,12 @@ mod tests {
         }
     }
 
-    fn of<'a>(facts: &'a [(String, String)], name: &str) -> Option<&'a str> {
-        facts.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    fn value_of<'a>(facts: &'a [(String, String)], name: &str) -> Option<&'a str> {
+        facts.iter().find(|(fact_name, _)| fact_name == name).map(|(_, value)| value.as_str())
     }
 
     #[test]
-    fn host_is_told_by_what_its_kernel_says() {
+    fn host_facts_come_from_the_kernel_readings() {
         let facts = facts(&readings());
         for (name, value) in [
             ("os", "Debian GNU/Linux 13 (trixie)"),
@@ -135,27 +135,31 @@ mod tests {
             ("disk-free", "49%"),
             ("architecture", "x86_64"),
         ] {
-            assert_eq!(of(&facts, name), Some(value), "{name}");
+            assert_eq!(value_of(&facts, name), Some(value), "{name}");
         }
-        assert_eq!(of(&facts, "machine"), None, "what is not known is not there");
+        assert_eq!(value_of(&facts, "machine"), None, "what is not known is not there");
     }
 
     #[test]
-    fn host_that_says_little_or_nonsense_gives_few_facts_of_bounded_size() {
+    fn host_with_missing_or_absurd_readings_yields_bounded_facts() {
         let nothing = facts(&Readings { kernel: ("k".into(), "m".into()), ..Readings::default() });
-        assert!(of(&nothing, "os").is_none() && of(&nothing, "virtualisation").is_none(), "{nothing:?}");
+        assert!(
+            value_of(&nothing, "os").is_none() && value_of(&nothing, "virtualisation").is_none(),
+            "{nothing:?}"
+        );
         let nonsense = Readings {
             os_release: Some(format!("PRETTY_NAME={}\u{1b}[31m", "x".repeat(100_000))),
             disk_free_percent: free_percent(Some((Bytes(0), Bytes(1))), None),
             ..readings()
         };
         let facts = facts(&nonsense);
-        assert_eq!(of(&facts, "os").map(str::len), Some(VALUE_MAX));
-        assert_eq!(of(&facts, "disk-free"), None);
+        assert_eq!(value_of(&facts, "os").map(str::len), Some(VALUE_MAX));
+        assert_eq!(value_of(&facts, "disk-free"), None);
     }
 
     #[test]
-    fn free_share_of_a_disk_is_told_anew_only_when_it_has_changed_by_enough() {
+    fn free_disk_share_changes_only_by_five_or_more() {
+        // The first argument is the free bytes of 1,000, the second the last published percentage.
         let told = |free, told| free_percent(Some((Bytes(1_000), Bytes(free))), told);
         assert_eq!(told(495, None), Some(49));
         assert_eq!((told(500, Some(49)), told(455, Some(49))), (Some(49), Some(49)));
@@ -164,8 +168,8 @@ mod tests {
     }
 
     #[test]
-    fn container_in_a_virtual_machine_is_told_as_both() {
+    fn container_in_a_virtual_machine_is_reported_as_both() {
         let both = Readings { container: Some("docker"), ..readings() };
-        assert_eq!(of(&facts(&both), "virtualisation"), Some("docker in a vm"));
+        assert_eq!(value_of(&facts(&both), "virtualisation"), Some("docker in a vm"));
     }
 }

@@ -32,22 +32,22 @@ impl HostScanner {
     /// Scans the host once. Blocks briefly.
     #[must_use]
     pub fn scan(&self) -> HostFact {
-        let mut readings = read(&self.state);
-        let mut told = self.published_free.lock().unwrap_or_else(PoisonError::into_inner);
-        readings.disk_free_percent = free_percent(readings.disk, *told);
-        *told = readings.disk_free_percent;
-        drop(told);
+        let mut readings = read_host(&self.state);
+        let mut published = self.published_free.lock().unwrap_or_else(PoisonError::into_inner);
+        readings.disk_free_percent = free_percent(readings.disk, *published);
+        *published = readings.disk_free_percent;
+        drop(published);
         let mut found = facts(&readings);
         found.push(("runtime".to_owned(), self.runtime.clone()));
         found.extend(self.limits.then(|| ("limits".to_owned(), "cgroup".to_owned())));
         found.truncate(HOST_ITEMS_MAX);
         let data_sources = self.data_sources.iter().take(HOST_ITEMS_MAX).cloned().collect();
         // The existing runtimes start host programs and store no images.
-        HostFact { found, data_sources, images: None, every_seconds: SCAN_SECONDS }
+        HostFact { discovered: found, data_sources, images: None, scan_interval_seconds: SCAN_SECONDS }
     }
 }
 
-fn read(state: &Path) -> Readings {
+fn read_host(state: &Path) -> Readings {
     let uname = rustix::system::uname();
     let info = rustix::system::sysinfo();
     let text = |text: &std::ffi::CStr| text.to_string_lossy().into_owned();
@@ -57,7 +57,7 @@ fn read(state: &Path) -> Readings {
     });
     let machine: Vec<String> = ["sys_vendor", "product_name"]
         .iter()
-        .filter_map(|name| file(&format!("/sys/class/dmi/id/{name}")))
+        .filter_map(|name| read_file(&format!("/sys/class/dmi/id/{name}")))
         .map(|text| text.trim().to_owned())
         .collect();
     let container = if Path::new("/.dockerenv").exists() {
@@ -66,9 +66,9 @@ fn read(state: &Path) -> Readings {
         Path::new("/run/.containerenv").exists().then_some("podman")
     };
     Readings {
-        os_release: file("/etc/os-release"),
-        cpuinfo: file("/proc/cpuinfo"),
-        boot_id: file("/proc/sys/kernel/random/boot_id"),
+        os_release: read_file("/etc/os-release"),
+        cpuinfo: read_file("/proc/cpuinfo"),
+        boot_id: read_file("/proc/sys/kernel/random/boot_id"),
         machine: (!machine.is_empty()).then(|| machine.join(" ")),
         container,
         kernel: (text(uname.release()), text(uname.machine())),
@@ -80,7 +80,7 @@ fn read(state: &Path) -> Readings {
 }
 
 /// Reads the first `FILE_MAX` bytes of a file.
-fn file(path: &str) -> Option<String> {
+fn read_file(path: &str) -> Option<String> {
     use std::io::Read as _;
     let mut bytes = Vec::new();
     std::fs::File::open(path).ok()?.take(FILE_MAX as u64).read_to_end(&mut bytes).ok()?;

@@ -13,54 +13,61 @@ const VALUE_MAX: usize = 300;
 /// Returns all facts of a node, each with its source and maximum age.
 #[must_use]
 pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
-    let heartbeat = view.age(now).0 / 1_000;
+    let heartbeat_age_ms = view.age(now).0 / 1_000;
     let mut facts = Vec::new();
     let mut add = |name: &str, value: String, source, age_ms| {
         facts.push(FactView { name: name.to_owned(), value, source, age_ms });
     };
     if let Some(host) = view.host() {
-        let looked = heartbeat.saturating_add(u64::from(host.every_seconds) * 1_000);
-        for (name, value) in host.found.iter().take(HOST_ITEMS_MAX) {
-            add(name, value.clone(), FactSource::Discovered, looked);
+        let scan_age_ms = heartbeat_age_ms.saturating_add(u64::from(host.scan_interval_seconds) * 1_000);
+        for (name, value) in host.discovered.iter().take(HOST_ITEMS_MAX) {
+            add(name, value.clone(), FactSource::Discovered, scan_age_ms);
         }
         let images = host.images.as_ref();
         let text = images.map_or("none kept by this runtime".to_owned(), |images| {
             images.iter().take(HOST_ITEMS_MAX).cloned().collect::<Vec<_>>().join(", ")
         });
-        add("images", text, FactSource::Discovered, looked);
+        add("images", text, FactSource::Discovered, scan_age_ms);
         for (name, value) in host.data_sources.iter().take(HOST_ITEMS_MAX) {
-            add(&format!("data-source/{name}"), value.clone(), FactSource::Declared, heartbeat);
+            add(&format!("data-source/{name}"), value.clone(), FactSource::Declared, heartbeat_age_ms);
         }
     }
-    for (name, value) in view.energy().into_iter().flat_map(energy) {
-        add(name, value, FactSource::Discovered, heartbeat);
+    for (name, value) in view.energy().into_iter().flat_map(energy_facts) {
+        add(name, value, FactSource::Discovered, heartbeat_age_ms);
     }
     let measured = view.energy().and_then(|energy| energy.range);
     if let Some(node) = view.member().and_then(|member| member.node.as_ref()) {
-        for (name, value) in declared(node) {
-            let found = match name {
+        for (name, value) in declared_facts(node) {
+            // A power value counts as discovered if the node has measured it.
+            let is_measured = match name {
                 "power-full" => measured.is_some(),
                 "power-idle" => measured.is_some_and(|(idle, _)| idle.is_some()),
                 _ => false,
             };
-            add(name, value, if found { FactSource::Discovered } else { FactSource::Declared }, heartbeat);
+            add(
+                name,
+                value,
+                if is_measured { FactSource::Discovered } else { FactSource::Declared },
+                heartbeat_age_ms,
+            );
         }
     }
     facts
 }
 
 /// Returns a node's energy facts. If its energy is unknown, the fact gives the reason.
-fn energy(fact: &EnergyFact) -> Vec<(&'static str, String)> {
-    let trouble = fact.trouble.chars().take(VALUE_MAX).collect::<String>();
+fn energy_facts(fact: &EnergyFact) -> Vec<(&'static str, String)> {
+    let trouble = fact.problem.chars().take(VALUE_MAX).collect::<String>();
     let Some(source) = fact.source else { return vec![("energy", format!("unknown: {trouble}"))] };
-    let told = if trouble.is_empty() { String::new() } else { format!("; {trouble}") };
-    let mut facts = vec![("energy", fact.node.to_string()), ("energy-source", format!("{source}{told}"))];
+    let trouble_suffix = if trouble.is_empty() { String::new() } else { format!("; {trouble}") };
+    let mut facts =
+        vec![("energy", fact.node.to_string()), ("energy-source", format!("{source}{trouble_suffix}"))];
     facts.extend(fact.power.map(|power| ("power", watts(power))));
     facts
 }
 
 /// Returns the facts that an operator declared for a node. Undeclared facts are omitted, not shown as none.
-fn declared(node: &NodeFacts) -> Vec<(&'static str, String)> {
+fn declared_facts(node: &NodeFacts) -> Vec<(&'static str, String)> {
     let watts = |power: MilliWatts| format!("{} W", power.as_f64() / 1_000.0);
     let level = |level: Option<Level>| level.map(|level| level.as_str().to_owned());
     let traits = &node.traits;
@@ -91,12 +98,13 @@ impl std::fmt::Display for Thousandths {
 pub fn is_selected(node: &NodeView, selector: &Selector) -> bool {
     let text = selector.to_string();
     // An architecture has two names; compare the node's under the name that the selector uses.
-    let as_asked = |has: &str| {
-        text.split([',', '=', '(', ')', ' ']).find(|word| architecture(word) == architecture(has))
+    let selector_spelling = |node_architecture: &str| {
+        text.split([',', '=', '(', ')', ' '])
+            .find(|word| architecture(word) == architecture(node_architecture))
     };
     selector.matches(|key| {
         let label = node.labels.get(key).map(String::as_str);
-        label.filter(|_| key == ARCH_LABEL).and_then(as_asked).or(label).or_else(|| {
+        label.filter(|_| key == ARCH_LABEL).and_then(selector_spelling).or(label).or_else(|| {
             let name =
                 key.strip_prefix("fact/").or_else(|| key.starts_with("data-source/").then_some(key))?;
             node.facts.iter().find(|fact| fact.name == name).map(|fact| fact.value.as_str())
@@ -123,29 +131,29 @@ mod tests {
     }
 
     #[test]
-    fn facts_are_as_old_as_their_owners_heartbeat_and_one_look_more() {
+    fn fact_age_is_the_heartbeat_age_plus_one_scan() {
         let host = HostFact {
-            found: vec![("os".into(), "Debian".into())],
+            discovered: vec![("os".into(), "Debian".into())],
             data_sources: vec![("camera".into(), "rtsp://c".into())],
             images: None,
-            every_seconds: 30,
+            scan_interval_seconds: 30,
         };
         let facts = fact_views(&view(host), BootTime(2_000_000));
         let age = |name: &str| facts.iter().find(|fact| fact.name == name).map(|fact| fact.age_ms);
         assert_eq!(age("os"), Some(32_000));
-        assert_eq!(age("data-source/camera"), Some(2_000), "what is declared needs no look");
+        assert_eq!(age("data-source/camera"), Some(2_000), "declared facts need no scan");
         let images = facts.iter().find(|fact| fact.name == "images").unwrap();
         assert_eq!(images.value, "none kept by this runtime");
     }
 
     #[test]
-    fn facts_of_one_that_says_too_much_are_bounded() {
+    fn facts_of_an_oversized_report_are_bounded() {
         let many = |n: usize| (0..n).map(|at| (format!("k{at}"), "v".to_owned())).collect::<Vec<_>>();
         let host = HostFact {
-            found: many(10_000),
+            discovered: many(10_000),
             data_sources: many(10_000),
             images: Some(vec!["i".into(); 10_000]),
-            every_seconds: u32::MAX,
+            scan_interval_seconds: u32::MAX,
         };
         let facts = fact_views(&view(host), BootTime(1));
         assert_eq!(facts.len(), 2 * HOST_ITEMS_MAX + 1);
@@ -153,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_told_as_declared_and_not_at_all_where_nobody_has() {
+    fn undeclared_traits_are_omitted() {
         let node = NodeFacts {
             name: codeco_protocol::ids::NodeName::new("n").unwrap(),
             incarnation: codeco_protocol::ids::Incarnation(1),
@@ -168,10 +176,10 @@ mod tests {
             traits: NodeTraits { security: Some(Level::Good), cost: Some(50), ..NodeTraits::default() },
             taints: vec![],
         };
-        let told: Vec<String> =
-            declared(&node).iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let shown: Vec<String> =
+            declared_facts(&node).iter().map(|(name, value)| format!("{name}={value}")).collect();
         let expected =
             ["cost=0.050 a core and hour", "power-full=120.5 W", "power-idle=30 W", "security=Good"];
-        assert_eq!(told, expected);
+        assert_eq!(shown, expected);
     }
 }

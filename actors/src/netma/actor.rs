@@ -37,7 +37,7 @@ pub struct NetworkMonitor {
 
 impl std::fmt::Debug for NetworkMonitor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "NetworkEye({})", self.shared_state.own)
+        write!(f, "NetworkMonitor({})", self.shared_state.own)
     }
 }
 
@@ -55,20 +55,20 @@ impl NetworkMonitor {
 
     /// Samples all links once and gossips any significant changes. Returns the updates for this process.
     pub fn sample(&self) -> Vec<NetworkUpdate> {
-        let mut seen: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
-        let nothing = PeerSample { path: None, liveness: None, point: None, echo: None };
+        let mut samples: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
+        let empty_sample = PeerSample { path: None, liveness: None, point: None, echo: None };
         let mut echoes = self.shared_state.take_echoes(boot_now());
         for (identity, liveness) in self.shared_state.members() {
-            seen.insert(identity.id, PeerSample { liveness: Some(liveness), ..nothing });
+            samples.insert(identity.id, PeerSample { liveness: Some(liveness), ..empty_sample });
         }
         for (member, linked) in self.shared_state.links().iter() {
-            seen.entry(*member).or_insert(nothing).path = Some(linked.connection.path());
+            samples.entry(*member).or_insert(empty_sample).path = Some(linked.connection.path());
         }
-        for (member, seen) in &mut seen {
-            seen.point = self.shared_state.point(*member);
-            seen.echo = echoes.remove(member);
+        for (member, sample) in &mut samples {
+            sample.point = self.shared_state.point(*member);
+            sample.echo = echoes.remove(member);
         }
-        let output = self.core().update(boot_now(), &seen);
+        let output = self.core().update(boot_now(), &samples);
         for member in output.probe {
             self.shared_state.send_echo(member, boot_now());
         }
@@ -113,12 +113,12 @@ pub fn netma_child(
     on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     monitor.core().set_pace(pace);
-    let follows = vec![monitor.shared_state.subscribe_link_changes()];
-    let (eye, hear) = (Arc::clone(monitor), Arc::new(on_update));
-    change_driven_child("netma", policy, SAMPLE_INTERVAL, follows, move || {
-        let (eye, hear) = (Arc::clone(&eye), Arc::clone(&hear));
+    let triggers = vec![monitor.shared_state.subscribe_link_changes()];
+    let (shared_monitor, shared_callback) = (Arc::clone(monitor), Arc::new(on_update));
+    change_driven_child("netma", policy, SAMPLE_INTERVAL, triggers, move || {
+        let (tick_monitor, callback) = (Arc::clone(&shared_monitor), Arc::clone(&shared_callback));
         async move {
-            eye.sample().into_iter().for_each(|word| hear(word));
+            tick_monitor.sample().into_iter().for_each(|update| callback(update));
             Ok(())
         }
         .boxed()

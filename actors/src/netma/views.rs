@@ -91,16 +91,16 @@ pub struct MemberLocation {
     pub wanted: bool,
 }
 
-/// Returns an estimated link for each unmeasured pair of `places` that includes a wanted member, and the
+/// Returns an estimated link for each unmeasured pair of `locations` that includes a wanted member, and the
 /// number of pairs left out because of [`ESTIMATES_MAX`].
 #[must_use]
-pub fn estimates(places: &[MemberLocation], measured: &[LinkView]) -> (Vec<LinkView>, usize) {
-    let known: BTreeSet<(&str, &str)> =
+pub fn estimates(locations: &[MemberLocation], measured: &[LinkView]) -> (Vec<LinkView>, usize) {
+    let measured_pairs: BTreeSet<(&str, &str)> =
         measured.iter().flat_map(|link| [(&*link.from, &*link.to), (&*link.to, &*link.from)]).collect();
     let (mut rows, mut left_out) = (Vec::new(), 0);
-    for (at, first) in places.iter().enumerate() {
-        for second in &places[at + 1..] {
-            if !(first.wanted || second.wanted) || known.contains(&(&*first.name, &*second.name)) {
+    for (index, first) in locations.iter().enumerate() {
+        for second in &locations[index + 1..] {
+            if !(first.wanted || second.wanted) || measured_pairs.contains(&(&*first.name, &*second.name)) {
                 continue;
             }
             if rows.len() >= ESTIMATES_MAX {
@@ -136,39 +136,40 @@ fn estimate(from: &MemberLocation, to: &MemberLocation) -> LinkView {
 mod tests {
     use super::*;
 
-    fn place(name: &str, wanted: bool) -> MemberLocation {
+    fn location(name: &str, wanted: bool) -> MemberLocation {
         let point = Coordinate { position: [0; 3], height: 2_000, error_permille: 100 };
         MemberLocation { name: name.into(), point: Some(point), age_ms: 7, wanted }
     }
 
     #[test]
-    fn link_whose_connection_has_ended_since_the_last_look_is_not_up() {
+    fn link_is_not_up_once_its_connection_has_ended() {
         assert_eq!(status(LinkState::Up, true), LinkStatus::Up);
         assert_eq!(status(LinkState::Up, false), LinkStatus::Idle);
         assert_eq!(status(LinkState::Down, false), LinkStatus::Down);
     }
 
     #[test]
-    fn estimates_fill_in_pairs_that_nobody_measured_and_say_where_nobody_knows() {
-        let mut places = vec![place("a", true), place("b", true), place("c", false), place("d", false)];
+    fn estimates_cover_unmeasured_pairs_and_mark_unknown_ones() {
+        let mut places =
+            vec![location("a", true), location("b", true), location("c", false), location("d", false)];
         places[1].point = None;
         let mut measured = estimate(&places[2], &places[0]);
         measured.status = LinkStatus::Down;
         let (rows, left_out) = estimates(&places, &[measured]);
-        let told: Vec<_> = rows.iter().map(|row| (&*row.from, &*row.to, row.source, row.rtt_us)).collect();
+        let summary: Vec<_> = rows.iter().map(|row| (&*row.from, &*row.to, row.source, row.rtt_us)).collect();
         let expected = [
             ("a", "b", LinkSource::Unknown, None),
             ("a", "d", LinkSource::Estimated, Some(4_000)),
             ("b", "c", LinkSource::Unknown, None),
             ("b", "d", LinkSource::Unknown, None),
         ];
-        assert_eq!(told, expected, "not a pair that is down, not one that nobody asked for");
+        assert_eq!(summary, expected, "not a pair that is down, not one that nobody asked for");
         assert_eq!(left_out, 0);
     }
 
     #[test]
-    fn estimates_of_a_large_fleet_are_bounded_and_say_so() {
-        let places: Vec<MemberLocation> = (0..200).map(|at| place(&format!("n{at}"), true)).collect();
+    fn estimates_are_bounded_and_count_the_omitted_pairs() {
+        let places: Vec<MemberLocation> = (0..200).map(|at| location(&format!("n{at}"), true)).collect();
         let (rows, left_out) = estimates(&places, &[]);
         assert_eq!((rows.len(), rows.len() + left_out), (ESTIMATES_MAX, 200 * 199 / 2));
     }

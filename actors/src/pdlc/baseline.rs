@@ -14,18 +14,19 @@ pub const BASELINES: [&str; 4] = ["last", "mean", "ewma", "seasonal"];
 ///
 /// The P95 for step h is the P50 plus the 95 % quantile of the window's changes over h steps.
 #[must_use]
-pub fn baselines(outlook: &ForecastInput) -> [Option<Forecast>; 4] {
+pub fn baselines(input: &ForecastInput) -> [Option<Forecast>; 4] {
     let spread: [f32; HORIZON] = std::array::from_fn(|h| {
         let steps = h + 1;
         let changes: Vec<f32> =
-            (steps..WINDOW).map(|at| outlook.window[at] - outlook.window[at - steps]).collect();
+            (steps..WINDOW).map(|at| input.window[at] - input.window[at - steps]).collect();
         quantile(&changes, 0.95).max(0.0)
     });
-    let around = |p50: [f32; HORIZON]| Forecast { p50, p95: std::array::from_fn(|h| p50[h] + spread[h]) };
+    let with_spread =
+        |p50: [f32; HORIZON]| Forecast { p50, p95: std::array::from_fn(|h| p50[h] + spread[h]) };
     [
-        Some(around([outlook.last(); HORIZON])),
-        Some(around([outlook.mean; HORIZON])),
-        Some(around([outlook.ewma(); HORIZON])),
-        outlook.season.map(around),
+        Some(with_spread([input.last(); HORIZON])),
+        Some(with_spread([input.mean; HORIZON])),
+        Some(with_spread([input.ewma(); HORIZON])),
+        input.season.map(with_spread),
     ]
 }

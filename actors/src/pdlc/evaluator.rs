@@ -3,14 +3,16 @@
 //!
 //! It holds at most two models: the active one and one on trial. It stores each forecast's input and
 //! recomputes the forecast once the outcome is known. A model is evaluated only on forecasts from steps after
-//! it arrived.
+//! it arrived. A step is the time unit of load data; a round is all forecasts made in one step.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use codeco_placement::ranking::advice::Peak;
-use codeco_protocol::gossip::{GateFact, GateState, HORIZON, LoadFact, LossPpm, ModelFact, WHOLE, WINDOW};
+use codeco_protocol::gossip::{
+    FULL_LOAD, GateFact, GateState, HORIZON, LoadFact, LossPpm, ModelFact, WINDOW,
+};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::WallTime;
 
@@ -84,9 +86,11 @@ struct TrackedModel {
 
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Node {
+    // The newest step in the node's last accepted summary.
     newest: u64,
     /// Step and inputs (CPU, memory) of the forecasts whose outcome is not known yet.
     pending: VecDeque<(u64, [ForecastInput; 2])>,
+    // Inputs (CPU, memory) from that summary; `None` if it is stale.
     latest: Option<[ForecastInput; 2]>,
 }
 
@@ -99,7 +103,7 @@ pub struct ForecastEvaluator {
     active: Option<TrackedModel>,
     trial: Option<TrackedModel>,
     /// Highest model version accepted or rejected so far.
-    tried: u64,
+    highest_tried: u64,
     nodes: BTreeMap<MemberId, Node>,
     /// Nodes whose latest summary was invalid.
     distrusted: BTreeSet<MemberId>,
@@ -121,7 +125,7 @@ impl ForecastEvaluator {
             step_ms,
             active: None,
             trial: None,
-            tried: 0,
+            highest_tried: 0,
             nodes: BTreeMap::new(),
             distrusted: BTreeSet::new(),
             since: now,
@@ -144,10 +148,10 @@ impl ForecastEvaluator {
         if let Some(fact) = model {
             self.handle_model(now, step, fact, &mut notes);
         }
-        self.nodes.retain(|node, _| summaries.iter().any(|seen| seen.node == *node));
-        self.distrusted.retain(|node| summaries.iter().any(|seen| seen.node == *node));
-        for seen in summaries {
-            self.handle_summary(now, step, seen, &mut notes);
+        self.nodes.retain(|node, _| summaries.iter().any(|summary| summary.node == *node));
+        self.distrusted.retain(|node| summaries.iter().any(|summary| summary.node == *node));
+        for summary in summaries {
+            self.handle_summary(now, step, summary, &mut notes);
         }
         self.complete_rounds(step);
         self.decide(now, &mut notes);
@@ -155,22 +159,23 @@ impl ForecastEvaluator {
     }
 
     fn handle_model(&mut self, now: WallTime, step: u64, fact: &ModelFact, notes: &mut Notes) {
-        let judged_enough = self.trial.as_ref().is_none_or(|trial| trial.record.len() >= ROUNDS_MIN);
-        if fact.version <= self.tried || fact.artefact.is_empty() || !judged_enough {
+        // A newer model replaces the one on trial only after that one has had enough rounds.
+        let is_trial_evaluated = self.trial.as_ref().is_none_or(|trial| trial.record.len() >= ROUNDS_MIN);
+        if fact.version <= self.highest_tried || fact.artefact.is_empty() || !is_trial_evaluated {
             return;
         }
-        self.tried = fact.version;
+        self.highest_tried = fact.version;
         if fact.step_ms != self.step_ms {
             let (theirs, ours) = (fact.step_ms, self.step_ms);
-            let told =
+            let message =
                 format!("model {} is refused: step: found {theirs} ms, expected {ours} ms", fact.version);
-            notes.push((EvaluatorNote::Refused, told));
+            notes.push((EvaluatorNote::Refused, message));
             return;
         }
         match Forecaster::decode(fact) {
             Ok(model) => {
-                let (version, record, due) = (fact.version, TrackRecord::default(), BTreeMap::new());
-                self.trial = Some(TrackedModel { version, model, after: step, record, open_rounds: due });
+                let (version, record, open_rounds) = (fact.version, TrackRecord::default(), BTreeMap::new());
+                self.trial = Some(TrackedModel { version, model, after: step, record, open_rounds });
                 if self.active.is_none() {
                     self.set_reason(now, format!("model {version} is on trial"));
                 }
@@ -181,11 +186,11 @@ impl ForecastEvaluator {
         }
     }
 
-    fn handle_summary(&mut self, now: WallTime, step: u64, seen: &NodeLoadSummary<'_>, notes: &mut Notes) {
-        let fact = seen.fact;
-        let outlooks =
+    fn handle_summary(&mut self, now: WallTime, step: u64, summary: &NodeLoadSummary<'_>, notes: &mut Notes) {
+        let fact = summary.fact;
+        let parse_inputs =
             || Some([ForecastInput::from_series(&fact.cpu)?, ForecastInput::from_series(&fact.memory)?]);
-        let found = match fact.check() {
+        let checked = match fact.check() {
             Err(error) => Err(error.to_string()),
             Ok(()) if fact.step_ms != self.step_ms => {
                 Err(format!("step: found {} ms, expected {} ms", fact.step_ms, self.step_ms))
@@ -193,57 +198,60 @@ impl ForecastEvaluator {
             Ok(()) if fact.newest > step + AHEAD_STEPS_MAX => {
                 Err(format!("newest: found step {}, expected at most {step}, which is now", fact.newest))
             }
-            Ok(()) => outlooks().ok_or_else(|| "window: of the wrong length".to_owned()),
+            Ok(()) => parse_inputs().ok_or_else(|| "window: of the wrong length".to_owned()),
         };
-        let outlooks = match found {
-            Ok(outlooks) => outlooks,
+        let inputs = match checked {
+            Ok(inputs) => inputs,
             Err(error) => {
-                self.nodes.remove(&seen.node);
-                if self.distrusted.insert(seen.node) {
-                    let why = format!("the summary of node {} is nonsense: {error}", seen.name);
-                    let told = format!("{why}; it gets no forecast until it tells something sound");
-                    notes.push((EvaluatorNote::InvalidSummary, told));
+                self.nodes.remove(&summary.node);
+                if self.distrusted.insert(summary.node) {
+                    let why = format!("the summary of node {} is nonsense: {error}", summary.name);
+                    let message = format!("{why}; it gets no forecast until it publishes a valid summary");
+                    notes.push((EvaluatorNote::InvalidSummary, message));
                     self.roll_back(now, &why, notes);
                 }
                 return;
             }
         };
-        self.distrusted.remove(&seen.node);
-        let judged = self.nodes.contains_key(&seen.node) || self.nodes.len() < EVALUATED_NODES_MAX;
-        let node = self.nodes.entry(seen.node).or_default();
+        self.distrusted.remove(&summary.node);
+        let is_evaluated = self.nodes.contains_key(&summary.node) || self.nodes.len() < EVALUATED_NODES_MAX;
+        let node = self.nodes.entry(summary.node).or_default();
         if fact.newest + FRESH_STEPS < step {
             node.latest = None;
             return;
         }
+        // The summary has no new step.
         if fact.newest <= node.newest && node.latest.is_some() {
             return;
         }
         node.newest = fact.newest;
-        node.latest = Some(outlooks);
-        if !judged {
+        node.latest = Some(inputs);
+        if !is_evaluated {
             return;
         }
-        while let Some((made, pasts)) = node.pending.front().copied() {
-            if made + HORIZON as u64 > fact.newest {
+        // Score every pending forecast whose whole horizon has now been observed.
+        while let Some((made_at, past_inputs)) = node.pending.front().copied() {
+            if made_at + HORIZON as u64 > fact.newest {
                 break;
             }
             node.pending.pop_front();
-            for (past, now) in pasts.iter().zip(&outlooks) {
-                let Some(actual) = actual_load(now, made, fact.newest) else { continue };
+            for (past, current) in past_inputs.iter().zip(&inputs) {
+                let Some(actual) = actual_load(current, made_at, fact.newest) else { continue };
                 for tracked in self.active.iter_mut().chain(&mut self.trial) {
-                    if made > tracked.after {
-                        let round = tracked.open_rounds.entry(made).or_default();
+                    if made_at > tracked.after {
+                        let round = tracked.open_rounds.entry(made_at).or_default();
                         add_to_round(round, &tracked.model, past, &actual);
                     }
                 }
             }
         }
-        node.pending.push_back((fact.newest, outlooks));
+        node.pending.push_back((fact.newest, inputs));
         if node.pending.len() > HORIZON + 1 {
             node.pending.pop_front();
         }
     }
 
+    /// Moves each round whose horizon and grace period have passed into its model's track record.
     fn complete_rounds(&mut self, step: u64) {
         let complete = step.saturating_sub(HORIZON as u64 + GRACE_STEPS);
         for tracked in self.active.iter_mut().chain(&mut self.trial) {
@@ -255,6 +263,7 @@ impl ForecastEvaluator {
         }
     }
 
+    /// Rolls back an active model that loses, and promotes a trial model that wins.
     fn decide(&mut self, now: WallTime, notes: &mut Notes) {
         if let Some(active) = &self.active
             && let GateDecision::Loses(why) = active.record.evaluate(true)
@@ -265,6 +274,7 @@ impl ForecastEvaluator {
         let verdict = trial.record.evaluate(false);
         let GateDecision::Wins(why) = verdict else {
             if self.active.is_none() && trial.record.len() >= ROUNDS_MIN {
+                // The pattern only extracts the reason, whatever the verdict.
                 let (GateDecision::Inconclusive(why) | GateDecision::Loses(why) | GateDecision::Wins(why)) =
                     verdict;
                 self.reason = format!("model {} does not win: {why}", trial.version);
@@ -276,13 +286,17 @@ impl ForecastEvaluator {
                 format!("model {} would be active, but learning is kept in shadow here", trial.version);
             return;
         }
-        let recent = |tracked: &TrackedModel| tracked.record.summary(ROUNDS_MIN).map(|balance| balance.model);
-        let better = match (&self.active, recent(trial)) {
+        // To replace an active model, the trial model also needs a lower recent loss.
+        let recent_loss =
+            |tracked: &TrackedModel| tracked.record.summary(ROUNDS_MIN).map(|summary| summary.model);
+        let is_better = match (&self.active, recent_loss(trial)) {
             (None, _) => true,
-            (Some(active), Some(ours)) => recent(active).is_some_and(|theirs| ours < theirs),
+            (Some(active), Some(trial_loss)) => {
+                recent_loss(active).is_some_and(|active_loss| trial_loss < active_loss)
+            }
             (Some(_), None) => false,
         };
-        if better && let Some(trial) = self.trial.take() {
+        if is_better && let Some(trial) = self.trial.take() {
             notes.push((EvaluatorNote::Active, format!("model {} is active: {why}", trial.version)));
             self.set_reason(now, format!("model {} wins: {why}", trial.version));
             self.active = Some(trial);
@@ -297,6 +311,7 @@ impl ForecastEvaluator {
         let Some(mut active) = self.active.take() else { return };
         notes.push((EvaluatorNote::RolledBack, format!("model {} is rolled back: {why}", active.version)));
         self.set_reason(now, format!("model {} was rolled back: {why}", active.version));
+        // Without another candidate, the rolled-back model goes on trial again, with an empty record.
         if self.trial.is_none() {
             active.record.clear();
             active.open_rounds.clear();
@@ -340,7 +355,7 @@ impl ForecastEvaluator {
         let active = self.active.as_ref()?;
         let step = now.0 / u64::from(self.step_ms.max(1));
         let fresh = self.nodes.iter().filter(|(_, node)| node.newest + FRESH_STEPS >= step);
-        let peak = |outlook: &ForecastInput| Some(f64::from(active.model.forecast(outlook)?.peak().min(1.0)));
+        let peak = |input: &ForecastInput| Some(f64::from(active.model.forecast(input)?.peak().min(1.0)));
         let peaks = fresh.filter_map(|(id, node)| {
             let [cpu, memory] = node.latest.as_ref()?;
             Some((*id, Peak { cpu: peak(cpu)?, memory: peak(memory)? }))
@@ -352,12 +367,13 @@ impl ForecastEvaluator {
     #[must_use]
     pub fn fact(&self) -> GateFact {
         let shown = self.displayed_model();
-        let balance = shown.and_then(|tracked| tracked.record.summary(ROUNDS_MAX));
+        let summary = shown.and_then(|tracked| tracked.record.summary(ROUNDS_MAX));
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let (losses, coverage) = balance.map_or((Vec::new(), 0), |balance| {
-            (losses(balance.model, &balance.baselines), (balance.coverage * f64::from(WHOLE)) as u16)
+        let (losses, coverage) = summary.map_or((Vec::new(), 0), |summary| {
+            (losses(summary.model, &summary.baselines), (summary.coverage * f64::from(FULL_LOAD)) as u16)
         });
         let mut reason = self.reason.clone();
+        // Bound the length of the gossiped text.
         reason.truncate(reason.floor_char_boundary(280));
         GateFact {
             cluster: self.cluster.clone(),
@@ -383,24 +399,29 @@ pub fn losses(model: f64, baselines: &[Option<f64>; BASELINES.len()]) -> Vec<Los
     std::iter::once(("model".to_owned(), ppm(model))).chain(known).collect()
 }
 
-/// Returns the actual load in the [`HORIZON`] steps after `made`, if the window ending at `newest` covers
+/// Returns the actual load in the [`HORIZON`] steps after `made_at`, if the window ending at `newest` covers
 /// them all.
-fn actual_load(now: &ForecastInput, made: u64, newest: u64) -> Option<[f32; HORIZON]> {
-    let back = usize::try_from(newest.checked_sub(made + 1)?).ok()?;
-    let first = (WINDOW - 1).checked_sub(back)?;
-    now.window.get(first..first + HORIZON)?.try_into().ok()
+fn actual_load(current: &ForecastInput, made_at: u64, newest: u64) -> Option<[f32; HORIZON]> {
+    let steps_back = usize::try_from(newest.checked_sub(made_at + 1)?).ok()?;
+    let first = (WINDOW - 1).checked_sub(steps_back)?;
+    current.window.get(first..first + HORIZON)?.try_into().ok()
 }
 
+/// Scores the model's and the baselines' forecasts from `past` against `actual`, and adds the losses to
+/// `round`.
 fn add_to_round(round: &mut Round, model: &Forecaster, past: &ForecastInput, actual: &[f32; HORIZON]) {
-    let fresh = round.forecasts == 0;
-    let (ours, covered) = model.forecast(past).map_or((f64::NAN, 0), |forecast| loss(&forecast, actual));
-    round.model += ours;
+    let is_first = round.forecasts == 0;
+    // A failed forecast makes the round's loss NaN, so the model loses at the gate.
+    let (model_loss, covered) =
+        model.forecast(past).map_or((f64::NAN, 0), |forecast| loss(&forecast, actual));
+    round.model += model_loss;
     round.covered += covered;
     round.values += u32::try_from(HORIZON).unwrap_or(u32::MAX);
     round.forecasts += 1;
-    let theirs = baselines(past).map(|forecast| forecast.map(|forecast| loss(&forecast, actual).0));
-    for (sum, loss) in round.baselines.iter_mut().zip(theirs) {
-        *sum = if fresh { loss } else { sum.zip(loss).map(|(sum, loss)| sum + loss) };
+    let baseline_losses = baselines(past).map(|forecast| forecast.map(|forecast| loss(&forecast, actual).0));
+    for (sum, loss) in round.baselines.iter_mut().zip(baseline_losses) {
+        // A baseline's sum stays `None` once one of its forecasts is missing.
+        *sum = if is_first { loss } else { sum.zip(loss).map(|(sum, loss)| sum + loss) };
     }
 }
 

@@ -47,8 +47,8 @@ impl Forecaster {
         if values.len() != WEIGHTS {
             return Err(invalid_field("weights", values.len(), WEIGHTS));
         }
-        let sound = |value: f32| value.is_finite() && value.abs() <= WEIGHT_MAX;
-        match values.iter().find(|value| !sound(**value)) {
+        let is_valid = |value: f32| value.is_finite() && value.abs() <= WEIGHT_MAX;
+        match values.iter().find(|value| !is_valid(**value)) {
             Some(value) => {
                 Err(invalid_field("weight", value, format!("a number from -{WEIGHT_MAX} to {WEIGHT_MAX}")))
             }
@@ -69,8 +69,8 @@ impl Forecaster {
         let weights: Weights =
             wire::decode(&fact.artefact).map_err(|e| invalid_field("artefact", e, "encoded weights"))?;
         let shape = (weights.inputs, weights.hidden, weights.horizon);
-        if shape != shape_of() {
-            return Err(invalid_field("shape", format!("{shape:?}"), format!("{:?}", shape_of())));
+        if shape != expected_shape() {
+            return Err(invalid_field("shape", format!("{shape:?}"), format!("{:?}", expected_shape())));
         }
         Self::new(weights.values)
     }
@@ -80,7 +80,7 @@ impl Forecaster {
     /// # Errors
     /// [`LearningError`] on a bug: the size is constant and within the limit.
     pub fn encode(&self) -> Result<(Vec<u8>, u32), LearningError> {
-        let (inputs, hidden, horizon) = shape_of();
+        let (inputs, hidden, horizon) = expected_shape();
         let weights = Weights { inputs, hidden, horizon, values: self.values.clone() };
         let artefact = wire::encode(&weights).map_err(|e| invalid_field("weights", e, "an artefact"))?;
         let checksum = crc32fast::hash(&artefact);
@@ -95,9 +95,9 @@ impl Forecaster {
 
     /// Returns a non-negative forecast, in shares of capacity, or `None` if the input has a non-finite value.
     #[must_use]
-    pub fn forecast(&self, outlook: &ForecastInput) -> Option<Forecast> {
-        let inputs = outlook.inputs();
-        let (level, scale) = (outlook.ewma(), outlook.scale());
+    pub fn forecast(&self, input: &ForecastInput) -> Option<Forecast> {
+        let inputs = input.inputs();
+        let (level, scale) = (input.ewma(), input.scale());
         let mut rest = self.values.as_slice();
         let [linear, bias, hidden_weights, hidden_bias, output, calibration] = PARTS.map(|len| {
             let (part, after) = rest.split_at(len);
@@ -114,15 +114,15 @@ impl Forecaster {
             p50[h] + scale * (softplus(outputs[HORIZON + h]) + calibration[h]).max(0.0)
         });
         let forecast = Forecast { p50: p50.map(|v| v.max(0.0)), p95: p95.map(|v: f32| v.max(0.0)) };
-        let all = forecast.p50.iter().chain(&forecast.p95);
+        let clamped = forecast.p50.iter().chain(&forecast.p95);
         // `max` turns NaN into zero, so check the unclamped values too.
-        let finite = p50.iter().chain(&p95).chain(all).all(|value| value.is_finite());
+        let finite = p50.iter().chain(&p95).chain(clamped).all(|value| value.is_finite());
         finite.then_some(forecast)
     }
 }
 
 #[allow(clippy::cast_possible_truncation)]
-fn shape_of() -> (u16, u16, u16) {
+fn expected_shape() -> (u16, u16, u16) {
     (INPUTS as u16, HIDDEN as u16, HORIZON as u16)
 }
 
@@ -138,6 +138,7 @@ fn add_product(to: &mut [f32], from: &[f32], matrix: &[f32]) {
 /// `ln(1 + e^x)`.
 #[must_use]
 pub fn softplus(x: f32) -> f32 {
+    // For large `x` the result equals `x`, and `exp` would overflow.
     if x > 20.0 { x } else { x.exp().ln_1p() }
 }
 
@@ -171,14 +172,14 @@ mod tests {
     #[test]
     fn forecaster_without_weights_is_the_moving_average_and_its_quantiles_do_not_cross() {
         let model = Forecaster::new(vec![0.0; WEIGHTS]).unwrap();
-        let outlook = outlook(std::array::from_fn(|i| if i % 2 == 0 { 0.2 } else { 0.6 }));
-        let forecast = model.forecast(&outlook).unwrap();
-        assert!((forecast.p50[0] - outlook.ewma()).abs() < 1e-6);
+        let input = outlook(std::array::from_fn(|i| if i % 2 == 0 { 0.2 } else { 0.6 }));
+        let forecast = model.forecast(&input).unwrap();
+        assert!((forecast.p50[0] - input.ewma()).abs() < 1e-6);
         assert!(forecast.p95.iter().zip(&forecast.p50).all(|(high, middle)| high > middle));
     }
 
     #[test]
-    fn artefact_decoded_again_is_the_same_and_a_damaged_or_foreign_one_is_refused_with_its_reason() {
+    fn artefact_round_trips_and_invalid_ones_are_refused() {
         let model = Forecaster::new((0..WEIGHTS).map(|i| (i % 7) as f32 / 7.0).collect()).unwrap();
         let (artefact, checksum) = model.encode().unwrap();
         assert!(artefact.len() < 10_000, "{}", artefact.len());
@@ -193,7 +194,7 @@ mod tests {
         assert!(refused(&fact(artefact[..200].to_vec())).starts_with("artefact: found"));
         let other = Weights { inputs: 3, hidden: 1, horizon: 1, values: vec![0.0; WEIGHTS] };
         assert!(refused(&fact(wire::encode(&other).unwrap())).starts_with("shape: found (3, 1, 1)"));
-        let (inputs, hidden, horizon) = shape_of();
+        let (inputs, hidden, horizon) = expected_shape();
         for nonsense in [f32::NAN, f32::INFINITY, 1e30] {
             let mut values = model.values().to_vec();
             values[7] = nonsense;
@@ -209,7 +210,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn forecast_of_any_accepted_weights_and_any_past_is_finite_or_none(
+        fn forecast_is_always_finite_or_none(
             seed in any::<u64>(),
             size in 0.0_f32..1e3,
             past in proptest::collection::vec(prop_oneof![0.0_f32..=1.0, Just(f32::NAN), Just(1e30)], WINDOW),

@@ -15,7 +15,7 @@ pub const ROUNDS_MAX: usize = 48;
 /// Number of rounds needed before a model is evaluated.
 pub const ROUNDS_MIN: usize = 12;
 /// Number of recent rounds over which an active model is evaluated.
-const RECENT: usize = 6;
+const ROUNDS_RECENT: usize = 6;
 /// A model is promoted if its loss is at most this share of the best baseline's.
 pub const PROMOTE_RATIO: f64 = 0.95;
 /// Coverage of the P95 below which a model is not promoted.
@@ -110,12 +110,12 @@ impl TrackRecord {
             return None;
         }
         let forecasts = f64::from(forecasts);
-        let sum = |at: usize| rounds().map(|round| round.baselines[at]).sum::<Option<f64>>();
+        let sum = |baseline: usize| rounds().map(|round| round.baselines[baseline]).sum::<Option<f64>>();
         let values: u32 = rounds().map(|round| round.values).sum();
         let covered: u32 = rounds().map(|round| round.covered).sum();
         Some(LossSummary {
             model: rounds().map(|round| round.model).sum::<f64>() / forecasts,
-            baselines: std::array::from_fn(|at| sum(at).map(|sum| sum / forecasts)),
+            baselines: std::array::from_fn(|baseline| sum(baseline).map(|sum| sum / forecasts)),
             coverage: f64::from(covered) / f64::from(values.max(1)),
         })
     }
@@ -125,15 +125,15 @@ impl TrackRecord {
     #[must_use]
     pub fn evaluate(&self, active: bool) -> GateDecision {
         let rounds = self.len();
-        let judged = if active { RECENT } else { ROUNDS_MIN };
-        let (Some(all), Some(recent)) = (self.summary(ROUNDS_MAX), self.summary(judged)) else {
+        let rounds_needed = if active { ROUNDS_RECENT } else { ROUNDS_MIN };
+        let (Some(all), Some(recent)) = (self.summary(ROUNDS_MAX), self.summary(rounds_needed)) else {
             return GateDecision::Inconclusive("no forecast has come due yet".into());
         };
         if !recent.model.is_finite() || !all.model.is_finite() {
-            return GateDecision::Loses("its loss is no number".into());
+            return GateDecision::Loses("its loss is not a number".into());
         }
-        if rounds < judged {
-            return GateDecision::Inconclusive(format!("{rounds} of {judged} rounds have come due"));
+        if rounds < rounds_needed {
+            return GateDecision::Inconclusive(format!("{rounds} of {rounds_needed} rounds have come due"));
         }
         let percent = |share: f64| share * 100.0;
         if recent.coverage < if active { COVERAGE_KEEP } else { COVERAGE_PROMOTE } {
@@ -143,20 +143,25 @@ impl TrackRecord {
                 percent(recent.coverage)
             ));
         }
-        let (Some((name, best)), Some((_, best_ever))) = (recent.best(), all.best()) else {
+        let (Some((name, best)), Some((_, best_overall))) = (recent.best(), all.best()) else {
             return GateDecision::Inconclusive("no baseline is known in all rounds".into());
         };
         let ratio = if best > 0.0 { recent.model / best } else { f64::INFINITY };
-        let told = format!(
-            "loss {:.4} against {best:.4} of the best baseline, {name}, over {judged} rounds",
+        let reason = format!(
+            "loss {:.4} against {best:.4} of the best baseline, {name}, over {rounds_needed} rounds",
             recent.model
         );
         if active {
             // One short losing stretch is enough: waiting longer would cause bad placements.
-            return if recent.model > best { GateDecision::Loses(told) } else { GateDecision::Wins(told) };
+            return if recent.model > best {
+                GateDecision::Loses(reason)
+            } else {
+                GateDecision::Wins(reason)
+            };
         }
-        let wins = ratio <= PROMOTE_RATIO && all.model <= PROMOTE_RATIO * best_ever;
-        if wins { GateDecision::Wins(told) } else { GateDecision::Inconclusive(told) }
+        // Promotion needs the margin both in the recent rounds and over the whole record.
+        let wins = ratio <= PROMOTE_RATIO && all.model <= PROMOTE_RATIO * best_overall;
+        if wins { GateDecision::Wins(reason) } else { GateDecision::Inconclusive(reason) }
     }
 }
 
@@ -198,10 +203,11 @@ mod tests {
     }
 
     #[test]
-    fn active_model_loses_on_a_short_stretch_on_lost_coverage_and_on_what_is_no_number() {
+    fn active_model_loses_on_recent_losses_low_coverage_or_nan() {
         let mut kept = record(&[round(0.1, 1.0); ROUNDS_MAX]);
         assert!(matches!(kept.evaluate(true), GateDecision::Wins(_)));
-        (0..RECENT).for_each(|_| kept.push(round(1.1, 1.0)));
+        (0..ROUNDS_RECENT).for_each(|_| kept.push(round(1.1, 1.0)));
+        // "last" is the name of the best baseline.
         assert!(matches!(kept.evaluate(true), GateDecision::Loses(why) if why.contains("last")));
         let drifted = record(&[Round { covered: 60, ..round(0.1, 1.0) }; ROUNDS_MIN]);
         assert!(matches!(drifted.evaluate(true), GateDecision::Loses(why) if why.contains("60 %")));
@@ -209,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn baseline_unknown_in_one_round_is_not_taken_for_the_best() {
+    fn baseline_missing_in_one_round_is_ignored() {
         let seasonal = Round { baselines: [Some(1.0), None, None, Some(0.01)], ..round(0.5, 1.0) };
         let mut record = record(&[seasonal; ROUNDS_MIN]);
         assert!(matches!(record.evaluate(false), GateDecision::Inconclusive(_)), "0.01 beats it");

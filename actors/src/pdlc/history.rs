@@ -5,7 +5,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use codeco_protocol::gossip::{HORIZON, LoadFact, LoadSeries, WHOLE, WINDOW};
+use codeco_protocol::gossip::{FULL_LOAD, HORIZON, LoadFact, LoadSeries, WINDOW};
 use codeco_protocol::units::WallTime;
 
 use super::loss::quantile;
@@ -44,7 +44,7 @@ impl LoadSample {
     }
 
     fn of(shares: [u16; 4]) -> Self {
-        let [cpu, memory, promised_cpu, promised_memory] = shares.map(|share| share.min(WHOLE));
+        let [cpu, memory, promised_cpu, promised_memory] = shares.map(|share| share.min(FULL_LOAD));
         Self { cpu, memory, promised_cpu, promised_memory }
     }
 }
@@ -53,7 +53,7 @@ impl LoadSample {
 #[must_use]
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 pub fn thousandths(share: f64) -> Option<u16> {
-    share.is_finite().then(|| (share.clamp(0.0, 1.0) * f64::from(WHOLE)).round() as u16)
+    share.is_finite().then(|| (share.clamp(0.0, 1.0) * f64::from(FULL_LOAD)).round() as u16)
 }
 
 /// A pending write of one slot to disk.
@@ -65,6 +65,7 @@ pub struct SlotWrite {
     pub bytes: [u8; SLOT_LEN],
 }
 
+/// The number of a bucket or step, and its mean; `None` if the slot is empty.
 type Slot = Option<(u64, LoadSample)>;
 
 /// The load history of one node.
@@ -74,7 +75,7 @@ pub struct History {
     fine: Vec<Slot>,
     steps: Vec<Slot>,
     /// The fine bucket that is being filled: its number, sums, count.
-    open: Option<(u64, [u64; 4], u64)>,
+    open_bucket: Option<(u64, [u64; 4], u64)>,
 }
 
 impl History {
@@ -82,21 +83,21 @@ impl History {
     #[must_use]
     pub fn new(step_ms: u32) -> Self {
         let step_ms = u64::from(step_ms).max(FINE_PER_STEP);
-        Self { step_ms, fine: vec![None; FINE_SLOTS], steps: vec![None; STEP_SLOTS], open: None }
+        Self { step_ms, fine: vec![None; FINE_SLOTS], steps: vec![None; STEP_SLOTS], open_bucket: None }
     }
 
     /// Restores a history from the rings on disk. Torn or misplaced slots are treated as missing.
     #[must_use]
     pub fn restore(step_ms: u32, rings: &[u8]) -> Self {
         let mut history = Self::new(step_ms);
-        for (at, bytes) in rings.chunks_exact(SLOT_LEN).take(FINE_SLOTS + STEP_SLOTS).enumerate() {
-            let (ring, at) = match at.checked_sub(FINE_SLOTS) {
-                None => (&mut history.fine, at),
-                Some(at) => (&mut history.steps, at),
+        for (index, bytes) in rings.chunks_exact(SLOT_LEN).take(FINE_SLOTS + STEP_SLOTS).enumerate() {
+            let (ring, index) = match index.checked_sub(FINE_SLOTS) {
+                None => (&mut history.fine, index),
+                Some(index) => (&mut history.steps, index),
             };
-            let Some((number, measured)) = read_slot(bytes) else { continue };
-            if slot_index(number, ring.len()) == at {
-                ring[at] = Some((number, measured));
+            let Some((number, measured)) = decode_slot(bytes) else { continue };
+            if slot_index(number, ring.len()) == index {
+                ring[index] = Some((number, measured));
             }
         }
         history
@@ -118,27 +119,29 @@ impl History {
     pub fn add(&mut self, now: WallTime, measured: LoadSample) -> Vec<SlotWrite> {
         let number = now.0 / self.fine_ms();
         let mut writes = Vec::new();
-        if let Some((open, sums, count)) = self.open.filter(|(open, ..)| *open != number) {
-            writes = self.close(open, sums, count);
-            self.open = None;
+        if let Some((open, sums, count)) = self.open_bucket.filter(|(open, ..)| *open != number) {
+            writes = self.close_bucket(open, sums, count);
+            self.open_bucket = None;
         }
-        let (_, sums, count) = self.open.get_or_insert((number, [0; 4], 0));
+        let (_, sums, count) = self.open_bucket.get_or_insert((number, [0; 4], 0));
         for (sum, share) in sums.iter_mut().zip(measured.shares()) {
-            *sum += u64::from(share.min(WHOLE));
+            *sum += u64::from(share.min(FULL_LOAD));
         }
         *count += 1;
         writes
     }
 
-    fn close(&mut self, number: u64, sums: [u64; 4], count: u64) -> Vec<SlotWrite> {
+    /// Stores a finished bucket, recomputes the mean of its step, and returns the writes for both slots.
+    fn close_bucket(&mut self, number: u64, sums: [u64; 4], count: u64) -> Vec<SlotWrite> {
         let mean = mean(sums, count);
         self.fine[slot_index(number, FINE_SLOTS)] = Some((number, mean));
         let step = number / FINE_PER_STEP;
         let first = step * FINE_PER_STEP;
         let (mut sums, mut count) = ([0; 4], 0);
-        for at in first..first + FINE_PER_STEP {
-            if let Some((found, measured)) = self.fine[slot_index(at, FINE_SLOTS)]
-                && found == at
+        for bucket in first..first + FINE_PER_STEP {
+            // The slot may hold a bucket from another turn of the ring.
+            if let Some((stored_number, measured)) = self.fine[slot_index(bucket, FINE_SLOTS)]
+                && stored_number == bucket
             {
                 for (sum, share) in sums.iter_mut().zip(measured.shares()) {
                     *sum += u64::from(share);
@@ -146,11 +149,11 @@ impl History {
                 count += 1;
             }
         }
-        let folded = self::mean(sums, count);
-        self.steps[slot_index(step, STEP_SLOTS)] = Some((step, folded));
+        let step_mean = self::mean(sums, count);
+        self.steps[slot_index(step, STEP_SLOTS)] = Some((step, step_mean));
         vec![
-            SlotWrite { offset: offset(0, number, FINE_SLOTS), bytes: slot(number, mean) },
-            SlotWrite { offset: offset(FINE_SLOTS, step, STEP_SLOTS), bytes: slot(step, folded) },
+            SlotWrite { offset: offset(0, number, FINE_SLOTS), bytes: encode_slot(number, mean) },
+            SlotWrite { offset: offset(FINE_SLOTS, step, STEP_SLOTS), bytes: encode_slot(step, step_mean) },
         ]
     }
 
@@ -167,6 +170,7 @@ impl History {
     #[must_use]
     pub fn summary(&self, now: WallTime) -> Option<LoadFact> {
         let newest = self.step_of(now).checked_sub(1)?;
+        // The newest step itself must not be missing.
         self.step(newest)?;
         let series = |read: fn(LoadSample) -> u16| self.series(newest, read);
         Some(LoadFact {
@@ -191,6 +195,7 @@ impl History {
                 (None, _) => return None,
             }
         }
+        // The loads that followed this time one season ago; empty unless all are known.
         let season_from = (newest + 1).checked_sub(SEASON);
         let season = season_from.and_then(|from| {
             (from..from + HORIZON as u64)
@@ -210,18 +215,19 @@ impl History {
 }
 
 fn mean(sums: [u64; 4], count: u64) -> LoadSample {
-    LoadSample::of(sums.map(|sum| u16::try_from(sum / count.max(1)).unwrap_or(WHOLE)))
+    LoadSample::of(sums.map(|sum| u16::try_from(sum / count.max(1)).unwrap_or(FULL_LOAD)))
 }
 
 fn slot_index(number: u64, slots: usize) -> usize {
     usize::try_from(number % slots as u64).unwrap_or(0)
 }
 
+/// Returns the byte offset of `number` in a ring of `slots` slots that begins at slot `first`.
 fn offset(first: usize, number: u64, slots: usize) -> u64 {
     ((first + slot_index(number, slots)) * SLOT_LEN) as u64
 }
 
-fn slot(number: u64, measured: LoadSample) -> [u8; SLOT_LEN] {
+fn encode_slot(number: u64, measured: LoadSample) -> [u8; SLOT_LEN] {
     let mut bytes = [0; SLOT_LEN];
     bytes[..8].copy_from_slice(&number.to_le_bytes());
     for (place, share) in bytes[8..16].chunks_exact_mut(2).zip(measured.shares()) {
@@ -232,7 +238,7 @@ fn slot(number: u64, measured: LoadSample) -> [u8; SLOT_LEN] {
     bytes
 }
 
-fn read_slot(bytes: &[u8]) -> Option<(u64, LoadSample)> {
+fn decode_slot(bytes: &[u8]) -> Option<(u64, LoadSample)> {
     let bytes: &[u8; SLOT_LEN] = bytes.try_into().ok()?;
     let checksum = crc32fast::hash(&bytes[..16]);
     if bytes[16..] != checksum.to_le_bytes() {
@@ -280,16 +286,16 @@ mod tests {
     }
 
     #[test]
-    fn history_with_torn_slots_or_garbage_knows_the_rest() {
+    fn history_skips_torn_slots_and_garbage() {
         let (mut history, mut rings) = (History::new(STEP), vec![0; RINGS_LEN]);
         fill(&mut history, &mut rings, 0..40, |_| 300);
         let torn = FINE_SLOTS * SLOT_LEN + 30 * SLOT_LEN + 9;
         rings[torn] ^= 0xff;
-        let again = History::restore(STEP, &rings);
-        assert_eq!(again.step(30), None);
-        assert_eq!(again.step(29).map(|m| m.cpu), Some(300));
+        let restored = History::restore(STEP, &rings);
+        assert_eq!(restored.step(30), None);
+        assert_eq!(restored.step(29).map(|m| m.cpu), Some(300));
         assert_eq!(
-            again.summary(WallTime(39 * 600)).unwrap().cpu.window,
+            restored.summary(WallTime(39 * 600)).unwrap().cpu.window,
             vec![300; WINDOW],
             "held, not zero"
         );
@@ -298,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn summary_of_a_history_with_many_holes_or_too_short_is_not_told() {
+    fn summary_is_none_if_the_history_is_short_or_has_many_holes() {
         let (mut history, mut rings) = (History::new(STEP), vec![0; RINGS_LEN]);
         fill(&mut history, &mut rings, 0..10, |_| 300);
         assert_eq!(history.summary(WallTime(9 * 600)), None);
@@ -308,17 +314,17 @@ mod tests {
     }
 
     #[test]
-    fn share_that_is_no_number_is_unknown_and_others_are_clipped() {
+    fn share_is_clamped_and_nan_is_unknown() {
         assert_eq!(thousandths(f64::NAN), None);
         assert_eq!(
             (thousandths(-3.0), thousandths(0.25), thousandths(7.0)),
-            (Some(0), Some(250), Some(WHOLE))
+            (Some(0), Some(250), Some(FULL_LOAD))
         );
     }
 
     proptest! {
         #[test]
-        fn summary_of_any_measurements_at_any_times_passes_the_check_of_its_readers(
+        fn summary_of_any_measurements_is_valid(
             times in proptest::collection::vec((0_u64..60_000, 0_u16..=u16::MAX), 0..400),
         ) {
             let mut history = History::new(STEP);

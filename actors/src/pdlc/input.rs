@@ -2,7 +2,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-use codeco_protocol::gossip::{HORIZON, LoadSeries, WHOLE, WINDOW};
+use codeco_protocol::gossip::{FULL_LOAD, HORIZON, LoadSeries, WINDOW};
 
 use super::loss::quantile;
 
@@ -30,7 +30,7 @@ pub struct ForecastInput {
 }
 
 fn share(thousandths: u16) -> f32 {
-    f32::from(thousandths) / f32::from(WHOLE)
+    f32::from(thousandths) / f32::from(FULL_LOAD)
 }
 
 fn array<const N: usize>(list: &[u16]) -> Option<[f32; N]> {
@@ -76,23 +76,25 @@ impl ForecastInput {
     #[must_use]
     pub fn inputs(&self) -> [f32; INPUTS] {
         let (level, scale) = (self.ewma(), self.scale());
-        let seen = |value: f32| ((value - level) / scale).clamp(-CLIP, CLIP);
+        let normalise = |value: f32| ((value - level) / scale).clamp(-CLIP, CLIP);
         let mut inputs = [0.0; INPUTS];
-        let extremes = [
+        let statistics = [
             quantile(&self.window, 0.5),
             self.window.iter().copied().fold(f32::INFINITY, f32::min),
             self.window.iter().copied().fold(f32::NEG_INFINITY, f32::max),
             self.mean,
             self.median,
         ];
-        let values = self.window.iter().copied().chain(extremes);
+        let values = self.window.iter().copied().chain(statistics);
         for (input, value) in inputs.iter_mut().zip(values) {
-            *input = seen(value);
+            *input = normalise(value);
         }
         if let Some(season) = &self.season {
+            // The season follows the lags and the five statistics.
             for (input, value) in inputs.iter_mut().skip(WINDOW + 5).zip(season) {
-                *input = seen(*value);
+                *input = normalise(*value);
             }
+            // The flag for having a season.
             inputs[INPUTS - 2] = 1.0;
         }
         inputs[INPUTS - 1] = (scale / 0.05).ln().clamp(-CLIP, CLIP);

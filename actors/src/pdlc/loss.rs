@@ -54,6 +54,7 @@ pub fn quantile(values: &[f32], q: f32) -> f32 {
     sorted.sort_by(f32::total_cmp);
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let rank = (q * sorted.len() as f32).ceil().max(1.0) as usize;
+    // Without values the index wraps around, and `get` finds nothing.
     sorted.get(rank.min(sorted.len()).wrapping_sub(1)).copied().unwrap_or(0.0)
 }
 
@@ -64,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loss_of_a_quantile_is_least_at_the_quantile() {
+    fn pinball_loss_is_minimal_at_the_true_quantile() {
         #[allow(clippy::cast_precision_loss)]
         let values: Vec<f32> = (0..1_000_u16).map(|i| f32::from(i) / 1_000.0).collect();
         for q in [0.5, 0.95] {
@@ -77,7 +78,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn loss_is_never_negative_and_nothing_only_for_the_truth(actual in 0.0_f32..1.0, forecast in 0.0_f32..1.0) {
+        fn loss_is_positive_unless_the_forecast_is_exact(actual in 0.0_f32..1.0, forecast in 0.0_f32..1.0) {
             for q in [0.5, 0.95] {
                 let cost = pinball(q, actual, forecast);
                 prop_assert!(cost >= 0.0);

@@ -17,7 +17,7 @@ struct Jiffies {
 /// Periodic sampler of CPU and memory load.
 #[derive(Debug)]
 pub struct Sampler {
-    before: Option<Jiffies>,
+    previous: Option<Jiffies>,
     replay: Option<PathBuf>,
 }
 
@@ -26,18 +26,18 @@ impl Sampler {
     /// shares of CPU and memory used, such as `0.25 0.5`, and is replayed in a loop.
     #[must_use]
     pub fn new(replay: Option<PathBuf>) -> Self {
-        Self { before: None, replay }
+        Self { previous: None, replay }
     }
 
     /// Returns the shares of CPU (since the last call) and memory in use. Unknown load is `None`, never zero.
     pub fn sample(&mut self, step: u64) -> Option<(f64, f64)> {
         match &self.replay {
-            Some(path) => replayed(path, step),
+            Some(path) => replayed_load(path, step),
             None => {
                 let now = jiffies(&std::fs::read_to_string("/proc/stat").ok()?)?;
-                let before = self.before.replace(now)?;
-                let memory = memory(&std::fs::read_to_string("/proc/meminfo").ok()?)?;
-                Some((busy(before, now)?, memory))
+                let before = self.previous.replace(now)?;
+                let memory = memory_share(&std::fs::read_to_string("/proc/meminfo").ok()?)?;
+                Some((busy_share(before, now)?, memory))
             }
         }
     }
@@ -50,11 +50,13 @@ fn steps(path: &Path) -> std::io::Result<Vec<Option<(f64, f64)>>> {
     // Skip a header or title.
     Ok(rows
         .skip_while(|line| line.trim_start_matches([' ', '"', '#']).starts_with(char::is_alphabetic))
-        .map(shares)
+        .map(parse_shares)
         .collect())
 }
 
-fn shares(line: &str) -> Option<(f64, f64)> {
+/// Parses the CPU and memory shares of one line: fractions or percentages, separated by spaces or as
+/// spreadsheet cells.
+fn parse_shares(line: &str) -> Option<(f64, f64)> {
     let line = line.replace(" %", "%");
     let share = |cell: &str| match cell.strip_suffix('%') {
         Some(percent) => text::decimal(percent).map(|percent| percent / 100.0),
@@ -65,7 +67,8 @@ fn shares(line: &str) -> Option<(f64, f64)> {
     pair(line.split_whitespace().collect()).or_else(by_commas)
 }
 
-fn replayed(path: &Path, step: u64) -> Option<(f64, f64)> {
+/// Returns the load of `step`, repeating the file's lines in a loop.
+fn replayed_load(path: &Path, step: u64) -> Option<(f64, f64)> {
     let steps = steps(path).ok()?;
     *steps.get(usize::try_from(step.checked_rem(steps.len() as u64)?).ok()?)?
 }
@@ -95,14 +98,14 @@ fn jiffies(stat: &str) -> Option<Jiffies> {
 }
 
 #[allow(clippy::cast_precision_loss)]
-fn busy(before: Jiffies, now: Jiffies) -> Option<f64> {
+fn busy_share(before: Jiffies, now: Jiffies) -> Option<f64> {
     let all = now.all.checked_sub(before.all).filter(|all| *all > 0)?;
     // On some kernels the counters can decrease slightly.
     Some(now.busy.saturating_sub(before.busy) as f64 / all as f64)
 }
 
 #[allow(clippy::cast_precision_loss)]
-fn memory(meminfo: &str) -> Option<f64> {
+fn memory_share(meminfo: &str) -> Option<f64> {
     let read = |name: &str| {
         let line = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
         line.split_whitespace().next()?.parse::<u64>().ok()
@@ -116,19 +119,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn load_is_read_from_what_the_kernel_writes_and_is_unknown_where_it_is_not_there() {
+    fn load_is_parsed_from_proc_and_unknown_if_missing() {
         let before = jiffies("cpu  100 0 50 800 50 0 0 0 0 0\ncpu0 1 2 3\n").unwrap();
         let now = jiffies("cpu  150 0 75 850 75 0 0 0 0 0\n").unwrap();
         assert_eq!(before, Jiffies { all: 1_000, busy: 150 });
-        assert_eq!(busy(before, now), Some(0.5));
-        assert_eq!(busy(now, now), None, "no time has passed");
-        assert_eq!(memory("MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 250 kB\n"), Some(0.75));
-        assert_eq!(memory("MemTotal: 1000 kB\n"), None);
+        assert_eq!(busy_share(before, now), Some(0.5));
+        assert_eq!(busy_share(now, now), None, "no time has passed");
+        assert_eq!(memory_share("MemTotal: 1000 kB\nMemFree: 1 kB\nMemAvailable: 250 kB\n"), Some(0.75));
+        assert_eq!(memory_share("MemTotal: 1000 kB\n"), None);
         assert_eq!(jiffies("intr 5\n"), None);
     }
 
     #[test]
-    fn sampler_of_this_machine_gives_shares_from_its_second_look_on() {
+    fn sampler_gives_shares_from_the_second_sample_on() {
         let mut sampler = Sampler::new(None);
         assert_eq!(sampler.sample(0), None);
         let found = (0..1_000).find_map(|_| {
@@ -140,21 +143,25 @@ mod tests {
     }
 
     #[test]
-    fn replay_as_spreadsheets_save_it_is_the_same_and_bare_per_cents_are_warned_of() {
+    fn replay_accepts_spreadsheet_formats_and_warns_of_bare_percentages() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1");
         for table in
             ["0.25,0.5", "0.25, 0.5", "\u{feff}cpu;memory\r\n0,25;0,5\r\n;\r\n", "0,25 0,5", "25 % 50 %"]
         {
             std::fs::write(&path, table).unwrap();
-            assert_eq!((replayed(&path, 0), replay_problem(&path)), (Some((0.25, 0.5)), None), "{table}");
+            assert_eq!(
+                (replayed_load(&path, 0), replay_problem(&path)),
+                (Some((0.25, 0.5)), None),
+                "{table}"
+            );
         }
         std::fs::write(&path, "0.1 0.1\n25 50\n").unwrap();
         assert!(replay_problem(&path).unwrap().starts_with("step 2 is not two shares"));
     }
 
     #[test]
-    fn replay_repeats_its_lines_and_what_is_no_number_is_unknown() {
+    fn replay_loops_and_treats_bad_lines_as_unknown() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1");
         std::fs::write(&path, "0.1 0.5\n\n0.2 0.5\nmuch 0.5\n").unwrap();

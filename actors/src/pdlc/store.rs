@@ -61,9 +61,9 @@ impl HistoryFile {
 /// A description of the failure; the previously saved model is left intact.
 pub fn save_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
     let bytes = wire::encode(fact).map_err(|e| e.to_string())?;
-    let draft = path.with_extension("new");
-    let written = File::create(&draft).and_then(|mut file| file.write_all(&bytes));
-    written.and_then(|()| std::fs::rename(&draft, path)).map_err(|e| format!("{}: {e}", path.display()))
+    let temporary = path.with_extension("new");
+    let written = File::create(&temporary).and_then(|mut file| file.write_all(&bytes));
+    written.and_then(|()| std::fs::rename(&temporary, path)).map_err(|e| format!("{}: {e}", path.display()))
 }
 
 /// Loads and validates the saved model, if there is one.
@@ -74,6 +74,7 @@ pub fn load_model(path: &Path) -> Result<Option<ModelFact>, String> {
     let Ok(file) = File::open(path) else { return Ok(None) };
     let refused = |e: &dyn std::fmt::Display| format!("{}: {e}", path.display());
     let mut bytes = Vec::new();
+    // One byte more than the maximum, so that an oversized file fails to decode.
     let limit = (ModelFact::MAX_LEN + wire::ENVELOPE_LEN + 1) as u64;
     file.take(limit).read_to_end(&mut bytes).map_err(|e| refused(&e))?;
     let fact: ModelFact = wire::decode(&bytes).map_err(|e| refused(&e))?;
@@ -90,7 +91,7 @@ mod tests {
     use crate::pdlc::history::LoadSample;
 
     #[test]
-    fn history_file_is_of_one_size_survives_reopening_and_begins_anew_for_another_step() {
+    fn history_file_survives_reopening_and_resets_for_another_step_length() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("history");
         let (file, mut history) = HistoryFile::open(&path, 600).unwrap();
@@ -99,15 +100,15 @@ mod tests {
             file.write(&writes).unwrap();
         }
         // Nothing is closed or synced, as after kill -9.
-        let (_, again) = HistoryFile::open(&path, 600).unwrap();
-        assert_eq!(again.step(40).map(|m| m.cpu), Some(700));
+        let (_, reopened) = HistoryFile::open(&path, 600).unwrap();
+        assert_eq!(reopened.step(40).map(|m| m.cpu), Some(700));
         assert_eq!(std::fs::metadata(&path).unwrap().len(), (HEADER_LEN + RINGS_LEN) as u64);
         let (_, other) = HistoryFile::open(&path, 1_200).unwrap();
         assert_eq!(other, History::new(1_200));
     }
 
     #[test]
-    fn model_kept_is_read_back_and_a_damaged_one_is_refused() {
+    fn saved_model_is_read_back_unless_damaged() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model");
         assert_eq!(load_model(&path), Ok(None));

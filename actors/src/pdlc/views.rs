@@ -1,7 +1,7 @@
 //! API views of models and gates, built from the facts that members publish.
 
 use codeco_protocol::api::{LossView, ModelState, ModelView};
-use codeco_protocol::gossip::{Fact, FactKey, GateFact, GateState, LossPpm, ModelFact, WHOLE};
+use codeco_protocol::gossip::{FULL_LOAD, Fact, FactKey, GateFact, GateState, LossPpm, ModelFact};
 use codeco_protocol::units::BootTime;
 
 use crate::fabric::SharedState;
@@ -9,10 +9,12 @@ use crate::fabric::SharedState;
 /// Name of the model.
 const MODEL: &str = "load-forecast";
 
-/// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
+/// Returns the gates sorted by cluster, then the learners (hubs that train a model) sorted by name. `name` is
+/// this member's name.
 #[must_use]
 pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
+    // This member's own facts are not among the views; their age is zero.
     for fact in [FactKey::Gate, FactKey::Learner].iter().filter_map(|key| shared_state.own_fact(key)) {
         match fact {
             Fact::Gate(gate) if shared_state.own.cluster() == Some(&gate.cluster) => {
@@ -70,7 +72,7 @@ fn gate_view(gate: &GateFact, age_ms: u64) -> ModelView {
         since: gate.since,
         reason: gate.reason.clone(),
         rounds: Some(gate.rounds),
-        coverage: (gate.rounds > 0).then(|| f64::from(gate.coverage) / f64::from(WHOLE)),
+        coverage: (gate.rounds > 0).then(|| f64::from(gate.coverage) / f64::from(FULL_LOAD)),
         windows: None,
         nodes: None,
         step_ms: None,
@@ -80,7 +82,7 @@ fn gate_view(gate: &GateFact, age_ms: u64) -> ModelView {
 }
 
 fn learner_view(model: &ModelFact, name: &str, age_ms: u64) -> ModelView {
-    let published = model.version > 0;
+    let has_published = model.version > 0;
     ModelView {
         place: name.to_owned(),
         cluster: None,
@@ -92,8 +94,8 @@ fn learner_view(model: &ModelFact, name: &str, age_ms: u64) -> ModelView {
         reason: model.activity.clone(),
         rounds: None,
         coverage: None,
-        windows: published.then_some(model.windows),
-        nodes: published.then_some(model.nodes),
+        windows: has_published.then_some(model.windows),
+        nodes: has_published.then_some(model.nodes),
         step_ms: Some(model.step_ms),
         losses: losses(&model.losses),
         age_ms,

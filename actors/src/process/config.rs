@@ -41,17 +41,17 @@ pub enum ConfigError {
 /// # Errors
 /// [`ConfigError::File`] with the line and the key.
 pub fn load_file<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-    let file = |detail: String| ConfigError::File { path: path.to_owned(), detail };
-    let text = text::read_file(path, FILE_MAX).map_err(|e| file(e.to_string()))?;
-    toml::from_str(&text).map_err(|e| file(e.to_string()))
+    let file_error = |detail: String| ConfigError::File { path: path.to_owned(), detail };
+    let text = text::read_file(path, FILE_MAX).map_err(|e| file_error(e.to_string()))?;
+    toml::from_str(&text).map_err(|e| file_error(e.to_string()))
 }
 
 /// Deserializes a quantity in a file, with or without quotes.
 ///
 /// # Errors
 /// If it is neither text nor number.
-pub fn text_or_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    match serde_json::Value::deserialize(from)? {
+pub fn text_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    match serde_json::Value::deserialize(deserializer)? {
         serde_json::Value::Null => Ok(None),
         serde_json::Value::String(text) => Ok(Some(text)),
         serde_json::Value::Number(number) => Ok(Some(number.to_string())),
@@ -72,8 +72,8 @@ pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
 ///
 /// # Errors
 /// As [`parse_address`].
-pub fn addresses<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketAddr>, D::Error> {
-    Vec::<String>::deserialize(from)?
+pub fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<SocketAddr>, D::Error> {
+    Vec::<String>::deserialize(deserializer)?
         .iter()
         .map(|text| parse_address(text).map_err(D::Error::custom))
         .collect()
@@ -97,6 +97,7 @@ pub fn resolve_options<T: Serialize + DeserializeOwned>(
     for layer in layers {
         let serde_json::Value::Object(fields) = layer else { continue };
         for (key, value) in fields {
+            // Clap gives an empty list or `false` for an absent option, so these do not override the file.
             let is_set = match &value {
                 serde_json::Value::Null => false,
                 serde_json::Value::Array(list) => !list.is_empty(),

@@ -78,7 +78,7 @@ fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
         .max_blocking_threads(8)
         .enable_all()
         .build()
-        .map_err(|e| format!("no threads to run on: {e}"))?;
+        .map_err(|e| format!("cannot start the runtime: {e}"))?;
     let with_stdin = options.exit_with_stdin;
     let result = runtime.block_on(async { work(Box::pin(shutdown_signal(with_stdin))).await });
     // A blocked read of standard input must not keep the process alive.

@@ -61,17 +61,17 @@ pub(super) fn inject(shared_state: &Arc<SharedState>, fault: Fault) -> Result<()
     match fault {
         Fault::Heal => {
             let rules = shared_state.transport.heal();
-            tracing::warn!(rules, "the network is treated well again");
+            tracing::warn!(rules, "network faults were removed");
             Ok(())
         }
-        Fault::Network { others, impairment: what, seconds } => {
-            let (peers, life) = (peers(shared_state, &others)?, Duration::from_secs(seconds.into()));
-            tracing::warn!(?peers, ?what, seconds, "a bad network was asked for");
-            what.check(&peers, life).map_err(|e| e.to_string())?;
+        Fault::Network { others, impairment, seconds } => {
+            let (peers, duration) = (peers(shared_state, &others)?, Duration::from_secs(seconds.into()));
+            tracing::warn!(?peers, ?impairment, seconds, "a network fault was requested");
+            impairment.check(&peers, duration).map_err(|e| e.to_string())?;
             let shared_state = Arc::clone(shared_state);
-            after_delay(move || match shared_state.transport.impair(peers, what, life) {
+            after_delay(move || match shared_state.transport.impair(peers, impairment, duration) {
                 Ok(()) => tracing::warn!(seconds, "the bad network is in force"),
-                Err(error) => tracing::warn!(%error, "the fault was not taken"),
+                Err(error) => tracing::warn!(%error, "the fault was not applied"),
             });
             Ok(())
         }
@@ -99,7 +99,7 @@ fn after_delay(fault: impl FnOnce() + Send + 'static) {
 
 fn signal(signal: Signal) {
     if let Err(error) = kill_process(getpid(), signal) {
-        tracing::error!(%error, "a signal to this very process was refused");
+        tracing::error!(%error, "cannot send a signal to this process");
     }
 }
 
@@ -121,25 +121,26 @@ fn wake_later(seconds: u32) -> std::io::Result<()> {
 fn peers(shared_state: &SharedState, others: &AffectedPeers) -> Result<Peers, String> {
     let own_cluster = shared_state.own.cluster();
     // Include each member's virtual address, so that relayed packets are affected too.
-    let relayed = |identity: &Identity| shared_state.transport.relaying().address_of(identity.id);
+    let virtual_address = |identity: &Identity| shared_state.transport.relaying().address_of(identity.id);
     let addresses = |wanted: &dyn Fn(&Identity) -> bool| -> Vec<SocketAddr> {
         let mut found = BTreeSet::new();
         for linked in shared_state.links().values() {
             if wanted(linked.connection.identity()) {
                 found.insert(linked.connection.remote_addr());
-                found.insert(relayed(linked.connection.identity()));
+                found.insert(virtual_address(linked.connection.identity()));
             }
         }
         shared_state.with_views(|views| {
             for view in views.iter().filter(|view| wanted(&view.identity)) {
                 found.extend(view.member().and_then(|fact| fact.address));
-                found.insert(relayed(&view.identity));
+                found.insert(virtual_address(&view.identity));
             }
         });
         found.into_iter().collect()
     };
     match others {
         AffectedPeers::All => Ok(Peers::All),
+        // A hub has no cluster, so every peer is outside it.
         AffectedPeers::OtherClusters if own_cluster.is_none() => Ok(Peers::All),
         AffectedPeers::OtherClusters => Ok(Peers::AllBut(addresses(&|id| id.cluster() == own_cluster))),
         AffectedPeers::Members(members) => {

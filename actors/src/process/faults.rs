@@ -11,8 +11,8 @@ use super::drill::{self, Fault};
 use crate::fabric::SharedState;
 use crate::supervision::ChildRef;
 
-/// Time to wait for an actor to restart before the next panic. Longer than the retry delay of an actor that
-/// was given up.
+/// Time to wait for an actor to restart before the next panic. It exceeds `Policy::retry_after`, the delay
+/// after which a supervisor retries an actor that it has given up on.
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum number of panics in one request.
 const TIMES_MAX: u32 = 1_000;
@@ -97,10 +97,11 @@ pub fn panic_by<M: Send + 'static>(
             let Ok(Some(running)) = tokio::time::timeout(RUNNING_TIMEOUT, child.running()).await else {
                 return false;
             };
+            // The instance has ended already; the next attempt waits for its successor.
             if running.send(message()).is_err() {
                 return true;
             }
-            // A timeout is ignored here: the list of actors shows an actor that does not end.
+            // A timeout needs no report: an actor that fails to end stays visible in `codeco get actors`.
             let _ = running.actor().get_cell().wait(Some(RUNNING_TIMEOUT)).await;
             true
         }

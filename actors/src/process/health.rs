@@ -42,19 +42,19 @@ async fn ready(readiness: Readiness) -> impl IntoResponse {
 
 async fn metrics(samples: Samples, headers: HeaderMap) -> impl IntoResponse {
     let accepted = headers.get("accept").and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-    let open = accepted.contains("application/openmetrics-text");
+    let wants_openmetrics = accepted.contains("application/openmetrics-text");
     let rendered = tokio::task::spawn_blocking(move || {
         let text = render(&samples);
-        if open { text } else { classic(&text) }
+        if wants_openmetrics { text } else { classic(&text) }
     });
     match tokio::time::timeout(Duration::from_secs(2), rendered).await {
         Ok(Ok(text)) => {
-            let kind = if open {
+            let content_type = if wants_openmetrics {
                 "application/openmetrics-text; version=1.0.0; charset=utf-8"
             } else {
                 "text/plain; version=0.0.4; charset=utf-8"
             };
-            (StatusCode::OK, [("content-type", kind)], text)
+            (StatusCode::OK, [("content-type", content_type)], text)
         }
         _ => (StatusCode::SERVICE_UNAVAILABLE, [("content-type", "text/plain")], "busy\n".to_owned()),
     }

@@ -35,14 +35,14 @@ pub struct IdentityState {
 pub struct TrustUpdater {
     path: PathBuf,
     /// The version on disk, and the version whose revocations have been enforced.
-    done: Mutex<(u64, u64)>,
+    versions: Mutex<(u64, u64)>,
 }
 
 impl TrustUpdater {
     /// Creates an updater for the list at `path`, from which `version` was loaded.
     #[must_use]
     pub fn new(path: &Path, version: u64) -> Self {
-        Self { path: path.to_owned(), done: Mutex::new((version, 0)) }
+        Self { path: path.to_owned(), versions: Mutex::new((version, 0)) }
     }
 
     /// Fetches and enforces newer lists. Call about once a second; cheap if nothing has changed.
@@ -53,9 +53,9 @@ impl TrustUpdater {
         for peer in peers_with_newer_list(member) {
             self.fetch(member, &peer).await;
         }
-        let kept = self.enforce(member).map_err(|e| e.to_string());
+        let persisted = self.enforce(member).map_err(|e| e.to_string());
         publish(member, state);
-        kept
+        persisted
     }
 
     /// Fetches the trust list from a peer that has a newer one.
@@ -63,7 +63,7 @@ impl TrustUpdater {
         let answer = match inspect(peer, &InspectRequest::Trust).await {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::debug!(peer = %peer.identity(), %error, "the list of authorities was not told");
+                tracing::debug!(peer = %peer.identity(), %error, "cannot fetch the list of authorities");
                 return;
             }
         };
@@ -71,12 +71,12 @@ impl TrustUpdater {
             member.shared_state.transport.trust().adopt(&signed).map_err(|e| e.to_string())
         });
         if let Err(error) = adopted {
-            let who = peer.identity().to_string();
+            let peer_name = peer.identity().to_string();
             member.events.record(NewEvent {
                 kind: EventType::Warning,
                 reason: "TrustRefused",
                 object_kind: "Member",
-                object: who.trim_start_matches('/').to_owned(),
+                object: peer_name.trim_start_matches('/').to_owned(),
                 message: format!("claims a newer list of authorities and revocations: {error}"),
             });
         }
@@ -86,8 +86,9 @@ impl TrustUpdater {
     fn enforce(&self, member: &Member) -> Result<(), TrustStoreError> {
         let trust = member.shared_state.transport.trust();
         let version = trust.version();
-        let (saved, acted) = *self.done.lock().unwrap_or_else(PoisonError::into_inner);
-        if acted != version {
+        let (saved, enforced) = *self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        if enforced != version {
+            // Version 0 is the initial list, which is no change.
             if version > 0 {
                 let list = trust.list();
                 member.events.record(NewEvent {
@@ -96,7 +97,7 @@ impl TrustUpdater {
                     object_kind: "Member",
                     object: member.name.clone(),
                     message: format!(
-                        "goes by version {version} of the list of authorities and revocations: {} trusted, {} \
+                        "uses version {version} of the list of authorities and revocations: {} trusted, {} \
                          revocations",
                         match list.roots.len() {
                             1 => "one authority".to_owned(),
@@ -106,7 +107,7 @@ impl TrustUpdater {
                     ),
                 });
             }
-            self.done.lock().unwrap_or_else(PoisonError::into_inner).1 = version;
+            self.versions.lock().unwrap_or_else(PoisonError::into_inner).1 = version;
         }
         // Check on every tick: a connection may just have been admitted under the previous list.
         for linked in member.shared_state.links().values() {
@@ -116,7 +117,7 @@ impl TrustUpdater {
         }
         if saved != version {
             trust.save(&self.path)?;
-            self.done.lock().unwrap_or_else(PoisonError::into_inner).0 = version;
+            self.versions.lock().unwrap_or_else(PoisonError::into_inner).0 = version;
         }
         Ok(())
     }
@@ -125,11 +126,12 @@ impl TrustUpdater {
 /// Returns a few connected peers that claim to have a newer trust list. They are picked at random, so that
 /// one false claim cannot block fetching from the others.
 fn peers_with_newer_list(member: &Member) -> Vec<Arc<PeerConnection>> {
-    let ours = member.shared_state.transport.trust().version();
+    let own_version = member.shared_state.transport.trust().version();
     let links = member.shared_state.links();
     let mut newer: Vec<Arc<PeerConnection>> = member.shared_state.with_views(|views| {
-        let claims = |id| views.get(id).and_then(|view| view.certificate()).map_or(0, |fact| fact.trust);
-        let newer = links.iter().filter(|(id, _)| claims(**id) > ours);
+        let claimed_version =
+            |id| views.get(id).and_then(|view| view.certificate()).map_or(0, |fact| fact.trust);
+        let newer = links.iter().filter(|(id, _)| claimed_version(**id) > own_version);
         newer.map(|(_, linked)| Arc::clone(&linked.connection)).collect()
     });
     fastrand::shuffle(&mut newer);
@@ -137,6 +139,7 @@ fn peers_with_newer_list(member: &Member) -> Vec<Arc<PeerConnection>> {
     newer
 }
 
+/// Publishes this member's certificate and its status.
 pub(super) fn publish(member: &Member, state: IdentityState) {
     let transport = &member.shared_state.transport;
     let credentials = transport.credentials();

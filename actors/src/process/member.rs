@@ -126,13 +126,13 @@ impl Member {
     ) -> Result<Arc<Self>, MemberError> {
         let events = EventLog::open(&config.name, &config.state.join("events.jsonl"));
         let decisions = DecisionLog::open(&config.state.join("decisions.jsonl"));
-        let (refusals, refused) = mpsc::channel(256);
+        let (refusal_sender, refusal_receiver) = mpsc::channel(256);
         let mut transport_config = TransportConfig::new(config.listen);
         transport_config.clock = clock.clone();
         transport_config.trust = Some(config.trust);
         transport_config.renew = config.renew;
         transport_config.join = join;
-        transport_config.refusals = Some(refusals);
+        transport_config.refusals = Some(refusal_sender);
         transport_config.faults = config.faults;
         transport_config.limits = Limits::default();
         transport_config.life = config.began.0;
@@ -141,7 +141,7 @@ impl Member {
         let router = ControlRouter::new(own.clone());
         {
             let events = events.clone();
-            router.on_refusal(move |from, what| events.record(message_refused(from, what)));
+            router.on_refusal(move |from, description| events.record(message_refused(from, description)));
         }
         let handler = Arc::clone(&router);
         let limits = codeco_session::Limits {
@@ -150,8 +150,8 @@ impl Member {
             ..codeco_session::Limits::default()
         };
         let (sessions, session_events) = Sessions::start(&own, limits, move |from, batch| {
-            let post = Arc::clone(&handler);
-            Box::pin(async move { post.receive(from, batch).await })
+            let receiver = Arc::clone(&handler);
+            Box::pin(async move { receiver.receive(from, batch).await })
         })
         .await?;
         router.set_sessions(sessions.clone());
@@ -171,7 +171,7 @@ impl Member {
             term: Term::default(),
             pid: std::process::id(),
         };
-        tokio::spawn(report_refusals(refused, events.clone()));
+        tokio::spawn(report_refusals(refusal_receiver, events.clone()));
         tokio::spawn(report_sessions(session_events, events.clone()));
         let member = Self {
             name: config.name,
@@ -193,6 +193,7 @@ impl Member {
         if member.dial_out_only {
             member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
+        // An empty change publishes the initial fact.
         member.update(|_| {});
         Ok(Arc::new(member))
     }
@@ -217,14 +218,15 @@ impl Member {
 
     /// Changes this member's own `MemberFact` and publishes it.
     pub fn update(&self, change: impl FnOnce(&mut MemberFact)) {
-        let (fact, waited_for) = {
+        // Peers and users wait for changes of readiness or address, so these are flushed early.
+        let (fact, is_urgent) = {
             let mut fact = self.fact.lock().unwrap_or_else(PoisonError::into_inner);
             let before = (fact.not_ready.is_some(), fact.address);
             change(&mut fact);
             (fact.clone(), before != (fact.not_ready.is_some(), fact.address))
         };
         self.shared_state.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
-        if waited_for {
+        if is_urgent {
             self.shared_state.flush_facts_soon();
         }
     }
@@ -238,7 +240,7 @@ impl Member {
     /// Emits an event that a later process has this identity, and makes this process permanently unready.
     pub fn report_superseded(&self, object_kind: &'static str, effect: &str) {
         let message = format!(
-            "a later process has its identity, as after a copy of its disk: {effect}. If this is the one to stay, stop the \
+            "a later process has its identity, as after cloning its disk: {effect}. If this is the one to stay, stop the \
              other and restart this one"
         );
         self.readiness.unmet("identity", &message);
@@ -427,13 +429,13 @@ impl Member {
 }
 
 /// Returns the event for an authenticated member that sent a message it is not allowed to send.
-fn message_refused(from: &Identity, what: &str) -> NewEvent {
+fn message_refused(from: &Identity, description: &str) -> NewEvent {
     NewEvent {
         kind: EventType::Warning,
         reason: "MessageRefused",
         object_kind: "Member",
         object: from.to_string().trim_start_matches('/').to_owned(),
-        message: format!("sent {what}"),
+        message: format!("sent {description}"),
     }
 }
 
@@ -479,7 +481,7 @@ async fn report_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, ev
 /// Turns supervision events into member events and readiness updates.
 pub async fn report_supervision(mut supervision: mpsc::Receiver<Event>, member: Arc<Member>) {
     while let Some(Event { child, kind }) = supervision.recv().await {
-        let note = |kind, reason, message| NewEvent {
+        let actor_event = |kind, reason, message| NewEvent {
             kind,
             reason,
             object_kind: "Actor",
@@ -489,20 +491,24 @@ pub async fn report_supervision(mut supervision: mpsc::Receiver<Event>, member: 
         match kind {
             EventKind::Started | EventKind::Stopped => tracing::debug!(%child, ?kind, "actor"),
             EventKind::Failed { reason } => {
-                member.events.record(note(EventType::Warning, "ActorFailed", format!("failed: {reason}")));
+                member.events.record(actor_event(
+                    EventType::Warning,
+                    "ActorFailed",
+                    format!("failed: {reason}"),
+                ));
             }
             EventKind::Restarting { .. } => {
-                member.events.record(note(
+                member.events.record(actor_event(
                     EventType::Normal,
                     "ActorRestarting",
                     "is started again by its supervisor".into(),
                 ));
             }
-            EventKind::GivenUp { reason, retry_after: again } => {
+            EventKind::GivenUp { reason, retry_after } => {
                 let message = format!(
-                    "is given up on: {reason}; the process is not ready until it runs, which is tried every {again:?}"
+                    "is given up on: {reason}; the process is not ready until it runs; it is retried every {retry_after:?}"
                 );
-                member.events.record(note(EventType::Warning, "ActorGivenUp", message));
+                member.events.record(actor_event(EventType::Warning, "ActorGivenUp", message));
             }
         }
         member.publish_readiness();

@@ -57,19 +57,19 @@ pub struct IntervalBounds {
     pub max: Duration,
 }
 
-/// Returns an actor that runs `work` at its start, soon after any of `follows` changes, and periodically
+/// Returns an actor that runs `work` at its start, soon after any of `triggers` changes, and periodically
 /// otherwise.
 pub fn change_driven_child<F>(
     name: &str,
     policy: Policy,
-    pace: IntervalBounds,
-    follows: Vec<watch::Receiver<u64>>,
+    intervals: IntervalBounds,
+    triggers: Vec<watch::Receiver<u64>>,
     work: F,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>)
 where
     F: Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync + 'static,
 {
-    run_on_change(name, policy, pace, follows, Arc::new(work))
+    run_on_change(name, policy, intervals, triggers, Arc::new(work))
 }
 
 /// An actor that does `work` at its start and then every `period`.
@@ -90,23 +90,23 @@ where
 fn run_on_change(
     name: &str,
     policy: Policy,
-    pace: IntervalBounds,
-    mut follows: Vec<watch::Receiver<u64>>,
+    intervals: IntervalBounds,
+    mut triggers: Vec<watch::Receiver<u64>>,
     work: Work,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    let (spec, child) = tracked(name, policy, work);
-    let ticked = child.clone();
+    let (spec, child) = periodic_spec(name, policy, work);
+    let ticker_ref = child.clone();
     tokio::spawn(async move {
         loop {
-            for follow in &mut follows {
-                follow.mark_unchanged();
+            for trigger in &mut triggers {
+                trigger.mark_unchanged();
             }
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
-            let _ = ticked.try_send(PeriodicMessage::Tick);
-            tokio::time::sleep(pace.min).await;
-            let changes = follows.iter_mut().map(|follow| Box::pin(follow.changed()));
+            let _ = ticker_ref.try_send(PeriodicMessage::Tick);
+            tokio::time::sleep(intervals.min).await;
+            let changes = triggers.iter_mut().map(|trigger| Box::pin(trigger.changed()));
             // The watch senders live as long as the process, so only a change or the timeout ends the wait.
-            let _ = tokio::time::timeout(pace.max, futures::future::select_all(changes)).await;
+            let _ = tokio::time::timeout(intervals.max, futures::future::select_all(changes)).await;
         }
     });
     (spec, child)
@@ -118,20 +118,21 @@ fn repeat(
     period: Duration,
     work: Work,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    let (spec, child) = tracked(name, policy, work);
-    let ticked = child.clone();
+    let (spec, child) = periodic_spec(name, policy, work);
+    let ticker_ref = child.clone();
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
-            let _ = ticked.try_send(PeriodicMessage::Tick);
+            let _ = ticker_ref.try_send(PeriodicMessage::Tick);
         }
     });
     (spec, child)
 }
 
-fn tracked(name: &str, policy: Policy, work: Work) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+/// Returns the child without its timer. Its mailbox is small, because surplus ticks can be dropped.
+fn periodic_spec(name: &str, policy: Policy, work: Work) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     ChildSpec::tracked(name, policy, 4, move || (Periodic { work: Arc::clone(&work) }, ()))
 }

@@ -8,7 +8,7 @@ use crate::mailbox::Introspection;
 /// The readiness conditions of a process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Readiness {
-    open: Arc<Mutex<BTreeMap<&'static str, String>>>,
+    unmet_reasons: Arc<Mutex<BTreeMap<&'static str, String>>>,
     actors: Introspection,
 }
 
@@ -16,25 +16,25 @@ impl Readiness {
     /// Ready once every one of `conditions` has been met, for as long as no actor is given up on.
     #[must_use]
     pub fn new(conditions: &[(&'static str, &str)], actors: Introspection) -> Self {
-        let open = conditions.iter().map(|(name, why)| (*name, (*why).to_owned())).collect();
-        Self { open: Arc::new(Mutex::new(open)), actors }
+        let unmet = conditions.iter().map(|(name, why)| (*name, (*why).to_owned())).collect();
+        Self { unmet_reasons: Arc::new(Mutex::new(unmet)), actors }
     }
 
     /// Marks a condition as met.
     pub fn met(&self, condition: &'static str) {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(condition);
+        self.unmet_reasons.lock().unwrap_or_else(PoisonError::into_inner).remove(condition);
     }
 
     /// Marks a condition as not met.
     pub fn unmet(&self, condition: &'static str, why: &str) {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(condition, why.to_owned());
+        self.unmet_reasons.lock().unwrap_or_else(PoisonError::into_inner).insert(condition, why.to_owned());
     }
 
     /// Returns the reasons why the process is not ready; empty if it is ready.
     #[must_use]
     pub fn reasons(&self) -> Vec<String> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let conditions = open.iter().map(|(name, why)| format!("{name}: {why}"));
+        let unmet = self.unmet_reasons.lock().unwrap_or_else(PoisonError::into_inner);
+        let conditions = unmet.iter().map(|(name, why)| format!("{name}: {why}"));
         let given_up =
             self.actors.given_up().into_iter().map(|actor| format!("actor {actor} is given up on"));
         conditions.chain(given_up).collect()

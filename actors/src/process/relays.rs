@@ -22,7 +22,7 @@ pub struct RelayStatus {
     /// Members connected through a relay, each with its relay.
     relayed: Vec<(String, String)>,
     /// Other clusters of which a member is connected.
-    others: BTreeSet<ClusterName>,
+    connected_clusters: BTreeSet<ClusterName>,
 }
 
 impl RelayStatus {
@@ -31,40 +31,40 @@ impl RelayStatus {
     pub fn of(member: &Member) -> Self {
         let shared_state = &member.shared_state;
         let own_cluster = shared_state.own.cluster().cloned();
-        let mut reach = Self { own_cluster, dial_out_only: member.dial_out_only, ..Self::default() };
-        reach.relays = shared_state.relays().into_iter().map(|relay| name_of(shared_state, relay)).collect();
+        let mut status = Self { own_cluster, dial_out_only: member.dial_out_only, ..Self::default() };
+        status.relays = shared_state.relays().into_iter().map(|relay| name_of(shared_state, relay)).collect();
         for (id, linked) in shared_state.links().iter() {
             if let Some(relay) = shared_state.via(&linked.connection) {
-                reach.relayed.push((name_of(shared_state, *id), name_of(shared_state, relay)));
+                status.relayed.push((name_of(shared_state, *id), name_of(shared_state, relay)));
             }
             let cluster = linked.connection.identity().cluster();
-            reach
-                .others
-                .extend(cluster.filter(|cluster| Some(*cluster) != reach.own_cluster.as_ref()).cloned());
+            status
+                .connected_clusters
+                .extend(cluster.filter(|cluster| Some(*cluster) != status.own_cluster.as_ref()).cloned());
         }
-        reach
+        status
     }
 
     /// Returns a warning if the member can only dial out and has no relay to other clusters.
     #[must_use]
     pub fn isolation_warning(&self) -> Option<String> {
-        let own = self.own_cluster.as_ref()?;
+        let own_cluster = self.own_cluster.as_ref()?;
         // The lead of the own cluster relays only within it, and reaches no more clusters than this member.
-        let within = format!("{own}/");
-        if !self.dial_out_only || self.relays.iter().any(|relay| !relay.starts_with(&within)) {
+        let own_prefix = format!("{own_cluster}/");
+        if !self.dial_out_only || self.relays.iter().any(|relay| !relay.starts_with(&own_prefix)) {
             return None;
         }
-        let reached = if self.others.is_empty() {
-            format!("its own cluster {own}")
+        let reached = if self.connected_clusters.is_empty() {
+            format!("its own cluster {own_cluster}")
         } else {
             format!(
-                "its own cluster {own}, and of the others those it has dialled itself: {}",
-                listed(&self.others)
+                "its own cluster {own_cluster}, and of the others those it has dialled itself: {}",
+                listed(&self.connected_clusters)
             )
         };
         Some(format!(
             "this member can only dial out and is connected to no hub or other relay: it reaches just {reached}; clusters \
-             that can only dial out too are not looked at. Start a hub that it is told with --hub, or name a relay with \
+             that can only dial out too are not considered. Start a hub and name it with --hub, or name a relay with \
              --relay"
         ))
     }
@@ -75,10 +75,10 @@ impl RelayStatus {
         if !self.dial_out_only && self.relayed.is_empty() {
             return None;
         }
-        let did = "looked at which connections go through relays";
-        if let Some(alone) = self.isolation_warning() {
-            let check = CheckView::new("relays", Verdict::Warning, did, alone);
-            return Some(check.next("start a hub that it is told with --hub, or name a relay with --relay"));
+        let method = "looked at which connections go through relays";
+        if let Some(warning) = self.isolation_warning() {
+            let check = CheckView::new("relays", Verdict::Warning, method, warning);
+            return Some(check.with_fix("start a hub and name it with --hub, or name a relay with --relay"));
         }
         let found = if self.relayed.is_empty() {
             format!("none does; {} would relay", listed(&self.relays))
@@ -86,16 +86,17 @@ impl RelayStatus {
             let via = self.relayed.iter().map(|(peer, relay)| format!("{peer} via {relay}"));
             listed(&via.collect::<Vec<_>>())
         };
-        Some(CheckView::new("relays", Verdict::Ok, did, found))
+        Some(CheckView::new("relays", Verdict::Ok, method, found))
     }
 }
 
+/// Joins names for a message, at most `NAMES_MAX` of them.
 fn listed<'a, T: std::fmt::Display + 'a>(names: impl IntoIterator<Item = &'a T>) -> String {
     let names: Vec<String> = names.into_iter().map(ToString::to_string).collect();
     match names.len() {
         0 => "nobody".into(),
-        more if more > NAMES_MAX => {
-            format!("{} and {} more", names[..NAMES_MAX].join(", "), more - NAMES_MAX)
+        count if count > NAMES_MAX => {
+            format!("{} and {} more", names[..NAMES_MAX].join(", "), count - NAMES_MAX)
         }
         _ => names.join(", "),
     }
@@ -110,34 +111,37 @@ mod tests {
     }
 
     #[test]
-    fn member_that_can_only_dial_out_and_has_no_relay_is_said_to_reach_its_own_cluster() {
-        let mut reach =
+    fn dial_out_only_member_without_a_relay_gets_an_isolation_warning() {
+        let mut status =
             RelayStatus { own_cluster: Some(cluster("west")), dial_out_only: true, ..RelayStatus::default() };
-        let said = reach.isolation_warning().unwrap();
-        assert!(said.contains("reaches just its own cluster west;") && said.contains("--relay"), "{said}");
-        assert_eq!(reach.check().unwrap().verdict, Verdict::Warning);
-        reach.relays = vec!["west/lead".into()];
-        assert!(reach.isolation_warning().is_some(), "its lead relays within the cluster alone");
-        reach.others.insert(cluster("east"));
-        assert!(reach.isolation_warning().unwrap().contains("dialled itself: east"));
-        reach.relays.push("hub-1".into());
-        assert_eq!(reach.isolation_warning(), None);
-        reach.relays.clear();
-        reach.dial_out_only = false;
-        assert_eq!(reach.isolation_warning(), None, "others may dial it");
+        let warning = status.isolation_warning().unwrap();
+        assert!(
+            warning.contains("reaches just its own cluster west;") && warning.contains("--relay"),
+            "{warning}"
+        );
+        assert_eq!(status.check().unwrap().verdict, Verdict::Warning);
+        status.relays = vec!["west/lead".into()];
+        assert!(status.isolation_warning().is_some(), "its lead relays within the cluster alone");
+        status.connected_clusters.insert(cluster("east"));
+        assert!(status.isolation_warning().unwrap().contains("dialled itself: east"));
+        status.relays.push("hub-1".into());
+        assert_eq!(status.isolation_warning(), None);
+        status.relays.clear();
+        status.dial_out_only = false;
+        assert_eq!(status.isolation_warning(), None, "others may dial it");
     }
 
     #[test]
-    fn check_up_names_relayed_members_and_their_relays_and_is_left_out_where_nothing_is_relayed() {
-        let mut reach = RelayStatus { own_cluster: Some(cluster("west")), ..RelayStatus::default() };
-        assert_eq!(reach.check(), None);
-        reach.relays = vec!["hub-1".into()];
-        reach.relayed = (0..9).map(|n| (format!("east/n{n}"), "hub-1".into())).collect();
-        let check = reach.check().unwrap();
+    fn relay_check_lists_relayed_members_or_is_omitted() {
+        let mut status = RelayStatus { own_cluster: Some(cluster("west")), ..RelayStatus::default() };
+        assert_eq!(status.check(), None);
+        status.relays = vec!["hub-1".into()];
+        status.relayed = (0..9).map(|n| (format!("east/n{n}"), "hub-1".into())).collect();
+        let check = status.check().unwrap();
         assert_eq!(check.verdict, Verdict::Ok);
         assert!(check.found.starts_with("east/n0 via hub-1, ") && check.found.ends_with(" and 1 more"));
-        reach.relayed.clear();
-        reach.dial_out_only = true;
-        assert_eq!(reach.check().unwrap().found, "none does; hub-1 would relay");
+        status.relayed.clear();
+        status.dial_out_only = true;
+        assert_eq!(status.check().unwrap().found, "none does; hub-1 would relay");
     }
 }

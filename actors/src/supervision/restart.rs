@@ -140,17 +140,21 @@ pub enum Action {
         /// The wait.
         after: Micros,
     },
-    /// The child has done its work and stays down.
+    /// The child has finished without an error and is not restarted.
     Rest(ChildIndex),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ChildState {
+    // Down until the restart with this ticket is due. Ticket 0 stands for `Input::Begin`.
     Waiting(Ticket),
+    // Due to start; children start one at a time.
     Queued,
     Starting,
     Running,
+    // Finished without an error; never restarted.
     Resting,
+    // Down until the retry with this ticket is due.
     GivenUp(Ticket),
 }
 
@@ -158,7 +162,7 @@ enum ChildState {
 struct Child {
     policy: Policy,
     state: ChildState,
-    /// Times of the failures within the window, oldest first; hardly longer than `restarts_max + 1`.
+    /// Times of the failures within the window, oldest first; rarely more than `restarts_max + 1` entries.
     failures: VecDeque<BootTime>,
     /// End of the trial period after a retry: a failure before then gives the child up again at once.
     trial_until: BootTime,
@@ -210,13 +214,14 @@ impl RestartCore {
         }
     }
 
+    /// Queues the children that wait for `ticket`, and starts the first of them.
     fn queue_waiting(&mut self, now: BootTime, ticket: Ticket) -> Vec<Action> {
         // Under `RestForOne`, a given-up child waits for the ticket of an earlier child that is still down.
-        let mut down_before = None;
+        let mut blocking_ticket = None;
         for child in &mut self.children {
-            match (child.state, down_before) {
-                (ChildState::GivenUp(due), Some(later)) if due == ticket => {
-                    child.state = ChildState::GivenUp(later);
+            match (child.state, blocking_ticket) {
+                (ChildState::GivenUp(due), Some(blocking)) if due == ticket => {
+                    child.state = ChildState::GivenUp(blocking);
                 }
                 (ChildState::GivenUp(due), None) if due == ticket => {
                     child.trial_until = now + child.policy.intensity.window;
@@ -226,7 +231,7 @@ impl RestartCore {
                 (ChildState::GivenUp(other) | ChildState::Waiting(other), _)
                     if self.strategy == Strategy::RestForOne =>
                 {
-                    down_before = Some(other);
+                    blocking_ticket = Some(other);
                 }
                 _ => {}
             }
@@ -267,12 +272,13 @@ impl RestartCore {
         self.next_ticket += 1;
         if on_trial || failures > policy.intensity.restarts_max {
             self.set_all(&group, ChildState::GivenUp(ticket));
+            // The child that failed is listed first.
             group.retain(|member| *member != index);
             group.insert(0, index);
             actions.push(Action::GiveUp { ticket, children: group, failures, after: policy.retry_after });
         } else {
             self.set_all(&group, ChildState::Waiting(ticket));
-            let after = self.wait(policy.backoff, failures);
+            let after = self.backoff_delay(policy.backoff, failures);
             actions.push(Action::RestartAfter { ticket, children: group, after });
         }
         actions.extend(self.start_next());
@@ -311,7 +317,7 @@ impl RestartCore {
         Some(Action::Start(ChildIndex(index)))
     }
 
-    fn wait(&mut self, backoff: Backoff, failures: u32) -> Micros {
+    fn backoff_delay(&mut self, backoff: Backoff, failures: u32) -> Micros {
         let doublings = failures.saturating_sub(1).min(32);
         let base = backoff.first.0.saturating_mul(1 << doublings).min(backoff.max.0);
         let jitter_max = base.saturating_mul(u64::from(backoff.jitter_percent)) / 100;

@@ -74,9 +74,9 @@ impl SupervisorSpec {
     /// second.
     #[must_use]
     pub fn into_child(self, policy: Policy) -> ChildSpec {
-        let times = |time: fn(&ChildSpec) -> Duration| self.children.iter().map(time).sum::<Duration>();
-        let stop_timeout = times(|child| child.stop_timeout + KILL_TIMEOUT) + Duration::from_secs(1);
-        let start_timeout = times(|child| child.start_timeout) + Duration::from_secs(1);
+        let sum_of = |time: fn(&ChildSpec) -> Duration| self.children.iter().map(time).sum::<Duration>();
+        let stop_timeout = sum_of(|child| child.stop_timeout + KILL_TIMEOUT) + Duration::from_secs(1);
+        let start_timeout = sum_of(|child| child.start_timeout) + Duration::from_secs(1);
         let name = self.name.clone();
         ChildSpec::new(&name, policy, move |context| {
             let spec = self.clone();
@@ -179,14 +179,14 @@ impl Actor for Supervisor {
         (spec, entry, introspection): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
         let policies: Vec<Policy> = spec.children.iter().map(|child| child.policy).collect();
-        let running = |spec: ChildSpec| {
+        let supervised = |spec: ChildSpec| {
             let entry = introspection.register(&spec.name, Some(entry.name()));
             SupervisedChild { spec, entry, cell: None, started_before: false }
         };
         myself.send_message(SupervisorMessage::Begin)?;
         Ok(SupervisorState {
             core: RestartCore::new(spec.strategy, &policies, spec.seed),
-            children: spec.children.into_iter().map(running).collect(),
+            children: spec.children.into_iter().map(supervised).collect(),
             events: spec.events,
             entry,
             introspection,
@@ -219,9 +219,11 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         let (cell, reason, failed) = match event {
             SupervisionEvent::ActorFailed(cell, error) => (cell, error.to_string(), true),
-            SupervisionEvent::ActorTerminated(cell, _, reason) => {
-                (cell, format!("ended unasked ({})", reason.as_deref().unwrap_or("no reason given")), false)
-            }
+            SupervisionEvent::ActorTerminated(cell, _, reason) => (
+                cell,
+                format!("ended unexpectedly ({})", reason.as_deref().unwrap_or("no reason given")),
+                false,
+            ),
             _ => return Ok(()),
         };
         // Ignore the end of an instance that the supervisor stopped itself, or that was already replaced.
@@ -252,8 +254,8 @@ impl Actor for Supervisor {
 
 impl SupervisorState {
     fn child_running_as(&self, id: ActorId) -> Option<ChildIndex> {
-        let is_it = |child: &SupervisedChild| child.cell.as_ref().is_some_and(|cell| cell.get_id() == id);
-        self.children.iter().position(is_it).map(ChildIndex)
+        let has_id = |child: &SupervisedChild| child.cell.as_ref().is_some_and(|cell| cell.get_id() == id);
+        self.children.iter().position(has_id).map(ChildIndex)
     }
 
     /// Feeds the core and carries out its actions until none are left.
@@ -281,9 +283,9 @@ impl SupervisorState {
                 drop(myself.send_after(after, move || SupervisorMessage::RestartDue(ticket)));
             }
             Action::GiveUp { ticket, children, failures, after } => {
-                let again = after.to_duration();
-                self.give_up(&children, failures, again);
-                drop(myself.send_after(again, move || SupervisorMessage::RestartDue(ticket)));
+                let retry_after = after.to_duration();
+                self.give_up(&children, failures, retry_after);
+                drop(myself.send_after(retry_after, move || SupervisorMessage::RestartDue(ticket)));
             }
             Action::Rest(child) => {
                 self.children[child.0].entry.set_state(ActorState::Stopped);
@@ -344,32 +346,32 @@ impl SupervisorState {
         self.emit(child, EventKind::Failed { reason });
     }
 
-    fn give_up(&self, children: &[ChildIndex], failures: u32, again: Duration) {
+    fn give_up(&self, children: &[ChildIndex], failures: u32, retry_after: Duration) {
         let Some(failed) = children.first().map(|first| &self.children[first.0]) else { return };
         let intensity = failed.spec.policy.intensity;
-        let how = if failures > intensity.restarts_max {
+        let summary = if failures > intensity.restarts_max {
             format!("failed {failures} times within {:?}", intensity.window.to_duration())
         } else {
-            "was tried once more and failed".to_owned()
+            "was retried and failed again".to_owned()
         };
         let cause = failed.entry.report().last_error.unwrap_or_default();
         for child in children {
             let entry = &self.children[child.0].entry;
             let reason = if entry.name() == failed.entry.name() {
-                format!("{how}, last: {cause}")
+                format!("{summary}, last: {cause}")
             } else {
                 format!("cannot run without {}, which was given up: {cause}", failed.entry.name())
             };
             entry.set_state(ActorState::GivenUp);
             entry.set_error(&reason);
-            self.emit(*child, EventKind::GivenUp { reason, retry_after: again });
+            self.emit(*child, EventKind::GivenUp { reason, retry_after });
         }
     }
 
     fn emit(&self, child: ChildIndex, kind: EventKind) {
         let event = Event { child: self.children[child.0].entry.name().to_owned(), kind };
         if let Err(mpsc::error::TrySendError::Full(event)) = self.events.try_send(event) {
-            tracing::warn!(child = event.child, kind = ?event.kind, "nobody drains supervision events: dropped");
+            tracing::warn!(child = event.child, kind = ?event.kind, "supervision event dropped: the channel is full");
         }
     }
 }

@@ -131,15 +131,16 @@ impl<C: Core> InputBatcher<C> {
     /// Adds an input to the pending batch. If that starts a new batch, returns the message to send to the
     /// core.
     pub fn add(&self, input: C::Input) -> Option<CoreMessage<C>> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // If the core failed, the pending batch was dropped with its mailbox.
-        let input = match waiting.upgrade() {
-            Some(gathered) => gathered.add(input).err()?,
+        let input = match pending.upgrade() {
+            // Done if the pending batch takes the input; if it gives the input back, start a new batch.
+            Some(batch) => batch.add(input).err()?,
             None => input,
         };
-        let gathered = Arc::new(InputBatch(Mutex::new(Some(vec![input]))));
-        *waiting = Arc::downgrade(&gathered);
-        Some(CoreMessage::Batch(gathered))
+        let batch = Arc::new(InputBatch(Mutex::new(Some(vec![input]))));
+        *pending = Arc::downgrade(&batch);
+        Some(CoreMessage::Batch(batch))
     }
 }
 
@@ -189,15 +190,15 @@ impl<C: Core> CoreActor<C> {
                 state.feed(now, input, &mut outputs);
                 self.commit_outputs(state, now, outputs, None)?;
             }
-            CoreMessage::Batch(gathered) => {
-                state.feed_all(now, gathered.take(), &mut outputs);
+            CoreMessage::Batch(batch) => {
+                state.feed_all(now, batch.take(), &mut outputs);
                 self.commit_outputs(state, now, outputs, None)?;
             }
             CoreMessage::Deliver { from, messages, reply } => {
                 let inputs = messages.into_iter().filter_map(|message| C::message(&from, message));
                 state.feed_all(now, inputs.collect(), &mut outputs);
-                let asker = reply.as_ref().map(|_| from.id);
-                let answers = self.commit_outputs(state, now, outputs, asker)?;
+                let caller = reply.as_ref().map(|_| from.id);
+                let answers = self.commit_outputs(state, now, outputs, caller)?;
                 if let Some(reply) = reply {
                     // A caller that has timed out will retry.
                     let _ = reply.send(answers);
@@ -218,14 +219,14 @@ impl<C: Core> CoreActor<C> {
         Ok(())
     }
 
-    /// Journals the records in `outputs`, then carries out the rest. Returns the messages for `asker` and
+    /// Journals the records in `outputs`, then carries out the rest. Returns the messages for `caller` and
     /// routes all others.
     fn commit_outputs(
         &self,
         state: &mut CoreState<C>,
         now: BootTime,
         outputs: Vec<C::Output>,
-        asker: Option<MemberId>,
+        caller: Option<MemberId>,
     ) -> Result<Vec<ControlMessage>, ActorProcessingErr> {
         let mut records = Vec::new();
         let mut rest = Vec::with_capacity(outputs.len());
@@ -248,14 +249,14 @@ impl<C: Core> CoreActor<C> {
         }
         self.effects.observe(&state.core);
         let mut batches: BTreeMap<MemberId, Vec<ControlMessage>> = BTreeMap::new();
-        for sorted in rest {
-            match sorted {
+        for classified in rest {
+            match classified {
                 ClassifiedOutput::Send(to, message) => batches.entry(to).or_default().push(message),
                 ClassifiedOutput::Other(output) => self.effects.carry_out(output),
                 ClassifiedOutput::Journal(_) => unreachable!("journal records were taken out above"),
             }
         }
-        let answers = asker.and_then(|asker| batches.remove(&asker)).unwrap_or_default();
+        let answers = caller.and_then(|caller| batches.remove(&caller)).unwrap_or_default();
         for (to, messages) in batches {
             self.router.send(to, messages);
         }
@@ -327,9 +328,11 @@ pub fn core_child<C: Core>(
 /// Wakes the actor at each alarm, until the actor has stopped permanently.
 async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     while let Some(running) = child.running().await {
+        // The alarm was moved earlier: wait again for the new time.
         if !alarm.wait(Duration::from_millis(2), Duration::from_secs(1)).await {
             continue;
         }
+        // The mailbox is full or the actor has just failed: pause instead of spinning.
         if running.try_send(CoreMessage::Wake).is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -344,6 +347,7 @@ pub async fn ask<C: Core, T: Send + 'static>(
     child: &ChildRef<CoreMessage<C>>,
     question: impl FnOnce(&mut C, BootTime, &mut Vec<C::Output>) -> T + Send + 'static,
 ) -> Result<T, CallError> {
+    // The closure's type name shows in the trace log which function sent the job.
     let name = std::any::type_name_of_val(&question);
     child
         .call(
@@ -381,20 +385,20 @@ mod tests {
     use codeco_placement::rules::lease::LeaseConfig;
 
     #[test]
-    fn inputs_that_wait_are_taken_together_and_none_is_lost_with_a_mailbox() {
-        let gatherer = InputBatcher::<Home>::default();
-        let sent = |message: Option<CoreMessage<Home>>| match message {
+    fn inputs_are_batched_until_the_batch_is_taken_or_dropped() {
+        let batcher = InputBatcher::<Home>::default();
+        let batch_of = |message: Option<CoreMessage<Home>>| match message {
             Some(CoreMessage::Batch(gathered)) => gathered,
             other => panic!("{other:?}"),
         };
-        let first = sent(gatherer.add(HomeInput::Tick));
-        assert!(gatherer.add(HomeInput::Tick).is_none(), "it goes with the first");
+        let first = batch_of(batcher.add(HomeInput::Tick));
+        assert!(batcher.add(HomeInput::Tick).is_none(), "it goes with the first");
         assert_eq!(first.take().len(), 2);
-        let second = sent(gatherer.add(HomeInput::Tick));
+        let second = batch_of(batcher.add(HomeInput::Tick));
         assert_eq!(second.take().len(), 1, "the turn of the others is over");
-        let lost = sent(gatherer.add(HomeInput::Tick));
+        let lost = batch_of(batcher.add(HomeInput::Tick));
         drop(lost);
-        assert_eq!(sent(gatherer.add(HomeInput::Tick)).take().len(), 1, "a failed core has a new mailbox");
+        assert_eq!(batch_of(batcher.add(HomeInput::Tick)).take().len(), 1, "a failed core has a new mailbox");
     }
 
     /// The lines that were logged.
@@ -448,7 +452,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn log_says_what_a_core_was_told_and_what_it_answered_without_secrets() {
+    async fn trace_log_shows_inputs_and_outputs_without_secrets() {
         let folder = tempfile::tempdir().unwrap();
         let journal = Journal::open(&folder.path().join("ledger.journal"), WRITER).unwrap().journal;
         let config = LedgerConfig {

@@ -71,6 +71,7 @@ pub struct ControlRouter {
     lead: RwLock<Option<MemberId>>,
     cores: OnceLock<Cores>,
     sessions: OnceLock<Sessions>,
+    // Identities of the members that have connected, by id.
     directory: RwLock<BTreeMap<MemberId, Identity>>,
     in_flight: AtomicU64,
     superseded: AtomicBool,
@@ -132,13 +133,13 @@ impl ControlRouter {
     /// once.
     pub fn on_refusal(&self, callback: impl Fn(&Identity, &str) + Send + Sync + 'static) {
         let set = self.on_refusal.set(RefusalHandler(Box::new(callback)));
-        debug_assert!(set.is_ok(), "who is told is said once");
+        debug_assert!(set.is_ok(), "the refusal callback is set once");
     }
 
-    fn refuse(&self, from: &Identity, what: &str) {
+    fn refuse(&self, from: &Identity, description: &str) {
         self.counters.refused.fetch_add(1, Ordering::Relaxed);
-        if let Some(RefusalHandler(tell)) = self.on_refusal.get() {
-            tell(from, what);
+        if let Some(RefusalHandler(callback)) = self.on_refusal.get() {
+            callback(from, description);
         }
     }
 
@@ -157,8 +158,10 @@ impl ControlRouter {
             });
             return;
         }
-        let (recent, others) = messages.into_iter().partition(ControlMessage::is_recent);
-        for piece in split_into_batches(recent).into_iter().chain(split_into_batches(others)) {
+        // Messages that the previous release cannot decode get their own batches, so that it can still read
+        // the others.
+        let (recent, others) = messages.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
+        for batch in split_into_batches(recent).into_iter().chain(split_into_batches(others)) {
             if self.in_flight.fetch_add(1, Ordering::AcqRel) >= IN_FLIGHT_MAX {
                 self.in_flight.fetch_sub(1, Ordering::AcqRel);
                 self.counters.lost.fetch_add(1, Ordering::Relaxed);
@@ -166,7 +169,7 @@ impl ControlRouter {
             }
             let myself = Arc::clone(&myself);
             tokio::spawn(async move {
-                myself.call(to, piece).await;
+                myself.call(to, batch).await;
                 myself.in_flight.fetch_sub(1, Ordering::AcqRel);
             });
         }
@@ -185,7 +188,7 @@ impl ControlRouter {
         let answer = match sessions.call(&identity, &encoded, CALL_TIMEOUT).await {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::debug!(%error, "a control letter was not answered");
+                tracing::debug!(%error, "a control batch was not answered");
                 self.counters.lost.fetch_add(1, Ordering::Relaxed);
                 return;
             }
@@ -204,11 +207,14 @@ impl ControlRouter {
         let answers = match wire::decode::<ControlBatch>(&encoded) {
             Ok(batch) => self.deliver(&from, batch.messages, true).await,
             Err(error) => {
-                self.refuse(&from, &format!("a control letter that cannot be read: {error}"));
+                self.refuse(&from, &format!("a control batch that cannot be read: {error}"));
                 Vec::new()
             }
         };
-        let (recent, answers): (Vec<_>, _) = answers.into_iter().partition(ControlMessage::is_recent);
+        // Answers that the previous release cannot decode are sent separately, so that it can still read the
+        // reply.
+        let (recent, answers): (Vec<_>, _) =
+            answers.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
         if !recent.is_empty() {
             self.send(from.id, recent);
         }
@@ -217,16 +223,18 @@ impl ControlRouter {
         wire::encode(&ControlBatch { messages: first }).unwrap_or_default()
     }
 
-    /// Delivers messages to the cores they are addressed to. Waits for answers only if `answer` is set.
+    /// Delivers messages to the cores they are addressed to. Waits for answers only if `wants_answers` is
+    /// set.
     async fn deliver(
         &self,
         from: &Identity,
         messages: Vec<ControlMessage>,
-        answer: bool,
+        wants_answers: bool,
     ) -> Vec<ControlMessage> {
         let Some(cores) = self.cores.get() else { return Vec::new() };
         let lead = *self.lead.read().unwrap_or_else(PoisonError::into_inner);
-        let mut piles: BTreeMap<u8, Vec<ControlMessage>> = BTreeMap::new();
+        // Keyed by core, in the order of delivery: 0 is the ledger, 1 the elector, 2 the home.
+        let mut by_core: BTreeMap<u8, Vec<ControlMessage>> = BTreeMap::new();
         for message in messages.into_iter().take(BATCH_MAX) {
             if !may_send(&self.own, lead, from, &message) {
                 let to = format!("{:?}", message.addressee()).to_lowercase();
@@ -241,19 +249,19 @@ impl ControlRouter {
             {
                 continue;
             }
-            let pile = match message.addressee() {
+            let core_index = match message.addressee() {
                 Addressee::Ledger => 0,
                 Addressee::Lead => 1,
                 Addressee::Home => 2,
             };
-            piles.entry(pile).or_default().push(message);
+            by_core.entry(core_index).or_default().push(message);
         }
         let mut answers = Vec::new();
-        for (pile, messages) in piles {
-            answers.extend(match pile {
-                0 => deliver_to_core(cores.ledger.as_ref(), from, messages, answer).await,
-                1 => deliver_to_core(cores.elector.as_ref(), from, messages, answer).await,
-                _ => deliver_to_core(cores.home.as_ref(), from, messages, answer).await,
+        for (core_index, messages) in by_core {
+            answers.extend(match core_index {
+                0 => deliver_to_core(cores.ledger.as_ref(), from, messages, wants_answers).await,
+                1 => deliver_to_core(cores.elector.as_ref(), from, messages, wants_answers).await,
+                _ => deliver_to_core(cores.home.as_ref(), from, messages, wants_answers).await,
             });
         }
         answers
@@ -264,11 +272,11 @@ async fn deliver_to_core<C: Core>(
     core: Option<&ChildRef<CoreMessage<C>>>,
     from: &Identity,
     messages: Vec<ControlMessage>,
-    answer: bool,
+    wants_answers: bool,
 ) -> Vec<ControlMessage> {
     let Some(core) = core else { return Vec::new() };
     let from = from.clone();
-    if answer {
+    if wants_answers {
         let request = |reply| CoreMessage::Deliver { from, messages, reply: Some(reply) };
         core.call(request, ANSWER_TIMEOUT).await.unwrap_or_default()
     } else {
@@ -284,13 +292,13 @@ fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>>
     let mut batch: Vec<ControlMessage> = Vec::new();
     let mut size = 0;
     for message in messages {
-        let own =
+        let message_size =
             wire::encode(&ControlBatch { messages: vec![message.clone()] }).map_or(0, |bytes| bytes.len());
-        if !batch.is_empty() && (size + own > BATCH_BYTES || batch.len() >= BATCH_MAX) {
+        if !batch.is_empty() && (size + message_size > BATCH_BYTES || batch.len() >= BATCH_MAX) {
             batches.push(std::mem::take(&mut batch));
             size = 0;
         }
-        size += own;
+        size += message_size;
         batch.push(message);
     }
     if !batch.is_empty() {
@@ -339,24 +347,24 @@ mod tests {
         }
     }
 
-    fn inbox<C: Core>(got: &Deliveries, children: &mut Vec<ChildSpec>) -> ChildRef<CoreMessage<C>> {
-        let got = Arc::clone(got);
-        let make = move || (Inbox::<C>(Arc::clone(&got), PhantomData), ());
+    fn inbox<C: Core>(deliveries: &Deliveries, children: &mut Vec<ChildSpec>) -> ChildRef<CoreMessage<C>> {
+        let deliveries = Arc::clone(deliveries);
+        let make = move || (Inbox::<C>(Arc::clone(&deliveries), PhantomData), ());
         let (spec, child) = ChildSpec::tracked(C::NAME, Policy::default(), 8, make);
         children.push(spec);
         child
     }
 
     #[tokio::test]
-    async fn each_message_of_a_letter_goes_to_its_own_core_and_orders_only_from_the_lead() {
+    async fn messages_reach_their_cores_and_only_the_lead_may_give_orders() {
         let cluster = ClusterName::new("east").unwrap();
         let node = |id| Identity { role: Role::Node(cluster.clone()), id: MemberId(id) };
-        let (got, mut children) = (Deliveries::default(), Vec::new());
-        let post = ControlRouter::new(node(1));
-        post.set_lead(MemberId(2));
-        let (ledger, elector) = (inbox(&got, &mut children), inbox(&got, &mut children));
-        let home = inbox(&got, &mut children);
-        post.set_cores(Cores { ledger: Some(ledger), elector: Some(elector), home: Some(home.clone()) });
+        let (deliveries, mut children) = (Deliveries::default(), Vec::new());
+        let router = ControlRouter::new(node(1));
+        router.set_lead(MemberId(2));
+        let (ledger, elector) = (inbox(&deliveries, &mut children), inbox(&deliveries, &mut children));
+        let home = inbox(&deliveries, &mut children);
+        router.set_cores(Cores { ledger: Some(ledger), elector: Some(elector), home: Some(home.clone()) });
         let (events, _kept) = tokio::sync::mpsc::channel(64);
         let spec =
             SupervisorSpec { name: "cores".into(), strategy: Strategy::OneForOne, children, events, seed: 1 };
@@ -367,13 +375,15 @@ mod tests {
         let term = Term::default();
         let order = ControlMessage::Fence { term };
         let report = ControlMessage::Stale { highest: term };
-        let news = ControlMessage::LeadIs { term, cluster: cluster.clone() };
-        let letter = vec![news.clone(), order.clone(), report.clone()];
-        let wanted = [(Ledger::NAME, vec![order]), (Elector::NAME, vec![report]), (Home::NAME, vec![news])];
-        post.deliver(&node(2), letter.clone(), true).await;
-        assert_eq!(std::mem::take(&mut *got.lock().unwrap()), wanted);
-        post.deliver(&node(3), letter, true).await;
-        assert_eq!(*got.lock().unwrap(), wanted[1..]);
+        let announcement = ControlMessage::LeadIs { term, cluster: cluster.clone() };
+        let batch = vec![announcement.clone(), order.clone(), report.clone()];
+        let expected =
+            [(Ledger::NAME, vec![order]), (Elector::NAME, vec![report]), (Home::NAME, vec![announcement])];
+        router.deliver(&node(2), batch.clone(), true).await;
+        assert_eq!(std::mem::take(&mut *deliveries.lock().unwrap()), expected);
+        // Node 3 is not the lead, so its order does not reach the ledger.
+        router.deliver(&node(3), batch, true).await;
+        assert_eq!(*deliveries.lock().unwrap(), expected[1..]);
         tree.stop().await;
     }
 }

@@ -27,9 +27,9 @@ struct Excerpt<'a>(&'a dyn Debug);
 
 impl fmt::Display for Excerpt<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut room = LimitedWriter { left: TEXT_BYTES_MAX, f };
+        let mut writer = LimitedWriter { left: TEXT_BYTES_MAX, f };
         // If the underlying writer failed, the next write reports the error.
-        match write!(room, "{:?}", self.0) {
+        match write!(writer, "{:?}", self.0) {
             Ok(()) => Ok(()),
             Err(fmt::Error) => f.write_str("… (cut)"),
         }
@@ -56,14 +56,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_of_others_are_told_by_their_length_and_a_sum() {
-        let told = |bytes: &[u8]| Excerpt(&codeco_protocol::wire::Opaque(bytes.to_vec())).to_string();
-        assert!(told(b"hunter2").starts_with("(7 bytes, sum "), "{}", told(b"hunter2"));
-        assert_ne!(told(b"hunter2"), told(b"hunter3"));
+    fn opaque_records_are_logged_as_length_and_checksum() {
+        let logged = |bytes: &[u8]| Excerpt(&codeco_protocol::wire::Opaque(bytes.to_vec())).to_string();
+        assert!(logged(b"hunter2").starts_with("(7 bytes, sum "), "{}", logged(b"hunter2"));
+        assert_ne!(logged(b"hunter2"), logged(b"hunter3"));
     }
 
     #[test]
-    fn text_is_cut_between_characters_at_its_longest() {
+    fn text_is_truncated_at_a_character_boundary() {
         let text = |len: usize| Excerpt(&"ä".repeat(len)).to_string();
         assert_eq!(text(3), "\"äää\"");
         let cut = text(TEXT_BYTES_MAX);

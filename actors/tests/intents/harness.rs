@@ -27,6 +27,7 @@ const STEP: Micros = Micros::from_millis(50);
 pub(crate) struct Node {
     pub(crate) cpu: u64,
     pub(crate) labels: Vec<(String, String)>,
+    // Idle and full-load power, in watts.
     pub(crate) power: Option<(u64, u64)>,
     pub(crate) traits: NodeTraits,
 }
@@ -62,6 +63,7 @@ pub(crate) struct Harness {
     now: BootTime,
     home: Home,
     clusters: BTreeMap<MemberId, Cluster>,
+    // Each node's lead and ledger.
     ledgers: BTreeMap<MemberId, (MemberId, Ledger)>,
     in_flight: VecDeque<(MemberId, MemberId, ControlMessage)>,
     pub(crate) decisions: Vec<Decision>,
@@ -69,6 +71,7 @@ pub(crate) struct Harness {
     round_trips: BTreeMap<(MemberId, MemberId), Option<Micros>>,
 }
 
+/// Returns the id of a node, both numbered from 1; node 0 is the cluster's lead.
 pub(crate) fn id(cluster: usize, node: usize) -> MemberId {
     MemberId(u128::try_from(cluster * 100 + node).unwrap())
 }
@@ -88,13 +91,14 @@ impl Harness {
 
     /// Clusters `c1`, `c2`, … of nodes `n1`, `n2`, …, all alike.
     pub(crate) fn of(clusters: usize, nodes: usize) -> Self {
-        let mut stage = Self::new();
+        let mut harness = Self::new();
         for _ in 0..clusters {
-            stage.add(&vec![Node::default(); nodes], |_| {});
+            harness.add(&vec![Node::default(); nodes], |_| {});
         }
-        stage
+        harness
     }
 
+    /// Adds a cluster of these nodes, and runs until it has settled.
     pub(crate) fn add(&mut self, nodes: &[Node], change: impl FnOnce(&mut Options)) {
         let number = self.clusters.len() + 1;
         let lead_id = id(number, 0);
@@ -107,11 +111,11 @@ impl Harness {
         let lead = Lead::recover(config, &[]);
         let (labels, round_trip) = (options.labels, options.round_trip);
         self.clusters.insert(lead_id, Cluster { name, lead, labels, round_trip });
-        for (at, node) in nodes.iter().enumerate() {
-            let member = id(number, at + 1);
+        for (index, node) in nodes.iter().enumerate() {
+            let member = id(number, index + 1);
             let config = LedgerConfig {
                 id: member,
-                name: NodeName::new(format!("n{}", at + 1)).unwrap(),
+                name: NodeName::new(format!("n{}", index + 1)).unwrap(),
                 labels: node.labels.clone(),
                 power: node.power.map(|(idle, full)| (MilliWatts(idle * 1_000), MilliWatts(full * 1_000))),
                 traits: node.traits,
@@ -124,11 +128,12 @@ impl Harness {
             self.feed_ledger(member, LedgerInput::Capacity { capacity, foreign: Resources::default() });
             self.feed_ledger(member, LedgerInput::Listed(Vec::new()));
         }
+        // The lead's own lease never expires.
         self.feed_lead(lead_id, LeadInput::OwnLease(BootTime(u64::MAX)));
         self.feed_lead(lead_id, LeadInput::StartTerm(Term::default().next_for(lead_id)));
-        self.measure();
-        for at in 1..=nodes.len() {
-            self.feed_ledger(id(number, at), LedgerInput::LeadIs(lead_id));
+        self.feed_round_trips();
+        for index in 1..=nodes.len() {
+            self.feed_ledger(id(number, index), LedgerInput::LeadIs(lead_id));
         }
         self.run(2_000);
     }
@@ -136,15 +141,16 @@ impl Harness {
     /// Sets the round trip between two nodes.
     pub(crate) fn set_round_trip(&mut self, a: MemberId, b: MemberId, round_trip: Option<Micros>) {
         self.round_trips.insert((a.min(b), a.max(b)), round_trip);
-        self.measure();
+        self.feed_round_trips();
         self.run(1_000);
     }
 
-    fn measure(&mut self) {
+    fn feed_round_trips(&mut self) {
         let members: Vec<MemberId> = self.ledgers.keys().copied().collect();
         for a in &members {
             let known = members.iter().filter(|b| *b != a).filter_map(|b| {
                 let span = self.round_trips.get(&(*a.min(b), *a.max(b))).copied();
+                // A pair without an entry gets the default; a pair set to `None` is left out.
                 Some((*b, span.unwrap_or(Some(Micros(200)))?))
             });
             let round_trips = known.collect();
@@ -210,7 +216,7 @@ impl Harness {
             match output {
                 LeadOutput::Send { to, message } => self.in_flight.push_back((id, to, message)),
                 LeadOutput::Decided(decision) => self.decisions.push(*decision),
-                LeadOutput::NeedsTerm(term) => panic!("nobody else took office, but {term} was seen"),
+                LeadOutput::NeedsTerm(term) => panic!("no other lead was elected, but {term} was seen"),
                 LeadOutput::Journal(_) | LeadOutput::Note(_) => {}
             }
         }
@@ -305,8 +311,8 @@ impl Harness {
     /// The newest decision about a service, as `explain` gets it.
     pub(crate) fn explained(&self, service: &str, by: DecidedBy) -> DecisionView {
         let newest = self.decisions.iter().rev();
-        let mut of = newest.filter(|d| d.replica.service.as_str() == service && d.level == by);
-        decision_view(of.next().expect("a decision"))
+        let mut matching = newest.filter(|d| d.replica.service.as_str() == service && d.level == by);
+        decision_view(matching.next().expect("a decision"))
     }
 
     pub(crate) fn lead(&self, cluster: usize) -> &Lead {
@@ -314,6 +320,7 @@ impl Harness {
     }
 }
 
+/// Settings of a test cluster: its labels, its uplink in bit/s, and its round trip from the home.
 pub(crate) struct Options {
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) uplink: Option<u64>,
@@ -350,13 +357,13 @@ pub(crate) fn manifest(name: &str, spec: &str, services: &[(&str, &str, &str)]) 
         text.push_str(&format!("  {line}\n"));
     }
     text.push_str("  codecoapp-msspec:\n");
-    for (service, cpu, more) in services {
+    for (service, cpu, channels) in services {
         text.push_str(&format!(
             "  - serviceName: {service}\n    podspec:\n      containers:\n      - {{name: c, image: i, resources: \
              {{requests: {{cpu: {cpu}, memory: 1Mi}}}}}}\n"
         ));
-        if !more.is_empty() {
-            text.push_str(&format!("    serviceChannels: [{more}]\n"));
+        if !channels.is_empty() {
+            text.push_str(&format!("    serviceChannels: [{channels}]\n"));
         }
     }
     text

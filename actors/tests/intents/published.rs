@@ -12,39 +12,39 @@ fn fleet() -> Harness {
     let node = Node::default().with(|node| {
         (node.traits.security, node.traits.compliance) = (Some(Level::High), Some(Level::High));
     });
-    let mut stage = Harness::new();
+    let mut harness = Harness::new();
     for _ in 0..2 {
-        stage.add(&[node.clone(), node.clone()], |_| {});
+        harness.add(&[node.clone(), node.clone()], |_| {});
     }
-    stage
+    harness
 }
 
 /// Plans every sample. Returns the numbers of placed and unplaced samples.
 fn plan_all(samples: &[Value]) -> (usize, usize) {
-    let mut stage = fleet();
-    let (mut placed, mut not) = (0, 0);
+    let mut harness = fleet();
+    let (mut placed, mut unplaced) = (0, 0);
     for spec in samples {
         let text = manifest(spec, None).to_string();
-        let plan = stage.plan(&text);
+        let plan = harness.plan(&text);
         assert_eq!(plan.replicas.len(), 1, "{text}");
         let replica = &plan.replicas[0];
         // An energy limit of 0 % fits no node, and the plan explains that.
         if spec["appEnergyLimit"] == "0" {
             assert_eq!(replica.action, PlanAction::Wait, "{text}");
             assert!(replica.why.contains("an appEnergyLimit that gives it"), "{}", replica.why);
-            not += 1;
+            unplaced += 1;
         } else {
             assert_eq!(replica.action, PlanAction::Create, "{text}\n{}", replica.why);
             placed += 1;
         }
     }
-    (placed, not)
+    (placed, unplaced)
 }
 
 #[test]
 fn applications_with_every_published_field_are_placed_whatever_their_values() {
-    let (placed, not) = plan_all(&samples("spec", &fields()));
-    assert!(placed >= 4 && not >= 1, "{placed} placed, {not} not");
+    let (placed, unplaced) = plan_all(&samples("spec", &fields()));
+    assert!(placed >= 4 && unplaced >= 1, "{placed} placed, {unplaced} not");
 }
 
 #[test]

@@ -56,19 +56,20 @@ pub(crate) fn run_process(options: &ProcessOptions) -> Result<(), Error> {
     result.flatten().map_err(Into::into)
 }
 
-/// Pins client and server to different CPUs, if there are two. Otherwise they share a CPU in some rounds
-/// only. A call then takes little more than a third of the time, which would make the comparison random.
-fn pin_to_one_cpu(calls: bool) -> Result<(), Error> {
+/// Pins client and server to different CPUs, if there are two. Unpinned, they share a CPU in some rounds,
+/// where a call takes only about a third of the time. That would make the comparison random.
+fn pin_to_one_cpu(is_client: bool) -> Result<(), Error> {
     let allowed = sched_getaffinity(None)?;
     let allowed: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu)).collect();
     if let [first, second, ..] = allowed[..] {
-        let mut own = CpuSet::new();
-        own.set(if calls { second } else { first });
-        sched_setaffinity(None, &own)?;
+        let mut cpu_set = CpuSet::new();
+        cpu_set.set(if is_client { second } else { first });
+        sched_setaffinity(None, &cpu_set)?;
     }
     Ok(())
 }
 
+/// Prints the listening port for the parent process, then echoes the calls of one client.
 async fn serve(options: &ProcessOptions) -> Result<(), Error> {
     if options.side == Side::Tcp {
         println!("{}", start_tcp(None).await?);
@@ -107,9 +108,12 @@ impl Client {
     }
 }
 
+/// Connects to the server. Then, for each number on standard input, makes that many calls and prints their
+/// median and 99th percentile latency in nanoseconds.
 async fn measure(options: &ProcessOptions, port: u16) -> Result<(), Error> {
     let payload = vec![7; options.payload as usize];
-    let mut held = None;
+    // Keeps the QUIC endpoint and connection alive until the measurement ends.
+    let mut keep_alive = None;
     let mut client = match options.side {
         Side::Tcp => {
             start_tcp(Some(port)).await?;
@@ -121,6 +125,7 @@ async fn measure(options: &ProcessOptions, port: u16) -> Result<(), Error> {
             let connection = endpoint.connect(address, tls::NAME)?.await?;
             let (mut send, recv) = connection.open_bi().await?;
             let client = if options.side == Side::Raw {
+                // A QUIC stream reaches the server only with its first bytes, so echo once before measuring.
                 send.write_all(&payload).await?;
                 let mut client = RawClient { send, recv, answer: vec![0; payload.len()] };
                 client.recv.read_exact(&mut client.answer).await?;
@@ -128,7 +133,7 @@ async fn measure(options: &ProcessOptions, port: u16) -> Result<(), Error> {
             } else {
                 Client::Ours(quic::attach(&connection, send, recv, false).await?, quic::identity(true))
             };
-            held = Some((endpoint, connection));
+            keep_alive = Some((endpoint, connection));
             client
         }
     };
@@ -136,6 +141,7 @@ async fn measure(options: &ProcessOptions, port: u16) -> Result<(), Error> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let calls: u32 = line.trim().parse()?;
+        // From 1 ns to 60 s, with three significant digits.
         let mut histogram = Histogram::<u64>::new_with_bounds(1, 60_000_000_000, 3)?;
         for _ in 0..calls {
             let began = Instant::now();
@@ -144,6 +150,6 @@ async fn measure(options: &ProcessOptions, port: u16) -> Result<(), Error> {
         }
         println!("{} {}", histogram.value_at_quantile(0.5), histogram.value_at_quantile(0.99));
     }
-    drop(held);
+    drop(keep_alive);
     Ok(())
 }

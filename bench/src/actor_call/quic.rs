@@ -6,11 +6,12 @@ use futures::FutureExt as _;
 
 use super::Error;
 
+/// Returns the fixed identity of the server or the client.
 pub(super) fn identity(is_server: bool) -> Identity {
     Identity { role: Role::Hub, id: MemberId(if is_server { 1 } else { 2 }) }
 }
 
-/// Starts this process's sessions and attaches one over this stream.
+/// Starts this process's session manager and attaches one session over the given stream.
 pub(super) async fn attach(
     connection: &quinn::Connection,
     send: quinn::SendStream,
@@ -19,10 +20,11 @@ pub(super) async fn attach(
 ) -> Result<Sessions, Error> {
     let echo = |_, body: Vec<u8>| async move { body }.boxed();
     let (sessions, _events) = Sessions::start(&identity(is_server), Limits::default(), echo).await?;
+    // Both ends derive the same bytes from the TLS session, which binds the actor session to this connection.
     let mut binding = [0; Binding::LEN];
     connection
         .export_keying_material(&mut binding, b"codeco-bench", b"")
-        .map_err(|_| "the TLS exporter gave no binding")?;
+        .map_err(|_| "cannot export the TLS channel binding")?;
     sessions.attach(identity(!is_server), Binding(binding), send, recv, is_server).await?;
     Ok(sessions)
 }

@@ -89,26 +89,28 @@ impl Actor for EchoActor {
     }
 }
 
+/// The ractor process group in which the client finds the echo actor.
 const GROUP: &str = "echo";
 
-/// Starts stock ractor_cluster over clear-text TCP on loopback and returns its listening port. Dials `port`
-/// if given.
-pub(super) async fn start_tcp(port: Option<u16>) -> Result<u16, Error> {
-    let name = if port.is_some() { "client" } else { "server" };
+/// Starts stock ractor_cluster over clear-text TCP on loopback and returns its listening port. The client
+/// passes the server's port as `dial_port`.
+pub(super) async fn start_tcp(dial_port: Option<u16>) -> Result<u16, Error> {
+    let name = if dial_port.is_some() { "client" } else { "server" };
     // The node server does not expose its port, so pick a free one first. Nothing else competes for it here.
-    let own = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
+    let listen_port = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
     let mode = Some(NodeConnectionMode::Isolated);
-    let server = NodeServer::new(own, "bench".to_owned(), name.to_owned(), name.to_owned(), None, mode)
-        .with_listen_addr(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    if port.is_none() {
+    let server =
+        NodeServer::new(listen_port, "bench".to_owned(), name.to_owned(), name.to_owned(), None, mode)
+            .with_listen_addr(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    if dial_port.is_none() {
         let (actor, _) = Actor::spawn(None, EchoActor, ()).await?;
         ractor::pg::join(GROUP.to_owned(), vec![actor.get_cell()]);
     }
     let (server, _) = Actor::spawn(None, server, ()).await?;
-    if let Some(port) = port {
-        ractor_cluster::client_connect(&server, (Ipv4Addr::LOCALHOST, port)).await?;
+    if let Some(dial_port) = dial_port {
+        ractor_cluster::client_connect(&server, (Ipv4Addr::LOCALHOST, dial_port)).await?;
     }
-    Ok(own)
+    Ok(listen_port)
 }
 
 /// Waits for the remote echo actor to appear and returns it.

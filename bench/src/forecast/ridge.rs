@@ -6,24 +6,26 @@ use codeco_hub::learner::Example;
 
 /// Number of features: the lags, as differences from the newest value, and a constant.
 const FEATURES: usize = WINDOW;
-/// Penalties tried, as shares of the mean diagonal.
+/// Candidate penalties, as fractions of the mean diagonal entry of the matrix `XᵀX`.
 const PENALTIES: [f64; 4] = [0.001, 0.01, 0.1, 1.0];
 
+/// One linear model per forecast step, which predicts the change from the newest value.
 pub(crate) struct Ridge {
     weights: [[f64; FEATURES]; HORIZON],
 }
 
 fn features(past: &ForecastInput) -> [f64; FEATURES] {
     let last = past.window[WINDOW - 1];
+    // The newest value's difference from itself is always zero, so the constant takes its place.
     std::array::from_fn(|at| if at == FEATURES - 1 { 1.0 } else { f64::from(past.window[at] - last) })
 }
 
 impl Ridge {
-    /// Fits on `train`, with the penalty that gives the lowest error on `pick`.
-    pub(crate) fn fit_best(train: &[Example], pick: &[Example]) -> Self {
+    /// Fits on `train`, with the penalty that gives the lowest error on `validation`.
+    pub(crate) fn fit_best(train: &[Example], validation: &[Example]) -> Self {
         let fitted = PENALTIES.map(|penalty| {
             let ridge = Self::fit(train, penalty);
-            let error: f64 = pick
+            let error: f64 = validation
                 .iter()
                 .flat_map(|example| ridge.forecast(&example.past).into_iter().zip(example.actual))
                 .map(|(forecast, actual)| f64::from((forecast - actual).abs()))
@@ -36,26 +38,28 @@ impl Ridge {
             .map_or_else(|| Self::fit(train, 1.0), |(_, r)| r)
     }
 
+    /// Solves the normal equations `(XᵀX + λI) w = Xᵀy`, once for each forecast step.
     fn fit(train: &[Example], penalty: f64) -> Self {
         let mut matrix = [[0.0; FEATURES]; FEATURES];
-        let mut sides = [[0.0; FEATURES]; HORIZON];
+        let mut right_sides = [[0.0; FEATURES]; HORIZON];
         for example in train {
             let x = features(&example.past);
             let last = example.past.last();
             for (row, a) in matrix.iter_mut().zip(&x) {
                 row.iter_mut().zip(&x).for_each(|(sum, b)| *sum += a * b);
             }
-            for (side, actual) in sides.iter_mut().zip(&example.actual) {
+            for (right_side, actual) in right_sides.iter_mut().zip(&example.actual) {
                 let y = f64::from(actual - last);
-                side.iter_mut().zip(&x).for_each(|(sum, a)| *sum += a * y);
+                right_side.iter_mut().zip(&x).for_each(|(sum, a)| *sum += a * y);
             }
         }
         #[allow(clippy::cast_precision_loss)]
-        let mean = (0..FEATURES).map(|at| matrix[at][at]).sum::<f64>() / FEATURES as f64;
-        for (at, row) in matrix.iter_mut().enumerate() {
-            row[at] += penalty * mean + 1e-9;
+        let mean_diagonal = (0..FEATURES).map(|index| matrix[index][index]).sum::<f64>() / FEATURES as f64;
+        for (index, row) in matrix.iter_mut().enumerate() {
+            // The small constant keeps the matrix positive definite even without examples.
+            row[index] += penalty * mean_diagonal + 1e-9;
         }
-        Self { weights: sides.map(|side| solve(matrix, side)) }
+        Self { weights: right_sides.map(|right_side| solve(matrix, right_side)) }
     }
 
     pub(crate) fn forecast(&self, past: &ForecastInput) -> [f32; HORIZON] {
@@ -69,20 +73,22 @@ impl Ridge {
 }
 
 /// Solves by Gaussian elimination. The matrix is positive definite, so no pivoting is needed.
-fn solve(mut matrix: [[f64; FEATURES]; FEATURES], mut side: [f64; FEATURES]) -> [f64; FEATURES] {
-    for at in 0..FEATURES {
-        for below in at + 1..FEATURES {
-            let factor = matrix[below][at] / matrix[at][at];
-            let pivot = matrix[at];
-            matrix[below].iter_mut().zip(pivot).skip(at).for_each(|(sum, value)| *sum -= factor * value);
-            side[below] -= factor * side[at];
+fn solve(mut matrix: [[f64; FEATURES]; FEATURES], mut right_side: [f64; FEATURES]) -> [f64; FEATURES] {
+    for row in 0..FEATURES {
+        for below in row + 1..FEATURES {
+            let factor = matrix[below][row] / matrix[row][row];
+            let pivot = matrix[row];
+            matrix[below].iter_mut().zip(pivot).skip(row).for_each(|(sum, value)| *sum -= factor * value);
+            right_side[below] -= factor * right_side[row];
         }
     }
-    for at in (0..FEATURES).rev() {
-        let known: f64 = (at + 1..FEATURES).map(|column| matrix[at][column] * side[column]).sum();
-        side[at] = (side[at] - known) / matrix[at][at];
+    // Back substitution, which overwrites the right side with the solution.
+    for row in (0..FEATURES).rev() {
+        let solved_terms: f64 =
+            (row + 1..FEATURES).map(|column| matrix[row][column] * right_side[column]).sum();
+        right_side[row] = (right_side[row] - solved_terms) / matrix[row][row];
     }
-    side
+    right_side
 }
 
 #[cfg(test)]
@@ -90,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ridge_finds_the_rule_of_a_series_that_has_one() {
+    fn ridge_predicts_a_sine_wave() {
         let value = |step: usize| 0.5 + 0.3 * (step as f32 / 7.0).sin();
         let example = |at: usize| Example {
             past: ForecastInput {

@@ -25,10 +25,10 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         let probes = probes(&ours, nodes, options.idle_seconds)?;
         drop(ours);
         let (kills, rest) = (options.kills, options.idle_seconds);
-        let extent = MeasurementPlan { kills, rest, loss: 0, pauses: 0, paused_per_second: 0, updates: 0 };
-        let simulated = membership::measure(nodes, config, seed, extent);
+        let plan = MeasurementPlan { kills, rest, loss: 0, pauses: 0, paused_per_second: 0, updates: 0 };
+        let simulated = membership::measure(nodes, config, seed, plan);
         let join = membership::join_time(nodes, config, seed).unwrap_or(f64::INFINITY);
-        add(&mut report, nodes, (&real, probes), (&simulated, join));
+        add_rows(&mut report, nodes, (&real, probes), (&simulated, join));
     }
     Ok(report)
 }
@@ -40,34 +40,37 @@ fn probes(ours: &Ours, nodes: usize, seconds: u64) -> Result<f64, Error> {
     Ok((ours.probes()? - before) / began.elapsed().as_secs_f64() / nodes as f64)
 }
 
-fn add(
+/// Adds the rows of one cluster size. `probes` is the real agents' probe rate, `join` the simulated join
+/// time.
+fn add_rows(
     report: &mut Report,
     nodes: usize,
     (real, probes): (&Figures, f64),
     (simulated, join): (&membership::MembershipStats, f64),
 ) {
     let worst = |times: &[f64]| times.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-    let samples = |who: &str, metric, unit, value| Samples {
-        case: format!("{who} × {nodes}"),
+    let samples = |side: &str, metric, unit, value| Samples {
+        case: format!("{side} × {nodes}"),
         metric,
         unit,
         values: vec![value],
     };
     let kills = (&real.detection, &simulated.kills);
-    let both = [
+    let must_agree = [
         ("kill, all know, median", "s", median(kills.0), median(kills.1)),
         ("kill, all know, worst", "s", worst(kills.0), worst(kills.1)),
         ("probes at rest", "in 1 s", probes, simulated.probes),
     ];
-    for (metric, unit, real, simulated) in both {
+    for (metric, unit, real, simulated) in must_agree {
         report
             .compare(&samples("codeco", metric, unit, real), &samples("simulated", metric, unit, simulated));
-        let apart = (real / simulated).max(simulated / real);
-        report.against(&samples("apart", metric, "times", apart), "allowed: 2 times", 2.0);
+        // The factor between the two values, whichever is larger.
+        let factor = (real / simulated).max(simulated / real);
+        report.against(&samples("apart", metric, "times", factor), "allowed: 2 times", 2.0);
     }
-    let besides =
+    let informational =
         [("idle traffic", "B/s", real.bytes, simulated.bytes), ("join, all see all", "s", real.join, join)];
-    for (metric, unit, real, simulated) in besides {
+    for (metric, unit, real, simulated) in informational {
         report
             .compare(&samples("codeco", metric, unit, real), &samples("simulated", metric, unit, simulated));
     }

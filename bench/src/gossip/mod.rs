@@ -68,6 +68,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// Returns the cluster sizes in ascending order: those of `--nodes`, or else `default`.
     fn sizes(&self, default: &[usize]) -> Vec<usize> {
         let mut sizes = if self.nodes.is_empty() { default.to_vec() } else { self.nodes.clone() };
         sizes.sort_unstable();
@@ -103,8 +104,8 @@ struct Event {
 /// One side of the comparison: members 0 to n − 1.
 trait Side {
     fn name(&self) -> &'static str;
-    fn start(&mut self, at: usize) -> Result<(), Error>;
-    fn kill(&mut self, at: usize) -> Result<(), Error>;
+    fn start(&mut self, index: usize) -> Result<(), Error>;
+    fn kill(&mut self, index: usize) -> Result<(), Error>;
     fn pids(&self) -> Vec<u32>;
     /// Waits until all members have finished starting.
     fn await_started(&mut self) -> Result<(), Error>;
@@ -117,15 +118,21 @@ trait Side {
 /// Figures of one side at one size, in the units of their rows.
 #[derive(Debug, Default)]
 struct Figures {
+    // Seconds from the last start until every member knows every other.
     join: f64,
+    // Seconds from the first start until all members have finished starting.
     ready: f64,
+    // For each kill, the seconds until all others had declared the member dead.
     detection: Vec<f64>,
+    // Idle traffic per member, in bytes per second.
     bytes: f64,
+    // Idle CPU use per member, in percent of a core.
     cpu: f64,
+    // Resident memory of each member, in MiB.
     memory: Vec<f64>,
     false_deaths: f64,
-    under_loss: f64,
-    under_load: f64,
+    false_deaths_under_loss: f64,
+    false_deaths_under_load: f64,
 }
 
 /// Runs the benchmark. The outer process re-executes itself in a network namespace and exits without
@@ -134,7 +141,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     if options.simulated {
         return simulated::run(options, seed, bars);
     }
-    net::require(options.alone || options.agreement)?;
+    net::check_prerequisites(options.alone || options.agreement)?;
     if let Some(status) = net::enter()? {
         std::process::exit(status.code().unwrap_or(1));
     }
@@ -145,13 +152,14 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let mut report = Report::new("gossip", seed, 1, &setting, bars);
     let sizes = options.sizes(&[10, 50, 100]);
     for &nodes in &sizes {
-        let stressed = Some(&nodes) == sizes.last();
+        // Packet loss and overload are measured only at the largest size.
+        let with_stress = Some(&nodes) == sizes.last();
         let measured = |side: &mut dyn Side| {
-            measure(side, nodes, options, stressed, &mut fastrand::Rng::with_seed(seed))
+            measure(side, nodes, options, with_stress, &mut fastrand::Rng::with_seed(seed))
         };
         let theirs = (!options.alone).then(|| measured(&mut Serf::new(nodes))).transpose()?;
         let ours = measured(&mut Ours::new(nodes, &options.profile)?)?;
-        add(&mut report, nodes, stressed, &ours, theirs.as_ref());
+        add_rows(&mut report, nodes, with_stress, &ours, theirs.as_ref());
     }
     if options.half > 0 {
         let nodes = 2 * options.half;
@@ -162,37 +170,41 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     Ok(report)
 }
 
+/// Measures one side at one size: joining, idle cost, failure detection and, if asked, false deaths under
+/// stress.
 fn measure(
     side: &mut dyn Side,
     nodes: usize,
     options: &Options,
-    stressed: bool,
+    with_stress: bool,
     random: &mut fastrand::Rng,
 ) -> Result<Figures, Error> {
     let began = Instant::now();
     let mut figures = Figures { join: join(side, nodes)?, ..Figures::default() };
-    progress(side, nodes, &format!("all see all after {:.2} s", figures.join));
+    progress(side, nodes, &format!("all members know each other after {:.2} s", figures.join));
     side.await_started()?;
     figures.ready = began.elapsed().as_secs_f64();
     std::thread::sleep(SETTLE);
-    figures.false_deaths += deaths(side)?;
-    idle(side, nodes, options, &mut figures)?;
+    figures.false_deaths += take_death_count(side)?;
+    measure_idle(side, nodes, options, &mut figures)?;
     progress(side, nodes, &format!("{:.0} B/s each", figures.bytes));
     for _ in 0..options.kills {
         // Spare the first member: the others join through it.
         let victim = random.usize(1..nodes);
-        figures.detection.push(detection(side, nodes, victim, &mut figures.false_deaths)?);
+        figures.detection.push(time_detection(side, nodes, victim, &mut figures.false_deaths)?);
     }
     progress(side, nodes, &format!("{} kills noticed", options.kills));
-    if stressed {
-        figures.under_loss = {
+    if with_stress {
+        figures.false_deaths_under_loss = {
+            // An nftables rule that matches one packet in ten, at random.
             let _loss = PacketLoss::matching(&["numgen random mod 10 == 0".to_owned()])?;
             count_false_deaths(side, options.stress_seconds)?
         };
         std::thread::sleep(SETTLE);
-        deaths(side)?;
-        figures.under_load = {
-            let _load = Load::twice();
+        // Discard late reports from the packet loss.
+        take_death_count(side)?;
+        figures.false_deaths_under_load = {
+            let _load = CpuOverload::start();
             count_false_deaths(side, options.stress_seconds)?
         };
         progress(side, nodes, "loss and overload over");
@@ -200,32 +212,48 @@ fn measure(
     Ok(figures)
 }
 
-fn progress(side: &dyn Side, nodes: usize, what: &str) {
-    eprintln!("{} × {nodes}: {what}", side.name());
+fn progress(side: &dyn Side, nodes: usize, message: &str) {
+    eprintln!("{} × {nodes}: {message}", side.name());
 }
 
 /// Starts all members. Returns the seconds from the last start until every member knows every other.
 fn join(side: &mut dyn Side, nodes: usize) -> Result<f64, Error> {
-    for at in 0..nodes {
-        side.start(at)?;
+    for index in 0..nodes {
+        side.start(index)?;
     }
     let began = SystemTime::now();
     let wanted = (0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b))).filter(|(a, b)| a != b).collect();
+    // False deaths are not counted while joining, so the counter is a throwaway.
     Ok(await_all(side, PeerState::Alive, wanted, began, &mut 0.0)?.last)
 }
 
 /// Kills a member and restarts it. Returns the seconds until all others had declared it dead.
-fn detection(side: &mut dyn Side, nodes: usize, victim: usize, wrong: &mut f64) -> Result<f64, Error> {
-    *wrong += deaths(side)?;
+fn time_detection(
+    side: &mut dyn Side,
+    nodes: usize,
+    victim: usize,
+    false_deaths: &mut f64,
+) -> Result<f64, Error> {
+    *false_deaths += take_death_count(side)?;
     let began = SystemTime::now();
     side.kill(victim)?;
-    let others = || (0..nodes).filter(|at| *at != victim);
-    let times = await_all(side, PeerState::Dead, others().map(|at| (at, victim)).collect(), began, wrong)?;
+    let others = || (0..nodes).filter(|member| *member != victim);
+    let times = await_all(
+        side,
+        PeerState::Dead,
+        others().map(|member| (member, victim)).collect(),
+        began,
+        false_deaths,
+    )?;
     let SpreadTimes { first, half, last, by } = times;
-    progress(side, nodes, &format!("{victim} is dead after {first:.2} s, {half:.2} s, {last:.2} s by {by}"));
+    progress(
+        side,
+        nodes,
+        &format!("{victim} is dead: first {first:.2} s, half {half:.2} s, last {last:.2} s ({by})"),
+    );
     side.start(victim)?;
-    let both = others().flat_map(|at| [(at, victim), (victim, at)]).collect();
-    await_all(side, PeerState::Alive, both, SystemTime::now(), wrong)?;
+    let both_directions = others().flat_map(|member| [(member, victim), (victim, member)]).collect();
+    await_all(side, PeerState::Alive, both_directions, SystemTime::now(), false_deaths)?;
     Ok(last)
 }
 
@@ -238,35 +266,36 @@ struct SpreadTimes {
     by: usize,
 }
 
-/// Waits until every (observer, about) pair in `wanted` has reported the given state, and returns the times
-/// since `began`. Death reports about other members are counted in `wrong`.
+/// Waits until every (observer, about) pair in `wanted` has reported `state`, and returns the times since
+/// `began`. Death reports about other members are counted in `false_deaths`.
 fn await_all(
     side: &mut dyn Side,
-    what: PeerState,
+    state: PeerState,
     mut wanted: BTreeSet<(usize, usize)>,
     began: SystemTime,
-    wrong: &mut f64,
+    false_deaths: &mut f64,
 ) -> Result<SpreadTimes, Error> {
     let deadline = Instant::now() + DEADLINE;
-    let expected: BTreeSet<usize> = wanted.iter().map(|(_, about)| *about).collect();
+    let subjects: BTreeSet<usize> = wanted.iter().map(|(_, about)| *about).collect();
+    // The seconds since `began`, and the observer, of each awaited report.
     let mut reports = Vec::new();
     while !wanted.is_empty() {
         for event in side.events()? {
-            if event.state == what && wanted.remove(&(event.observer, event.about)) {
+            if event.state == state && wanted.remove(&(event.observer, event.about)) {
                 reports
                     .push((event.at.duration_since(began).unwrap_or_default().as_secs_f64(), event.observer));
             }
-            if event.state == PeerState::Dead && !expected.contains(&event.about) {
-                let (who, whom) = (event.observer, event.about);
-                eprintln!("{}: member {who} wrongly calls {whom} dead", side.name());
-                *wrong += 1.0;
+            if event.state == PeerState::Dead && !subjects.contains(&event.about) {
+                let (observer, about) = (event.observer, event.about);
+                eprintln!("{}: member {observer} wrongly calls {about} dead", side.name());
+                *false_deaths += 1.0;
             }
         }
         if Instant::now() > deadline {
             let (name, missing) = (side.name(), wanted.len());
             let example = wanted.first();
             return Err(
-                format!("{name}: {missing} members did not say {what:?} in time, as {example:?}").into()
+                format!("{name}: {missing} reports of {state:?} are overdue, such as {example:?}").into()
             );
         }
         std::thread::sleep(PAUSE);
@@ -278,34 +307,40 @@ fn await_all(
     Ok(SpreadTimes { first: first.0, half: reports[reports.len() / 2].0, last: last.0, by: last.1 })
 }
 
-/// Counts the death reports since the last poll.
-fn deaths(side: &mut dyn Side) -> Result<f64, Error> {
+/// Consumes the events since the last poll, and counts the death reports among them.
+fn take_death_count(side: &mut dyn Side) -> Result<f64, Error> {
     let events = side.events()?;
     let dead = events.iter().filter(|event| event.state == PeerState::Dead);
     for Event { observer, about, .. } in dead.clone() {
-        eprintln!("{}: member {observer} calls {about} dead while nobody is", side.name());
+        eprintln!("{}: member {observer} calls {about} dead, but all are alive", side.name());
     }
     Ok(dead.count() as f64)
 }
 
 /// Counts the false death reports during `seconds` in which no member is killed.
 fn count_false_deaths(side: &mut dyn Side, seconds: u64) -> Result<f64, Error> {
-    deaths(side)?;
+    // Discard earlier reports.
+    take_death_count(side)?;
     std::thread::sleep(Duration::from_secs(seconds));
-    deaths(side)
+    take_death_count(side)
 }
 
 /// Measures traffic, CPU and memory of idle members.
-fn idle(side: &mut dyn Side, nodes: usize, options: &Options, figures: &mut Figures) -> Result<(), Error> {
+fn measure_idle(
+    side: &mut dyn Side,
+    nodes: usize,
+    options: &Options,
+    figures: &mut Figures,
+) -> Result<(), Error> {
     let pids = side.pids();
-    let processor = |pids: &[u32]| -> Result<f64, Error> {
+    let cpu_seconds = |pids: &[u32]| -> Result<f64, Error> {
         pids.iter().map(|pid| usage(*pid).map(|used| used.seconds)).sum()
     };
-    let (bytes, used, began) = (net::bytes_sent()?, processor(&pids)?, Instant::now());
+    let (bytes_before, used, began) = (net::bytes_sent()?, cpu_seconds(&pids)?, Instant::now());
     std::thread::sleep(Duration::from_secs(options.idle_seconds));
-    let (seconds, each) = (began.elapsed().as_secs_f64(), nodes as f64);
-    figures.bytes = (net::bytes_sent()? - bytes) as f64 / seconds / each;
-    figures.cpu = (processor(&pids)? - used) / seconds / each * 100.0;
+    let (seconds, members) = (began.elapsed().as_secs_f64(), nodes as f64);
+    figures.bytes = (net::bytes_sent()? - bytes_before) as f64 / seconds / members;
+    figures.cpu = (cpu_seconds(&pids)? - used) / seconds / members * 100.0;
     for pid in pids {
         figures.memory.push(usage(pid)?.memory);
     }
@@ -313,12 +348,12 @@ fn idle(side: &mut dyn Side, nodes: usize, options: &Options, figures: &mut Figu
 }
 
 /// CPU overload until dropped: two busy threads per CPU.
-struct Load {
+struct CpuOverload {
     stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }
 
-impl Load {
-    fn twice() -> Self {
+impl CpuOverload {
+    fn start() -> Self {
         let stop = std::sync::Arc::<std::sync::atomic::AtomicBool>::default();
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         for _ in 0..2 * processors {
@@ -333,7 +368,7 @@ impl Load {
     }
 }
 
-impl Drop for Load {
+impl Drop for CpuOverload {
     fn drop(&mut self) {
         self.stop.store(true, std::sync::atomic::Ordering::Relaxed);
     }
@@ -344,28 +379,33 @@ impl Drop for Load {
 fn partition(side: &mut dyn Side, nodes: usize) -> Result<(f64, f64), Error> {
     join(side, nodes)?;
     std::thread::sleep(SETTLE);
-    deaths(side)?;
-    let across: BTreeSet<(usize, usize)> = (0..nodes)
+    take_death_count(side)?;
+    let pairs_across: BTreeSet<(usize, usize)> = (0..nodes)
         .flat_map(|a| (0..nodes).map(move |b| (a, b)))
         .filter(|(a, b)| (*a < nodes / 2) != (*b < nodes / 2))
         .collect();
     let cut = PacketLoss::matching(&side.cut_in_half())?;
-    let known = await_all(side, PeerState::Dead, across.clone(), SystemTime::now(), &mut 0.0)?.last;
-    progress(side, nodes, &format!("both halves know after {known:.1} s"));
+    let detected = await_all(side, PeerState::Dead, pairs_across.clone(), SystemTime::now(), &mut 0.0)?.last;
+    progress(side, nodes, &format!("both halves know after {detected:.1} s"));
     drop(cut);
-    let healed = await_all(side, PeerState::Alive, across, SystemTime::now(), &mut 0.0)?.last;
+    let healed = await_all(side, PeerState::Alive, pairs_across, SystemTime::now(), &mut 0.0)?.last;
     progress(side, nodes, &format!("healed after {healed:.1} s"));
-    Ok((known, healed))
+    Ok((detected, healed))
 }
 
-fn add(report: &mut Report, nodes: usize, stressed: bool, ours: &Figures, theirs: Option<&Figures>) {
-    let samples =
-        |who: &str, metric, unit, values| Samples { case: format!("{who} × {nodes}"), metric, unit, values };
-    let mut pair = |metric, unit, of: fn(&Figures) -> Vec<f64>, allowed: f64| {
-        let ours = of(ours);
+/// Adds the rows of one cluster size. `theirs` is serf's result, unless serf was skipped.
+fn add_rows(report: &mut Report, nodes: usize, with_stress: bool, ours: &Figures, theirs: Option<&Figures>) {
+    let samples = |side: &str, metric, unit, values| Samples {
+        case: format!("{side} × {nodes}"),
+        metric,
+        unit,
+        values,
+    };
+    let mut add_metric = |metric, unit, figure: fn(&Figures) -> Vec<f64>, allowed: f64| {
+        let ours = figure(ours);
         let samples_of_ours = samples("codeco", metric, unit, ours.clone());
         match theirs {
-            Some(theirs) => report.compare(&samples_of_ours, &samples("serf", metric, unit, of(theirs))),
+            Some(theirs) => report.compare(&samples_of_ours, &samples("serf", metric, unit, figure(theirs))),
             None => report.add(&samples_of_ours),
         }
         // The bar applies to our worst sample.
@@ -376,34 +416,35 @@ fn add(report: &mut Report, nodes: usize, stressed: bool, ours: &Figures, theirs
             allowed,
         );
     };
-    pair("join, all see all", "s", |figures| vec![figures.join], 1.0);
-    pair("kill, all know", "s", |figures| figures.detection.clone(), 3.0);
-    pair("idle traffic", "B/s", |figures| vec![figures.bytes], 1_100.0);
-    pair("idle processor", "% of a core", |figures| vec![figures.cpu], 0.1);
-    pair("resident memory", "MiB", |figures| figures.memory.clone(), 12.0);
+    add_metric("join, all see all", "s", |figures| vec![figures.join], 1.0);
+    add_metric("kill, all know", "s", |figures| figures.detection.clone(), 3.0);
+    add_metric("idle traffic", "B/s", |figures| vec![figures.bytes], 1_100.0);
+    add_metric("idle processor", "% of a core", |figures| vec![figures.cpu], 0.1);
+    add_metric("resident memory", "MiB", |figures| figures.memory.clone(), 12.0);
     // Ready means that the agent has a lead and a lease; serf has no equivalent.
     report.add(&samples("codeco", "start, all ready", "s", vec![ours.ready]));
-    let mut count = |metric, of: fn(&Figures) -> f64| {
+    let mut add_count = |metric, figure: fn(&Figures) -> f64| {
         if let Some(theirs) = theirs {
-            report.add(&samples("serf", metric, "events", vec![of(theirs)]));
+            report.add(&samples("serf", metric, "events", vec![figure(theirs)]));
         }
-        report.against(&samples("codeco", metric, "events", vec![of(ours)]), "allowed: none", 1.0);
+        report.against(&samples("codeco", metric, "events", vec![figure(ours)]), "allowed: none", 1.0);
     };
-    count("false deaths", |figures| figures.false_deaths);
-    if stressed {
-        count("false deaths, 10 % loss", |figures| figures.under_loss);
-        count("false deaths, 2x overload", |figures| figures.under_load);
+    add_count("false deaths", |figures| figures.false_deaths);
+    if with_stress {
+        add_count("false deaths, 10 % loss", |figures| figures.false_deaths_under_loss);
+        add_count("false deaths, 2x overload", |figures| figures.false_deaths_under_load);
     }
 }
 
+/// Adds the partition rows. Each tuple holds the seconds to detect the partition and the seconds to heal.
 fn add_partition(report: &mut Report, half: usize, ours: (f64, f64), theirs: Option<(f64, f64)>) {
     let rows = [
         ("partition, both sides know", ours.0, theirs.map(|both| both.0), 6.0),
         ("heal, all know all", ours.1, theirs.map(|both| both.1), 2.0),
     ];
     for (metric, ours, theirs, allowed) in rows {
-        let samples = |who: &str, value| Samples {
-            case: format!("{who} × {half}+{half}"),
+        let samples = |side: &str, value| Samples {
+            case: format!("{side} × {half}+{half}"),
             metric,
             unit: "s",
             values: vec![value],

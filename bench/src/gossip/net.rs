@@ -16,10 +16,10 @@ pub(super) fn enter() -> Result<Option<ExitStatus>, Error> {
         run("ip", &["link", "set", "lo", "up"])?;
         return Ok(None);
     }
-    let own = std::env::current_exe()?;
+    let executable = std::env::current_exe()?;
     let status = Command::new("unshare")
         .args(["--net", "--"])
-        .arg(own)
+        .arg(executable)
         .args(std::env::args_os().skip(1))
         .env(INSIDE, "1")
         .status()
@@ -27,8 +27,8 @@ pub(super) fn enter() -> Result<Option<ExitStatus>, Error> {
     Ok(Some(status))
 }
 
-/// Checks for root and the required programs. serf is not required if `alone` is set.
-pub(super) fn require(alone: bool) -> Result<(), Error> {
+/// Checks for root and the required programs.
+pub(super) fn check_prerequisites(without_serf: bool) -> Result<(), Error> {
     if !rustix::process::geteuid().is_root() {
         return Err("this benchmark makes a network namespace: run it as root".into());
     }
@@ -38,11 +38,11 @@ pub(super) fn require(alone: bool) -> Result<(), Error> {
         ("nft", "--version", "nftables"),
         ("serf", "version", "serf"),
     ] {
-        if alone && program == "serf" {
+        if without_serf && program == "serf" {
             continue;
         }
-        let there = Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
-        if there.is_err() {
+        let status = Command::new(program).arg(argument).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        if status.is_err() {
             return Err(format!("{program} is missing: apt-get install {package}").into());
         }
     }
@@ -59,7 +59,7 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), Error> {
 }
 
 /// Firewall mark of packets to drop.
-const LOST: u32 = 7;
+const DROP_MARK: u32 = 7;
 
 /// Drops packets for as long as this value lives.
 pub(super) struct PacketLoss;
@@ -68,10 +68,11 @@ impl PacketLoss {
     /// Marks outgoing packets that match `rules`, and drops them on input. Dropping them on output would
     /// return an error to the sender, which real packet loss does not.
     pub(super) fn matching(rules: &[String]) -> Result<Self, Error> {
-        let marks: Vec<String> = rules.iter().map(|rule| format!("{rule} meta mark set {LOST}")).collect();
+        let marks: Vec<String> =
+            rules.iter().map(|rule| format!("{rule} meta mark set {DROP_MARK}")).collect();
         let table = format!(
             "table inet bench {{\n chain out {{\n  type filter hook output priority 0;\n  {}\n }}\n chain in \
-             {{\n  type filter hook input priority 0;\n  meta mark {LOST} drop\n }}\n}}\n",
+             {{\n  type filter hook input priority 0;\n  meta mark {DROP_MARK} drop\n }}\n}}\n",
             marks.join("\n  ")
         );
         let mut nft =
@@ -99,6 +100,8 @@ impl Drop for PacketLoss {
 pub(super) fn bytes_sent() -> Result<u64, Error> {
     let text = fs::read_to_string("/proc/net/dev")?;
     let lo = text.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
-    let sent = lo.and_then(|columns| columns.split_whitespace().nth(8)).and_then(|word| word.parse().ok());
+    // The ninth column holds the bytes transmitted.
+    let sent =
+        lo.and_then(|columns| columns.split_whitespace().nth(8)).and_then(|column| column.parse().ok());
     sent.ok_or_else(|| "/proc/net/dev does not list lo".into())
 }

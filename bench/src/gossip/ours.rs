@@ -16,6 +16,7 @@ use crate::CODECO;
 /// One cluster of our agents.
 pub(super) struct Ours {
     fleet: LocalFleet,
+    // Each agent's log file, and the number of bytes already read from it.
     logs: Vec<(PathBuf, u64)>,
     /// Member index by the last segment of the member's identity.
     members: BTreeMap<String, usize>,
@@ -28,7 +29,7 @@ impl Ours {
     pub(super) fn new(nodes: usize, profile: &str) -> Result<Self, Error> {
         let folder = tempfile::TempDir::with_prefix("codeco-bench-")?;
         let state = folder.path().join("state");
-        // The default needs no flag.
+        // `lan` is the agents' default profile and needs no flag.
         let agent_args =
             if profile == "lan" { Vec::new() } else { ["--profile", profile].map(OsString::from).into() };
         let options = LocalOptions {
@@ -42,6 +43,7 @@ impl Ours {
             hub_args: Vec::new(),
         };
         let mut fleet = LocalFleet::prepare(options)?;
+        // This first start only lets the agents join, so that they get their certificates and log their ids.
         fleet.start()?;
         let logs: Vec<(PathBuf, u64)> = fleet
             .agents()
@@ -49,17 +51,18 @@ impl Ours {
             .map(|agent| (fleet.log_path(&format!("{}-{}", agent.cluster, agent.name)), 0))
             .collect();
         let mut members = BTreeMap::new();
-        for (at, (log, _)) in logs.iter().enumerate() {
+        for (index, (log, _)) in logs.iter().enumerate() {
             let text = std::fs::read_to_string(log)?;
             let id =
                 text.lines().find_map(|line| line.split_once("joined identity=")?.1.split('/').next_back());
-            members.insert(id.ok_or("an agent did not say who it is")?.trim().to_owned(), at);
+            members.insert(id.ok_or("an agent did not log its identity")?.trim().to_owned(), index);
         }
-        let left = fleet.stop();
-        if !left.is_empty() {
-            return Err(format!("did not stop in time: {}", left.join(", ")).into());
+        let still_running = fleet.stop();
+        if !still_running.is_empty() {
+            return Err(format!("did not stop in time: {}", still_running.join(", ")).into());
         }
         let mut ours = Self { fleet, logs, members, _folder: folder };
+        // Skip the log lines of the first start.
         ours.events()?;
         ours.fleet.start_hub()?;
         ours.fleet.wait_hub()?;
@@ -71,30 +74,30 @@ impl Ours {
         let mut sent = 0.0;
         for agent in self.fleet.agents() {
             let (_, text) = codeco_console::local::get(agent.http(), "/metrics")?;
-            sent += probes(&text).ok_or("an agent does not say how many probes it has sent")?;
+            sent += parse_probe_count(&text).ok_or("an agent's metrics lack the count of sent probes")?;
         }
         Ok(sent)
     }
 
     /// Parses a log line such as
     /// `2026-11-24T13:31:15.859565Z  INFO …: member peer=/cluster/edge-1/node/<id> liveness=Dead`.
-    fn read(&self, observer: usize, line: &str) -> Option<Event> {
+    fn parse_event(&self, observer: usize, line: &str) -> Option<Event> {
         let (_, rest) = line.split_once(": member peer=")?;
         let (peer, liveness) = rest.split_once(" liveness=")?;
-        let what = match liveness.split_whitespace().next()? {
+        let state = match liveness.split_whitespace().next()? {
             "Dead" => PeerState::Dead,
             "Alive" => PeerState::Alive,
             _ => return None,
         };
         let about = *self.members.get(peer.rsplit('/').next()?)?;
-        Some(Event { at: time_of(line)?, observer, about, state: what })
+        Some(Event { at: time_of(line)?, observer, about, state })
     }
 }
 
 /// Reads the probe count from a line such as `codeco_gossip_messages_sent_total{kind="probes"} 12.0`.
-fn probes(metrics: &str) -> Option<f64> {
-    let of_gossip = |line: &&str| line.starts_with("codeco_gossip_messages_sent_total{");
-    let line = metrics.lines().filter(of_gossip).find(|line| line.contains("\"probes\""))?;
+fn parse_probe_count(metrics: &str) -> Option<f64> {
+    let is_gossip_counter = |line: &&str| line.starts_with("codeco_gossip_messages_sent_total{");
+    let line = metrics.lines().filter(is_gossip_counter).find(|line| line.contains("\"probes\""))?;
     line.split_whitespace().next_back()?.parse().ok()
 }
 
@@ -104,12 +107,13 @@ fn time_of(line: &str) -> Option<SystemTime> {
     let mut parts = clock.split(':');
     let (hours, minutes): (u64, u64) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let seconds: f64 = parts.next()?.parse().ok()?;
-    let of_day = Duration::from_secs(hours * 3_600 + minutes * 60) + Duration::from_secs_f64(seconds);
+    let time_of_day = Duration::from_secs(hours * 3_600 + minutes * 60) + Duration::from_secs_f64(seconds);
     const DAY: u64 = 24 * 3_600;
     let now = SystemTime::now();
     let today = now.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs() / DAY;
-    let at = SystemTime::UNIX_EPOCH + Duration::from_secs(today * DAY) + of_day;
-    // A line written just before midnight and read just after.
+    let at = SystemTime::UNIX_EPOCH + Duration::from_secs(today * DAY) + time_of_day;
+    // A time in the future belongs to yesterday: the line was written just before midnight and read just
+    // after.
     Some(if at > now + Duration::from_secs(3_600) { at - Duration::from_secs(DAY) } else { at })
 }
 
@@ -118,12 +122,12 @@ impl Side for Ours {
         "codeco"
     }
 
-    fn start(&mut self, at: usize) -> Result<(), Error> {
-        Ok(self.fleet.start_agent(at)?)
+    fn start(&mut self, index: usize) -> Result<(), Error> {
+        Ok(self.fleet.start_agent(index)?)
     }
 
-    fn kill(&mut self, at: usize) -> Result<(), Error> {
-        self.fleet.kill(Some(at));
+    fn kill(&mut self, index: usize) -> Result<(), Error> {
+        self.fleet.kill(Some(index));
         Ok(())
     }
 
@@ -132,23 +136,23 @@ impl Side for Ours {
     }
 
     fn await_started(&mut self) -> Result<(), Error> {
-        (0..self.logs.len()).try_for_each(|at| Ok(self.fleet.wait_agent(at)?))
+        (0..self.logs.len()).try_for_each(|index| Ok(self.fleet.wait_agent(index)?))
     }
 
     fn events(&mut self) -> Result<Vec<Event>, Error> {
-        let mut all = Vec::new();
+        let mut events = Vec::new();
         for observer in 0..self.logs.len() {
-            let (path, from) = &self.logs[observer];
+            let (path, offset) = &self.logs[observer];
             let Ok(mut file) = File::open(path) else { continue };
             let mut text = String::new();
-            file.seek(SeekFrom::Start(*from))?;
+            file.seek(SeekFrom::Start(*offset))?;
             file.read_to_string(&mut text)?;
             // The last line may be half written.
-            let whole = text.rfind('\n').map_or(0, |end| end + 1);
-            all.extend(text[..whole].lines().filter_map(|line| self.read(observer, line)));
-            self.logs[observer].1 += whole as u64;
+            let complete_len = text.rfind('\n').map_or(0, |end| end + 1);
+            events.extend(text[..complete_len].lines().filter_map(|line| self.parse_event(observer, line)));
+            self.logs[observer].1 += complete_len as u64;
         }
-        Ok(all)
+        Ok(events)
     }
 
     fn cut_in_half(&self) -> Vec<String> {
@@ -184,7 +188,7 @@ mod tests {
         let sent = "codeco_gossip_messages_sent_total";
         let text =
             format!("# TYPE {sent} counter\n{sent}{{kind=\"facts\"}} 3.0\n{sent}{{kind=\"probes\"}} 12.0\n");
-        assert_eq!(probes(&text), Some(12.0));
-        assert_eq!(probes("codeco_links 3.0"), None);
+        assert_eq!(parse_probe_count(&text), Some(12.0));
+        assert_eq!(parse_probe_count("codeco_links 3.0"), None);
     }
 }

@@ -29,9 +29,9 @@ impl Serf {
     }
 }
 
-/// Each agent gets two ports, below the ephemeral range.
-fn gossip_port(at: usize) -> usize {
-    FIRST_PORT + 2 * at
+/// Returns an agent's gossip port; its RPC port is the next one. Both lie below the ephemeral range.
+fn gossip_port(index: usize) -> usize {
+    FIRST_PORT + 2 * index
 }
 
 /// Waits for the first agent to listen; the others exit if they cannot join it.
@@ -47,15 +47,15 @@ fn await_listening(port: usize) -> Result<(), Error> {
 }
 
 /// Parses the state and member index from a line such as `EventMemberFailed: m7 127.0.0.1`.
-fn read(line: &str) -> Option<(PeerState, usize)> {
+fn parse_event(line: &str) -> Option<(PeerState, usize)> {
     let (_, event) = line.split_once("serf: EventMember")?;
     let (kind, rest) = event.split_once(": ")?;
-    let what = match kind {
+    let state = match kind {
         "Failed" => PeerState::Dead,
         "Join" => PeerState::Alive,
         _ => return None,
     };
-    Some((what, rest.split_whitespace().next()?.strip_prefix('m')?.parse().ok()?))
+    Some((state, rest.split_whitespace().next()?.strip_prefix('m')?.parse().ok()?))
 }
 
 impl Side for Serf {
@@ -63,22 +63,22 @@ impl Side for Serf {
         "serf"
     }
 
-    fn start(&mut self, at: usize) -> Result<(), Error> {
+    fn start(&mut self, index: usize) -> Result<(), Error> {
         let mut command = Command::new("serf");
         command
             .arg("agent")
-            .arg(format!("-node=m{at}"))
-            .arg(format!("-bind=127.0.0.1:{}", gossip_port(at)))
-            .arg(format!("-rpc-addr=127.0.0.1:{}", gossip_port(at) + 1))
+            .arg(format!("-node=m{index}"))
+            .arg(format!("-bind=127.0.0.1:{}", gossip_port(index)))
+            .arg(format!("-rpc-addr=127.0.0.1:{}", gossip_port(index) + 1))
             .arg("-log-level=info")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .current_dir("/");
-        if at > 0 {
+        if index > 0 {
             command.arg(format!("-join=127.0.0.1:{}", gossip_port(0)));
         }
-        if at >= self.half {
+        if index >= self.half {
             command.uid(OTHER_USER);
         }
         let mut child = command.spawn().map_err(|e| format!("serf: {e}"))?;
@@ -87,22 +87,22 @@ impl Side for Serf {
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let now = SystemTime::now();
-                if let Some((what, about)) = read(&line)
-                    && sender.send(Event { at: now, observer: at, about, state: what }).is_err()
+                if let Some((state, about)) = parse_event(&line)
+                    && sender.send(Event { at: now, observer: index, about, state }).is_err()
                 {
                     return;
                 }
             }
         });
-        self.agents[at] = Some(child);
-        if at == 0 {
+        self.agents[index] = Some(child);
+        if index == 0 {
             await_listening(gossip_port(0))?;
         }
         Ok(())
     }
 
-    fn kill(&mut self, at: usize) -> Result<(), Error> {
-        if let Some(mut child) = self.agents[at].take() {
+    fn kill(&mut self, index: usize) -> Result<(), Error> {
+        if let Some(mut child) = self.agents[index].take() {
             child.kill()?;
             child.wait()?;
         }
@@ -123,15 +123,16 @@ impl Side for Serf {
 
     fn cut_in_half(&self) -> Vec<String> {
         let ports = |range: std::ops::Range<usize>| {
-            range.map(|at| gossip_port(at).to_string()).collect::<Vec<_>>().join(", ")
+            range.map(|index| gossip_port(index).to_string()).collect::<Vec<_>>().join(", ")
         };
         let (first, second) = (ports(0..self.half), ports(self.half..self.agents.len()));
+        // Match the sender by its user id, because outgoing TCP connections use arbitrary source ports.
         ["udp", "tcp"]
             .into_iter()
-            .flat_map(|kind| {
+            .flat_map(|protocol| {
                 [
-                    format!("meta skuid {OTHER_USER} {kind} dport {{ {first} }}"),
-                    format!("meta skuid != {OTHER_USER} {kind} dport {{ {second} }}"),
+                    format!("meta skuid {OTHER_USER} {protocol} dport {{ {first} }}"),
+                    format!("meta skuid != {OTHER_USER} {protocol} dport {{ {second} }}"),
                 ]
             })
             .collect()
@@ -155,9 +156,9 @@ mod tests {
     #[test]
     fn events_of_serf_are_read_from_its_log() {
         let failed = "    2026/11/24 13:00:00 [INFO] serf: EventMemberFailed: m7 127.0.0.1";
-        assert_eq!(read(failed), Some((PeerState::Dead, 7)));
-        assert_eq!(read("[INFO] serf: EventMemberJoin: m12 127.0.0.1"), Some((PeerState::Alive, 12)));
-        assert_eq!(read("[INFO] serf: EventMemberLeave: m12 127.0.0.1"), None);
-        assert_eq!(read("[INFO] agent: Received event: member-failed"), None);
+        assert_eq!(parse_event(failed), Some((PeerState::Dead, 7)));
+        assert_eq!(parse_event("[INFO] serf: EventMemberJoin: m12 127.0.0.1"), Some((PeerState::Alive, 12)));
+        assert_eq!(parse_event("[INFO] serf: EventMemberLeave: m12 127.0.0.1"), None);
+        assert_eq!(parse_event("[INFO] agent: Received event: member-failed"), None);
     }
 }

@@ -10,12 +10,12 @@ use crate::report::{Report, Samples};
 /// A separate benchmark name, because the bars of `gossip` apply to real agents.
 const BENCH: &str = "gossip-simulated";
 /// Clusters up to this size are measured in full; larger ones get fewer kills and shorter stress phases.
-const FULL: usize = 1_000;
+const FULL_RUN_NODES_MAX: usize = 1_000;
 /// Minimum number of kills, unless fewer were requested.
 const KILLS_MIN: usize = 3;
-/// Each second, one in `HELD_SHARE` processes is paused, but at most `HELD_MAX`.
-const HELD_SHARE: usize = 20;
-const HELD_MAX: usize = 50;
+/// Each second, one in `PAUSED_ONE_IN` processes is paused, but at most `PAUSED_MAX`.
+const PAUSED_ONE_IN: usize = 20;
+const PAUSED_MAX: usize = 50;
 /// Number of members that publish an update, one after the other.
 const UPDATES: usize = 10;
 
@@ -24,36 +24,39 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let config = options.config()?;
     let setting = format!("{} kills, our profile {}, virtual time", options.kills, options.profile);
     let mut report = Report::new(BENCH, seed, 1, &setting, bars);
-    let mut all = Vec::new();
+    let mut by_size = Vec::new();
     for nodes in options.sizes(&[100, 1_000, 10_000]) {
-        let figures = measure(nodes, config, seed, extent(options, nodes));
+        let figures = measure(nodes, config, seed, measurement_plan(options, nodes));
         eprintln!("simulated × {nodes}: done");
-        add(&mut report, &figures);
-        all.push(figures);
+        add_rows(&mut report, &figures);
+        by_size.push(figures);
     }
-    let mut slope = |metric, of: fn(&MembershipStats) -> f64, allowed: f64| {
-        let points: Vec<(f64, f64)> = all.iter().map(|figures| (figures.nodes as f64, of(figures))).collect();
+    // Adds a row that shows how a figure grows with the cluster size: slope 0 is constant, 1 is linear.
+    let mut add_slope = |metric, figure: fn(&MembershipStats) -> f64, allowed: f64| {
+        let points: Vec<(f64, f64)> =
+            by_size.iter().map(|figures| (figures.nodes as f64, figure(figures))).collect();
         let Some(slope) = log_log_slope(&points) else { return };
         let case = "simulated, all sizes".to_owned();
         let samples = Samples { case, metric, unit: "per decade of both", values: vec![slope] };
         report.against(&samples, &format!("allowed: {allowed}"), allowed);
     };
-    slope("slope of traffic against members", |figures| figures.bytes, 0.1);
-    slope("slope of kill, p99, against members", |figures| p99(&figures.kills), 0.1);
+    add_slope("slope of traffic against members", |figures| figures.bytes, 0.1);
+    add_slope("slope of kill, p99, against members", |figures| p99(&figures.kills), 0.1);
     Ok(report)
 }
 
-/// Scales the work down so that a run takes minutes. Each vote goes to every member, so events that trigger
-/// votes cost more in larger clusters. A single kill still yields one sample per surviving member.
-fn extent(options: &Options, nodes: usize) -> MeasurementPlan {
+/// Scales the work down so that a run takes minutes. A kill or a pause triggers votes on a suspected member,
+/// and each vote goes to every member, so both cost more in larger clusters. A single kill still yields one
+/// sample per surviving member.
+fn measurement_plan(options: &Options, nodes: usize) -> MeasurementPlan {
     let (kills, seconds) = (options.kills, options.stress_seconds);
-    let fewer = (nodes / FULL).max(1);
+    let divisor = (nodes / FULL_RUN_NODES_MAX).max(1);
     MeasurementPlan {
-        kills: (kills / fewer).clamp(kills.min(KILLS_MIN), kills),
+        kills: (kills / divisor).clamp(kills.min(KILLS_MIN), kills),
         rest: options.idle_seconds,
-        loss: (seconds / fewer as u64).max(1),
-        pauses: (seconds / (fewer * fewer) as u64).max(1),
-        paused_per_second: nodes.div_ceil(HELD_SHARE).min(HELD_MAX),
+        loss: (seconds / divisor as u64).max(1),
+        pauses: (seconds / (divisor * divisor) as u64).max(1),
+        paused_per_second: nodes.div_ceil(PAUSED_ONE_IN).min(PAUSED_MAX),
         updates: UPDATES,
     }
 }
@@ -63,7 +66,8 @@ fn p99(times: &[f64]) -> f64 {
     MembershipStats::quantile(times, 0.99).unwrap_or(f64::INFINITY)
 }
 
-fn add(report: &mut Report, figures: &MembershipStats) {
+/// Adds the rows of one cluster size.
+fn add_rows(report: &mut Report, figures: &MembershipStats) {
     let case = format!("simulated × {}", figures.nodes);
     let samples = |metric, unit, values| Samples { case: case.clone(), metric, unit, values };
     report.add(&samples("kill, all know", "s", figures.kills.clone()));
@@ -89,13 +93,14 @@ fn add(report: &mut Report, figures: &MembershipStats) {
 /// Returns the least-squares slope in log-log space, or `None` if there are fewer than two sizes or a value
 /// is infinite.
 fn log_log_slope(points: &[(f64, f64)]) -> Option<f64> {
-    let logs: Vec<(f64, f64)> = points.iter().map(|(x, y)| (x.log10(), y.log10())).collect();
+    let logs: Vec<(f64, f64)> =
+        points.iter().map(|(mean_x, mean_y)| (mean_x.log10(), mean_y.log10())).collect();
     let count = logs.len() as f64;
-    let mean = |of: fn(&(f64, f64)) -> f64| logs.iter().map(of).sum::<f64>() / count;
-    let (x, y) = (mean(|point| point.0), mean(|point| point.1));
-    let both: f64 = logs.iter().map(|point| (point.0 - x) * (point.1 - y)).sum();
-    let spread: f64 = logs.iter().map(|point| (point.0 - x) * (point.0 - x)).sum();
-    let slope = both / spread;
+    let mean = |coordinate: fn(&(f64, f64)) -> f64| logs.iter().map(coordinate).sum::<f64>() / count;
+    let (mean_x, mean_y) = (mean(|point| point.0), mean(|point| point.1));
+    let covariance: f64 = logs.iter().map(|point| (point.0 - mean_x) * (point.1 - mean_y)).sum();
+    let variance: f64 = logs.iter().map(|point| (point.0 - mean_x) * (point.0 - mean_x)).sum();
+    let slope = covariance / variance;
     slope.is_finite().then_some(slope)
 }
 
@@ -104,15 +109,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slope_of_what_grows_with_a_power_is_that_power() {
-        let of = |power: f64| -> Vec<(f64, f64)> {
+    fn slope_of_a_power_law_is_its_exponent() {
+        let points = |power: f64| -> Vec<(f64, f64)> {
             [10.0, 100.0, 1_000.0].map(|x: f64| (x, 7.0 * x.powf(power))).to_vec()
         };
         for power in [0.0, 0.1, 1.0, -2.0] {
-            let slope = log_log_slope(&of(power)).unwrap();
+            let slope = log_log_slope(&points(power)).unwrap();
             assert!((slope - power).abs() < 1e-9, "{slope}");
         }
-        assert_eq!(log_log_slope(&of(1.0)[..1]), None);
+        assert_eq!(log_log_slope(&points(1.0)[..1]), None);
         assert_eq!(log_log_slope(&[(10.0, 2.0), (100.0, f64::INFINITY)]), None);
     }
 }

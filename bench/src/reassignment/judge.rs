@@ -18,22 +18,25 @@ pub(crate) struct Judge {
 impl Judge {
     /// Returns the given checker, or else the one next to the data if it exists and can run.
     pub(crate) fn find(program: Option<&Path>, data: &Path) -> Result<Option<Self>, Error> {
-        let beside = data.join("../tools/roadef_check.py");
+        let default_program = data.join("../tools/roadef_check.py");
         let judge = |program: &Path| -> Result<Self, Error> {
             Ok(Self { program: program.to_owned(), folder: tempfile::tempdir()? })
         };
         match program {
             Some(program) => Ok(Some(judge(program)?)),
-            None if !beside.exists() => Ok(None),
+            None if !default_program.exists() => Ok(None),
             None => {
                 // Without arguments the checker prints its usage, or an error if a dependency is missing.
-                let told = Command::new("python3").arg(&beside).output()?;
-                let told = String::from_utf8_lossy(&told.stderr).into_owned();
-                if let Some(error) = told.lines().find(|line| line.contains("Error:")) {
-                    eprintln!("codeco-bench: only our own judge: {}: {error}", beside.display());
+                let output = Command::new("python3").arg(&default_program).output()?;
+                let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+                if let Some(error) = stderr.lines().find(|line| line.contains("Error:")) {
+                    eprintln!(
+                        "codeco-bench: skipping the external checker: {}: {error}",
+                        default_program.display()
+                    );
                     return Ok(None);
                 }
-                Ok(Some(judge(&beside)?))
+                Ok(Some(judge(&default_program)?))
             }
         }
     }
@@ -48,9 +51,9 @@ impl Judge {
         match cost.and_then(|cost| cost.parse().ok()) {
             Some(cost) if output.status.success() => Ok(cost),
             _ => {
-                let error = String::from_utf8_lossy(&output.stderr);
+                let stderr = String::from_utf8_lossy(&output.stderr);
                 let (name, program) = (&instance.name, self.program.display());
-                Err(format!("{name}: {program} says: {} {}", stdout.trim(), error.trim()).into())
+                Err(format!("{name}: {program} says: {} {}", stdout.trim(), stderr.trim()).into())
             }
         }
     }

@@ -60,25 +60,26 @@ impl Client {
         Self::with_call_max(context, CALL_MAX)
     }
 
+    /// Like `new`, with `call_max` as the timeout of a whole call.
     pub(crate) fn with_call_max(context: &Context, call_max: Duration) -> Result<Self, Failure> {
-        let broken = |what: String| {
-            Failure::new(ExitClass::Error, codes::CONTEXTS, what)
+        let invalid_context = |message: String| {
+            Failure::new(ExitClass::Error, codes::CONTEXTS, message)
                 .about(format!("context/{}", context.name))
-                .next("write the context again: `codeco dev` does for its own")
+                .next("recreate the context; `codeco dev` recreates its own")
         };
-        let tls = |expected| {
+        let tls_config = |expected| {
             tls::client_config(&context.ca, expected)
-                .map_err(|e| broken(format!("its ca is not usable: {e}")))
+                .map_err(|e| invalid_context(format!("its ca is not usable: {e}")))
         };
-        let (hub, member) = (tls(ExpectedPeer::Hub)?, tls(ExpectedPeer::Any)?);
+        let (hub_tls, member_tls) = (tls_config(ExpectedPeer::Hub)?, tls_config(ExpectedPeer::Any)?);
         let mut authorization = HeaderValue::from_str(&format!("Bearer {}", context.token))
-            .map_err(|_| broken("its token has characters that no token has".to_owned()))?;
+            .map_err(|_| invalid_context("its token contains invalid characters".to_owned()))?;
         authorization.set_sensitive(true);
-        let mut places = Vec::new();
-        let of_members = context.members.iter().map(|server| (server, &member));
-        for (server, tls) in std::iter::once((&context.server, &hub)).chain(of_members) {
+        let mut endpoints = Vec::new();
+        let member_servers = context.members.iter().map(|server| (server, &member_tls));
+        for (server, tls) in std::iter::once((&context.server, &hub_tls)).chain(member_servers) {
             if !server.starts_with("https://") {
-                return Err(broken(format!("its server is {server:?}, expected https://HOST:PORT")));
+                return Err(invalid_context(format!("its server is {server:?}, expected https://HOST:PORT")));
             }
             let config = Agent::config_builder()
                 .http_status_as_error(false)
@@ -92,10 +93,10 @@ impl Client {
             let connector =
                 ().chain(TcpConnector::default()).chain(tls::HubTls(tls.clone(), Arc::clone(&writes)));
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
-            places.push(ApiEndpoint { agent, writes, server: server.trim_end_matches('/').to_owned() });
+            endpoints.push(ApiEndpoint { agent, writes, server: server.trim_end_matches('/').to_owned() });
         }
         Ok(Self {
-            endpoints: places,
+            endpoints,
             last_endpoint: AtomicUsize::new(0),
             context: context.name.clone(),
             authorization,
@@ -158,13 +159,14 @@ impl Client {
     pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
         let path = format!("apps/{namespace}/{name}");
         let Err(refusal) = self.call(&Method::DELETE, &path, &[], None) else { return Ok(()) };
-        // The refusal names the home's API address. Send the token there only if the context lists that
-        // address too.
-        let is_named = |place: &&ApiEndpoint| refusal.body.message.contains(&format!(" {};", place.server));
+        // If another member is the application's home, the refusal names its API address. Retry there only if
+        // the context lists that address too, so that the token goes to no unknown server.
+        let is_named_in_refusal =
+            |endpoint: &&ApiEndpoint| refusal.body.message.contains(&format!(" {};", endpoint.server));
         match self
             .endpoints
             .iter()
-            .find(is_named)
+            .find(is_named_in_refusal)
             .filter(|_| refusal.body.code == codes::APP_ELSEWHERE.as_str())
         {
             Some(home) => match self.call_at(home, &Method::DELETE, &path, &[], None) {
@@ -287,6 +289,7 @@ impl Client {
         self.json(&Method::GET, "version", &[], None)
     }
 
+    /// Sends a request and parses the JSON response.
     fn json<T: DeserializeOwned>(
         &self,
         method: &Method,
@@ -296,10 +299,15 @@ impl Client {
     ) -> Result<T, Failure> {
         let answer = self.call(method, path, body, file)?;
         serde_json::from_slice(&answer).map_err(|e| {
-            self.unexpected_response(self.current_endpoint(), &format!("its answer to {path} is wrong: {e}"))
+            self.unexpected_response(
+                self.current_endpoint(),
+                &format!("its answer to {path} is malformed: {e}"),
+            )
         })
     }
 
+    /// Sends a request to each endpoint in turn until one is reachable. `file` names the manifest file in
+    /// `body`.
     pub(crate) fn call(
         &self,
         method: &Method,
@@ -309,25 +317,25 @@ impl Client {
     ) -> Result<Vec<u8>, Failure> {
         let first = self.last_endpoint.load(Ordering::Relaxed);
         let mut failure = None;
-        for at in (0..self.endpoints.len()).map(|step| (first + step) % self.endpoints.len()) {
-            let place = &self.endpoints[at];
-            let writes = place.writes.load(Ordering::Relaxed);
-            match self.call_at(place, method, path, body, file) {
+        for index in (0..self.endpoints.len()).map(|step| (first + step) % self.endpoints.len()) {
+            let endpoint = &self.endpoints[index];
+            let writes_before = endpoint.writes.load(Ordering::Relaxed);
+            match self.call_at(endpoint, method, path, body, file) {
                 Err(error) if error.body.code == codes::UNREACHABLE.as_str() => {
                     // A request that was sent may have been executed. Sending it to another member could
                     // execute it twice.
-                    if *method != Method::GET && place.writes.load(Ordering::Relaxed) != writes {
+                    if *method != Method::GET && endpoint.writes.load(Ordering::Relaxed) != writes_before {
                         return Err(error.next(
-                            "it may have taken the request, so no other member was asked: repeat the command when it is back",
+                            "it may have received the request, so no other member was asked: repeat the command when it is back",
                         ));
                     }
                     failure.get_or_insert(error);
                 }
                 answer => {
-                    if self.last_endpoint.swap(at, Ordering::Relaxed) != at {
+                    if self.last_endpoint.swap(index, Ordering::Relaxed) != index {
                         eprintln!(
                             "the hub of context {:?} cannot be reached: {} answers",
-                            self.context, self.endpoints[at].server
+                            self.context, self.endpoints[index].server
                         );
                     }
                     return answer;
@@ -335,52 +343,58 @@ impl Client {
             }
         }
         Err(failure
-            .unwrap_or_else(|| self.unexpected_response(&self.endpoints[0], "the context names no member")))
+            .unwrap_or_else(|| self.unexpected_response(&self.endpoints[0], "the context lists no server")))
     }
 
+    /// Sends a request to one endpoint.
     fn call_at(
         &self,
-        place: &ApiEndpoint,
+        endpoint: &ApiEndpoint,
         method: &Method,
         path: &str,
         body: &[u8],
         file: Option<&str>,
     ) -> Result<Vec<u8>, Failure> {
-        let uri = format!("{}/api/v1/{path}", place.server);
+        let uri = format!("{}/api/v1/{path}", endpoint.server);
         let mut request = Request::builder().method(method).uri(uri);
         request = request.header("authorization", self.authorization.clone());
         if let Some(file) = file.and_then(|name| HeaderValue::from_bytes(name.as_bytes()).ok()) {
             request = request.header(FILE_NAME_HEADER, file);
         }
-        let bad = |e: ureq::http::Error| self.unexpected_response(place, &format!("{path} is no path: {e}"));
-        let sent = if *method == Method::POST {
-            place.agent.run(request.body(body).map_err(bad)?)
-        } else {
-            place.agent.run(request.body(()).map_err(bad)?)
+        let invalid_path = |e: ureq::http::Error| {
+            self.unexpected_response(endpoint, &format!("{path} is not a valid path: {e}"))
         };
-        self.read(place, sent.map_err(|error| self.transport_failure(place, &error))?)
+        let sent = if *method == Method::POST {
+            endpoint.agent.run(request.body(body).map_err(invalid_path)?)
+        } else {
+            endpoint.agent.run(request.body(()).map_err(invalid_path)?)
+        };
+        self.read(endpoint, sent.map_err(|error| self.transport_failure(endpoint, &error))?)
     }
 
-    fn read(&self, place: &ApiEndpoint, mut response: Response<ureq::Body>) -> Result<Vec<u8>, Failure> {
+    /// Reads the body of a response. An error status becomes a `Failure`.
+    fn read(&self, endpoint: &ApiEndpoint, mut response: Response<ureq::Body>) -> Result<Vec<u8>, Failure> {
         let status = response.status().as_u16();
         let reader = response.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-        let bytes = reader.read_to_vec().map_err(|error| self.transport_failure(place, &error))?;
+        let bytes = reader.read_to_vec().map_err(|error| self.transport_failure(endpoint, &error))?;
         if response.status().is_success() {
             return Ok(bytes);
         }
         match serde_json::from_slice::<ErrorBody>(&bytes) {
             Ok(body) => Err(Failure::from_response(status, body)),
-            Err(_) => Err(self
-                .unexpected_response(place, &format!("it answered with status {status} and no explanation"))),
+            Err(_) => Err(self.unexpected_response(
+                endpoint,
+                &format!("it answered with status {status} and no explanation"),
+            )),
         }
     }
 
     /// Builds the error for a response that a hub would not give.
-    fn unexpected_response(&self, place: &ApiEndpoint, what: &str) -> Failure {
+    fn unexpected_response(&self, endpoint: &ApiEndpoint, problem: &str) -> Failure {
         Failure::new(
             ExitClass::Error,
             codes::STRANGE_ANSWER,
-            format!("{} at {}: {what}", self.hub_description(), place.server),
+            format!("{} at {}: {problem}", self.hub_description(), endpoint.server),
         )
         .next("compare the versions of both sides: `codeco version`")
     }
@@ -394,17 +408,17 @@ impl Client {
         format!("the hub of context {:?}", self.context)
     }
 
-    fn transport_failure(&self, place: &ApiEndpoint, error: &ureq::Error) -> Failure {
-        let (whose, server) = (self.hub_description(), &place.server);
+    fn transport_failure(&self, endpoint: &ApiEndpoint, error: &ureq::Error) -> Failure {
+        let (hub, server) = (self.hub_description(), &endpoint.server);
         if let Some(tls) = tls_error(error) {
-            let message = format!("whoever answers at {server} is not {whose}: {tls}");
+            let message = format!("the server at {server} is not {hub}: {tls}");
             return Failure::new(ExitClass::Unreachable, codes::WRONG_SERVER, message).next(
                 "nothing was sent. Is another fleet running there? `codeco context list` shows your contexts",
             );
         }
         let (class, code, message) = match error {
             ureq::Error::Timeout(_) => {
-                (ExitClass::Timeout, codes::TIMEOUT, format!("{whose} at {server} did not answer in time"))
+                (ExitClass::Timeout, codes::TIMEOUT, format!("{hub} at {server} did not answer in time"))
             }
             ureq::Error::BodyExceedsLimit(max) => (
                 ExitClass::Error,
@@ -412,7 +426,7 @@ impl Client {
                 format!("the answer of {server} is larger than {max} bytes"),
             ),
             other => {
-                let message = format!("cannot reach {whose} at {server}: {}", describe_error(other));
+                let message = format!("cannot reach {hub} at {server}: {}", describe_error(other));
                 (ExitClass::Unreachable, codes::UNREACHABLE, message)
             }
         };
@@ -433,6 +447,7 @@ fn describe_error(error: &ureq::Error) -> String {
     }
 }
 
+/// Returns the message of a TLS error, also if it is wrapped in an I/O error.
 fn tls_error(error: &ureq::Error) -> Option<String> {
     match error {
         ureq::Error::Rustls(error) => Some(error.to_string()),
@@ -460,10 +475,11 @@ fn query(fields: &impl Serialize) -> String {
     if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }
 }
 
+/// Percent-encodes `text` for a query string.
 fn escaped(text: &str) -> String {
-    let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
+    let is_unreserved = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
     text.bytes()
-        .map(|byte| if plain(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .map(|byte| if is_unreserved(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
         .collect()
 }
 
@@ -472,7 +488,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn query_names_only_the_fields_that_are_set_and_escapes_them() {
+    fn query_escapes_values_and_omits_unset_fields() {
         assert_eq!(query(&Filter::default()), "");
         let filter = Filter { app: Some("web".parse().unwrap()), limit: Some(5), ..Filter::default() };
         assert_eq!(query(&filter), "?app=web&limit=5");

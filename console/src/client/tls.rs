@@ -33,7 +33,8 @@ pub(crate) fn client_config(ca_pem: &str, expected: ExpectedPeer) -> Result<Arc<
     Ok(Arc::new(config))
 }
 
-/// Wraps a connection in TLS, and counts the writes of requests.
+/// Wraps a connection in TLS. The second field counts writes, which shows whether a request may have been
+/// sent.
 pub(super) struct HubTls(pub(super) Arc<ClientConfig>, pub(super) Arc<AtomicUsize>);
 
 impl<In: Transport> Connector<In> for HubTls {

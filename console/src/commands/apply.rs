@@ -38,31 +38,33 @@ pub(super) fn apply_all(
 ) -> Result<(), Failure> {
     let client = session.client()?;
     let waiter = Waiter::new(&client, wait);
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for app in apps {
         let (name, text) = (&app.metadata.name, to_yaml(app)?);
         let apply = || client.apply(&format!("app/{name}"), &text);
-        let taken = match apply() {
+        let response = match apply() {
             Err(refusal) if refusal.body.code == codes::APP_DELETING.as_str() => {
                 waiter.wait_deleted(session, &parse_arg(&app.metadata.namespace)?, &parse_arg(name)?)?;
                 apply()
             }
-            answer => answer,
+            other => other,
         };
-        for applied in taken? {
+        for applied in response? {
             print(session, &applied)?;
-            all.push(applied);
+            results.push(applied);
         }
     }
-    all.iter().filter(|_| wait.wait).try_for_each(|applied| waiter.wait_ready(session, applied))
+    // With `--wait`, waiting starts only after all applications have been applied.
+    results.iter().filter(|_| wait.wait).try_for_each(|applied| waiter.wait_ready(session, applied))
 }
 
+/// Prints the outcome of one apply, and its warnings.
 pub(super) fn print(session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
     let (name, action, generation) = (&applied.name, &applied.action, applied.generation);
-    let held = match applied.durable_on {
+    let durability = match applied.durable_on {
         1 => "on 1 member".to_owned(),
         count => format!("on {count} members"),
     };
-    writeln!(session.stdout, "app/{name} {action} (generation {generation}, {held})")?;
+    writeln!(session.stdout, "app/{name} {action} (generation {generation}, {durability})")?;
     session.warn(&applied.warnings)
 }

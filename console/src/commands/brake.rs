@@ -29,8 +29,8 @@ impl BrakeCommand {
         let Self::Release { cluster, output } = self;
         let cluster: ClusterName = parse_arg(cluster.strip_prefix("cluster/").unwrap_or(&cluster))?;
         let released = session.client()?.release_brake(&cluster)?;
-        if let Some(yaml) = output.yaml() {
-            return session.write_value(&released, yaml);
+        if let Some(as_yaml) = output.yaml() {
+            return session.write_value(&released, as_yaml);
         }
         if let Some(replicas) = released.replicas {
             writeln!(
@@ -38,6 +38,7 @@ impl BrakeCommand {
                 "cluster/{cluster}: brake released, {replicas} replicas are placed anew"
             )?;
         }
+        // The home has released its own brake, which means that it treats the whole cluster as lost.
         if released.home {
             let message =
                 "counts as lost: its replicas may start elsewhere by the rules of their applications";

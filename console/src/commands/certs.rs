@@ -48,8 +48,8 @@ impl CertCommand {
         let Self::Revoke(args) = self;
         let target = args.target.strip_prefix("node/").unwrap_or(&args.target).to_owned();
         let revoked = session.client()?.revoke(&RevokeRequest { target })?;
-        if let Some(yaml) = args.output.yaml() {
-            return session.write_value(&revoked, yaml);
+        if let Some(as_yaml) = args.output.yaml() {
+            return session.write_value(&revoked, as_yaml);
         }
         let outcome = if revoked.before { "was revoked before" } else { "revoked" };
         writeln!(session.stdout, "{} {outcome}", revoked.what)?;
@@ -94,27 +94,27 @@ impl CaCommand {
                 (args, ca)
             }
         };
-        if let Some(yaml) = args.output.yaml() {
-            return session.write_value(&ca, yaml);
+        if let Some(as_yaml) = args.output.yaml() {
+            return session.write_value(&ca, as_yaml);
         }
         Ok(write!(session.stdout, "{}", render_ca_status(&ca))?)
     }
 }
 
 fn render_ca_status(ca: &CaView) -> String {
-    let step = match ca.handover.as_str() {
+    let rotation_step = match ca.handover.as_str() {
         "none" => "no hand-over is under way",
-        "madeKnown" => "its successor is being made known to all members",
+        "madeKnown" => "the new authority is being made known to all members",
         _ => "all members get new certificates",
     };
-    let mut text = format!("authority   {}\nhand-over   {step}\n", ca.authority);
+    let mut text = format!("authority   {}\nhand-over   {rotation_step}\n", ca.authority);
     for other in ca.trusted.iter().filter(|other| **other != ca.authority) {
         text.push_str(&format!("also        {other} is trusted\n"));
     }
     text.push_str(&format!("revoked     {} (list of version {})\n", ca.revocations, ca.trust));
     if !ca.awaited.is_empty() {
-        let waits = "waits for members that have not followed; revoke those that will not come back";
-        text.push_str(&format!("{waits}:\n"));
+        let heading = "waits for members that lag behind; revoke those that will not come back";
+        text.push_str(&format!("{heading}:\n"));
         for member in &ca.awaited {
             text.push_str(&format!("  {}\n", crate::render::clean(member)));
         }

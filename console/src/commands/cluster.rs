@@ -39,12 +39,12 @@ impl ClusterCommand {
             return session.warn(&forgotten.warnings);
         };
         let lost = session.client()?.cluster_lost(&cluster)?;
-        if let Some(yaml) = output.yaml() {
-            return session.write_value(&lost, yaml);
+        if let Some(as_yaml) = output.yaml() {
+            return session.write_value(&lost, as_yaml);
         }
         let message =
             format!("cluster/{cluster} counts as lost: {} replicas may start elsewhere", lost.replicas);
-        let then = "if it is switched on again, fenced replicas wait for their home, except those with `coldStart: alone`";
-        Ok(writeln!(session.stdout, "{message}\n{then}")?)
+        let restart_note = "if it is switched on again, fenced replicas wait for their home, except those with `coldStart: alone`";
+        Ok(writeln!(session.stdout, "{message}\n{restart_note}")?)
     }
 }

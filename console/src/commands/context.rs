@@ -82,14 +82,15 @@ impl ContextCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let path = session.contexts.clone();
         let mut contexts = Contexts::load(&path)?;
+        // The context chosen for this invocation overrides the saved one.
         let current = session.context.clone().or(contexts.current.clone());
         match self {
             Self::List { output } => {
-                let shown = contexts
+                let summaries = contexts
                     .contexts
                     .iter()
                     .map(|c| ContextSummary::new(c, Some(&c.name) == current.as_ref()));
-                list(&shown.collect::<Vec<_>>(), output, session)
+                list(&summaries.collect::<Vec<_>>(), output, session)
             }
             Self::Use { name } => {
                 contexts.pick(Some(&name), &path)?;
@@ -97,31 +98,30 @@ impl ContextCommand {
                 contexts.save(&path)?;
                 Ok(writeln!(session.stdout, "context {name} is in use")?)
             }
-            Self::Import { file, name, server: reached_at } => {
+            Self::Import { file, name, server: server_override } => {
                 let text = read(&file, session)?;
                 let access: AdminAccess = serde_json::from_str(&text).map_err(|e| {
                     let message = format!("{}: {e}", file.display());
-                    Failure::new(ExitClass::Error, codes::CONTEXTS, message).next(
-                        "expected is a JSON object of server, ca and token, as the hub writes in admin.json",
-                    )
+                    Failure::new(ExitClass::Error, codes::CONTEXTS, message)
+                        .next("expected a JSON object with server, ca and token, like the hub's admin.json")
                 })?;
                 let AdminAccess { server, ca, token } = access;
-                let server = reached_at.unwrap_or(server);
+                let server = server_override.unwrap_or(server);
                 add(Context { name, server, ca, token, members: Vec::new() }, session)
             }
             Self::Add { name, token } => {
-                let known = contexts.pick(session.context.as_deref(), &path)?;
-                let (server, ca, members) = (known.server.clone(), known.ca.clone(), known.members.clone());
+                let base = contexts.pick(session.context.as_deref(), &path)?;
+                let (server, ca, members) = (base.server.clone(), base.ca.clone(), base.members.clone());
                 let token = read(&token, session)?.trim().to_owned();
                 add(Context { name, server, ca, token, members }, session)
             }
             Self::Show { output } => {
-                let shown = ContextSummary::new(contexts.pick(session.context.as_deref(), &path)?, true);
-                if let Some(yaml) = output.yaml() {
-                    return session.write_value(&shown, yaml);
+                let summary = ContextSummary::new(contexts.pick(session.context.as_deref(), &path)?, true);
+                if let Some(as_yaml) = output.yaml() {
+                    return session.write_value(&summary, as_yaml);
                 }
-                let fields = Fields::default().with("Name", shown.name).with("Server", shown.server);
-                let fields = fields.with("Role", shown.role).with("File", path.display());
+                let fields = Fields::default().with("Name", summary.name).with("Server", summary.server);
+                let fields = fields.with("Role", summary.role).with("File", path.display());
                 Ok(session.stdout.write_all(fields.render().as_bytes())?)
             }
         }
@@ -131,36 +131,38 @@ impl ContextCommand {
 /// Validates a context, saves it and switches to it.
 fn add(context: Context, session: &mut Session<'_>) -> Result<(), Failure> {
     if context.token.is_empty() {
-        let failure = Failure::new(ExitClass::Error, codes::CONTEXTS, "there is no token in what was given");
+        let failure = Failure::new(ExitClass::Error, codes::CONTEXTS, "there is no token in the input");
         return Err(failure.next("`codeco token create --api` prints one; no context was changed"));
     }
+    // The client is built only to validate the context.
     Client::new(&context)?;
     let name = context.name.clone();
     save_and_use(&session.contexts, context)?;
     Ok(writeln!(session.stdout, "context {name} is in use")?)
 }
 
+/// Reads a file, or standard input for `-`.
 pub(crate) fn read(file: &Path, session: &mut Session<'_>) -> Result<String, Failure> {
-    let read = match file == Path::new("-") {
+    let contents = match file == Path::new("-") {
         true => text::read(&mut *session.stdin, TEXT_LEN_MAX),
         false => text::read_file(file, TEXT_LEN_MAX),
     };
-    read.map_err(|e| {
+    contents.map_err(|e| {
         Failure::new(ExitClass::Error, codes::CONTEXTS, format!("cannot read {}: {e}", file.display()))
     })
 }
 
-fn list(shown: &[ContextSummary], output: Output, session: &mut Session<'_>) -> Result<(), Failure> {
-    if let Some(yaml) = output.yaml() {
-        return session.write_value(&shown, yaml);
+fn list(summaries: &[ContextSummary], output: Output, session: &mut Session<'_>) -> Result<(), Failure> {
+    if let Some(as_yaml) = output.yaml() {
+        return session.write_value(&summaries, as_yaml);
     }
-    if shown.is_empty() {
+    if summaries.is_empty() {
         return Ok(writeln!(session.stderr, "No contexts found: `codeco dev` makes one.")?);
     }
     let row = |c: &ContextSummary| {
         let current = if c.current { "*" } else { " " };
         vec![Cell::new(current), Cell::new(&c.name), Cell::new(&c.server), Cell::new(&c.role)]
     };
-    let table = Table { columns: COLUMNS, rows: shown.iter().map(row).collect() };
+    let table = Table { columns: COLUMNS, rows: summaries.iter().map(row).collect() };
     Ok(session.stdout.write_all(table.render(TableOptions::default()).as_bytes())?)
 }

@@ -29,21 +29,21 @@ pub(crate) struct DeleteArgs {
 
 impl DeleteArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let mut all: Vec<(Namespace, AppName)> = Vec::new();
+        let mut targets: Vec<(Namespace, AppName)> = Vec::new();
         if self.files.is_empty() {
             let name = name_of(&self.object, Kind::App)?;
-            all.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
+            targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
         }
         for app in read_all(&self.files, session)? {
-            all.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
+            targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }
         let client = session.client()?;
-        for (namespace, name) in &all {
+        for (namespace, name) in &targets {
             client.delete(namespace, name)?;
             writeln!(session.stdout, "app/{name} deleting")?;
         }
         let waiter = Waiter::new(&client, &self.wait);
-        for (namespace, name) in all.iter().filter(|_| self.wait.wait) {
+        for (namespace, name) in targets.iter().filter(|_| self.wait.wait) {
             waiter.wait_deleted(session, namespace, name)?;
             writeln!(session.stdout, "app/{name} deleted")?;
         }

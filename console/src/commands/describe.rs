@@ -35,21 +35,22 @@ impl DescribeArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (kind, name) = object::parse(&self.object)?;
         let name = name.ok_or_else(|| Failure::usage(format!("which {kind}? write {kind}/NAME")))?;
-        let ask = Describer { client: session.client()?, now: now(), paint: session.paint };
+        let describer = Describer { client: session.client()?, now: now(), paint: session.paint };
         let text = match kind {
-            Kind::App => ask.app(&self.namespace, &name)?,
-            Kind::Replica => ask.replica(&self.namespace, &name)?,
-            Kind::Node => ask.node(&name)?,
-            Kind::Cluster => ask.cluster(&name)?,
+            Kind::App => describer.app(&self.namespace, &name)?,
+            Kind::Replica => describer.replica(&self.namespace, &name)?,
+            Kind::Node => describer.node(&name)?,
+            Kind::Cluster => describer.cluster(&name)?,
             Kind::Event | Kind::Decision | Kind::Actor | Kind::Link | Kind::Cert | Kind::Model => {
-                return Err(Failure::usage(format!("{kind}s are not described"))
-                    .next(format!("codeco get {kind}s -o wide shows all there is")));
+                return Err(Failure::usage(format!("{kind}s cannot be described"))
+                    .next(format!("codeco get {kind}s -o wide shows all their fields")));
             }
         };
         Ok(session.stdout.write_all(text.as_bytes())?)
     }
 }
 
+/// Fetches an object and its related objects, and renders them as text.
 struct Describer {
     client: Client,
     now: WallTime,
@@ -118,8 +119,8 @@ impl Describer {
         decisions.retain(|d| d.service == replica.service && d.index == replica.index);
         let mut text = replica_fields(&replica, self.now).render();
         text.push_str(&self.section("Decisions", &decisions));
-        let full = format!("{}/{}-{}", replica.app, replica.service, replica.index);
-        text.push_str(&self.events(Kind::Replica, &full)?);
+        let full_name = format!("{}/{}-{}", replica.app, replica.service, replica.index);
+        text.push_str(&self.events(Kind::Replica, &full_name)?);
         Ok(text)
     }
 
@@ -152,24 +153,26 @@ impl Describer {
         Ok(text)
     }
 
+    /// Renders `rows` as an indented table under `title`.
     fn section<R: Row>(&self, title: &str, rows: &[R]) -> String {
         if rows.is_empty() {
             return format!("\n{title}: none\n");
         }
-        let width = TableOptions { paint: self.paint, ..TableOptions::default() };
-        let lines = render::table(rows, self.now).lines(width);
+        let options = TableOptions { paint: self.paint, ..TableOptions::default() };
+        let lines = render::table(rows, self.now).lines(options);
         let body: String = lines.iter().map(|line| format!("  {line}\n")).collect();
         format!("\n{title}:\n{body}")
     }
 
+    /// Renders the latest events of an object. For an application, the warnings of its replicas are included.
     fn events(&self, kind: Kind, name: &str) -> Result<String, Failure> {
         let mut events = self.client.list::<EventView>("events", &Filter::default())?.items;
         let object = format!("{kind}/{name}");
-        let of_replicas = format!("replica/{name}/");
+        let replica_prefix = format!("replica/{name}/");
         events.retain(|event| {
-            let is_trouble = kind == Kind::App && event.kind == EventType::Warning;
+            let is_warning_for_app = kind == Kind::App && event.kind == EventType::Warning;
             event.object.to_string() == object
-                || (is_trouble && event.object.to_string().starts_with(&of_replicas))
+                || (is_warning_for_app && event.object.to_string().starts_with(&replica_prefix))
         });
         let first = events.len().saturating_sub(EVENTS_SHOWN);
         Ok(self.section("Events", &events[first..]))
@@ -205,7 +208,7 @@ fn energy(energy: &EnergyView) -> String {
 }
 
 fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {
-    let stale = if replica.stale { " (stale: this tells the past)" } else { "" };
+    let stale = if replica.stale { " (stale: may be out of date)" } else { "" };
     Fields::default()
         .with("Name", format!("{}/{}-{}", replica.app, replica.service, replica.index))
         .with("Namespace", &replica.namespace)
@@ -225,9 +228,9 @@ fn replica_fields(replica: &ReplicaView, now: WallTime) -> Fields {
 
 fn node_fields(node: &NodeView, now: WallTime) -> Fields {
     let labels: Vec<String> = node.labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let expires = node.certificate_expires.map(|at| match at.0.checked_sub(now.0) {
-        Some(left) => format!("{} ({} left)", rfc3339(at), age(left)),
-        None => format!("{} (expired)", rfc3339(at)),
+    let expires = node.certificate_expires.map(|expiry| match expiry.0.checked_sub(now.0) {
+        Some(left) => format!("{} ({} left)", rfc3339(expiry), age(left)),
+        None => format!("{} (expired)", rfc3339(expiry)),
     });
     Fields::default()
         .with("Name", &node.name)
@@ -267,7 +270,7 @@ fn cluster_fields(cluster: &ClusterView) -> Fields {
 /// Renders each fact with its source and maximum age.
 fn facts(facts: &[FactView]) -> String {
     if facts.is_empty() {
-        return "\nFacts: none heard yet\n".to_owned();
+        return "\nFacts: none received yet\n".to_owned();
     }
     let width = facts.iter().map(|fact| fact.name.chars().count()).max().unwrap_or(0);
     let mut text = "\nFacts:\n".to_owned();

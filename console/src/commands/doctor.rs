@@ -59,20 +59,22 @@ impl DoctorArgs {
             check.member = HERE.to_owned();
             view.checks.push(check);
         }
-        // A member that does not respond counts as a failed check.
+        // Each warning reports a member that did not respond, which counts as a failed check.
         let silent = view.warnings.iter().map(|warning| {
             let mut check =
-                CheckView::new("answer", Verdict::Failed, "asked it to look after itself", warning.clone())
-                    .next("`codeco get nodes` shows since when; see its own log");
+                CheckView::new("answer", Verdict::Failed, "asked it to run its self-checks", warning.clone())
+                    .with_fix("`codeco get nodes` shows when it was last seen; see its log");
+            // The member's name is the second word of the warning.
             check.member = warning.split([' ', ':']).nth(1).unwrap_or_default().to_owned();
             check
         });
         let silent: Vec<CheckView> = silent.collect();
         view.checks.extend(silent);
+        // Worst verdict first, then by member and check.
         view.checks.sort_by(|a, b| (b.verdict, &a.member, &a.check).cmp(&(a.verdict, &b.member, &b.check)));
         self.print(session, &view)?;
         if view.checks.iter().any(|check| check.verdict == Verdict::Failed) {
-            return Err(Failure::new(ExitClass::Unhealthy, codes::CLOSED, "something does not work"));
+            return Err(Failure::new(ExitClass::Unhealthy, codes::CLOSED, "at least one check failed"));
         }
         Ok(())
     }
@@ -86,12 +88,12 @@ impl DoctorArgs {
             Err(_) if !self.hubs.is_empty() => return Ok(local_view(Vec::new())),
             Err(failure) => return Err(failure),
         };
-        let did = format!("asked {} for what the fleet finds", client.server());
-        let (asked, before) = (Instant::now(), now());
+        let action = format!("asked {} for the fleet's self-checks", client.server());
+        let (started, before) = (Instant::now(), now());
         match client.doctor(filter) {
             Ok(mut view) => {
-                let found = format!("answered after {} ms", asked.elapsed().as_millis());
-                let mut api = CheckView::new("api", Verdict::Ok, did, found);
+                let found = format!("answered after {} ms", started.elapsed().as_millis());
+                let mut api = CheckView::new("api", Verdict::Ok, action, found);
                 let mut clock = check_clock(view.now.0, before.0, now().0);
                 for check in [&mut api, &mut clock] {
                     check.member = HERE.to_owned();
@@ -101,8 +103,8 @@ impl DoctorArgs {
             }
             Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
                 let next = failure.body.next.clone().unwrap_or_default();
-                let mut check =
-                    CheckView::new("api", Verdict::Failed, did, failure.body.message.clone()).next(next);
+                let mut check = CheckView::new("api", Verdict::Failed, action, failure.body.message.clone())
+                    .with_fix(next);
                 check.member = HERE.to_owned();
                 Ok(local_view(vec![check]))
             }
@@ -111,13 +113,13 @@ impl DoctorArgs {
     }
 
     fn print(&self, session: &mut Session<'_>, view: &DoctorView) -> Result<(), Failure> {
-        if let Some(yaml) = self.output.yaml() {
-            return session.write_value(view, yaml);
+        if let Some(as_yaml) = self.output.yaml() {
+            return session.write_value(view, as_yaml);
         }
-        let width =
+        let options =
             TableOptions { wide: self.output == Output::Wide, all_namespaces: false, paint: session.paint };
         let table = render::table(&view.checks, now());
-        session.stdout.write_all(table.render(width).as_bytes())?;
+        session.stdout.write_all(table.render(options).as_bytes())?;
         let count = |verdict| view.checks.iter().filter(|check| check.verdict == verdict).count();
         for check in &view.checks {
             if let Some(next) = &check.next {
@@ -131,15 +133,12 @@ impl DoctorArgs {
 }
 
 /// Compares the server's clock with this machine's, read `before` and `after` the request.
-fn check_clock(theirs: u64, before: u64, after: u64) -> CheckView {
-    let off = theirs.saturating_sub(after).max(before.saturating_sub(theirs));
-    let verdict = if off > SKEW_MS { Verdict::Warning } else { Verdict::Ok };
-    let found = if off == 0 { "agrees".to_owned() } else { format!("at least {off} ms apart") };
-    CheckView::new(
-        "clock",
-        verdict,
-        "compared this machine's clock with that of whoever answers the API",
-        found,
-    )
-    .next("set it: ages in tables are told by it")
+fn check_clock(server_time: u64, before: u64, after: u64) -> CheckView {
+    // The server read its clock between `before` and `after`, so only the distance from that interval proves
+    // a skew.
+    let skew_ms = server_time.saturating_sub(after).max(before.saturating_sub(server_time));
+    let verdict = if skew_ms > SKEW_MS { Verdict::Warning } else { Verdict::Ok };
+    let found = if skew_ms == 0 { "agrees".to_owned() } else { format!("at least {skew_ms} ms apart") };
+    CheckView::new("clock", verdict, "compared this machine's clock with that of the API server", found)
+        .with_fix("correct this machine's clock: ages in tables are told by it")
 }

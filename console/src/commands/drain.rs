@@ -68,14 +68,14 @@ struct Outcome {
 }
 
 impl CordonArgs {
-    pub(super) fn run(self, session: &mut Session<'_>, upkeep: MaintenanceMode) -> Result<(), Failure> {
+    pub(super) fn run(self, session: &mut Session<'_>, mode: MaintenanceMode) -> Result<(), Failure> {
         let client = session.client()?;
-        let place = find(&client, &self.place)?;
-        request_maintenance(&client, &place, upkeep)?;
-        let object = place.to_string();
+        let target = find(&client, &self.place)?;
+        request_maintenance(&client, &target, mode)?;
+        let object = target.to_string();
         match self.output.yaml() {
-            Some(yaml) => session.write_value(&Outcome { object, upkeep, moved: None }, yaml),
-            None => Ok(writeln!(session.stdout, "{object} {}", state_label(upkeep))?),
+            Some(as_yaml) => session.write_value(&Outcome { object, upkeep: mode, moved: None }, as_yaml),
+            None => Ok(writeln!(session.stdout, "{object} {}", state_label(mode))?),
         }
     }
 }
@@ -83,41 +83,43 @@ impl CordonArgs {
 impl DrainArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
-        let place = find(&client, &self.place)?;
-        let upkeep = MaintenanceMode::Draining;
-        let table = self.output.yaml().is_none();
-        let before = remaining_replicas(&client, &place)?;
-        request_maintenance(&client, &place, upkeep)?;
-        if table {
-            writeln!(session.stdout, "{place} draining, {} replicas to move", before.len())?;
+        let target = find(&client, &self.place)?;
+        let mode = MaintenanceMode::Draining;
+        let prints_progress = self.output.yaml().is_none();
+        let initial = remaining_replicas(&client, &target)?;
+        request_maintenance(&client, &target, mode)?;
+        if prints_progress {
+            writeln!(session.stdout, "{target} draining, {} replicas to move", initial.len())?;
         }
-        let (began, mut known) = (Instant::now(), before.len());
+        let (began, mut last_count) = (Instant::now(), initial.len());
         loop {
-            let rest = remaining_replicas(&client, &place)?;
-            if table && rest.len() != known && !rest.is_empty() {
-                writeln!(session.stdout, "{place} {} left: {}", rest.len(), names(&rest))?;
+            let remaining = remaining_replicas(&client, &target)?;
+            if prints_progress && remaining.len() != last_count && !remaining.is_empty() {
+                writeln!(session.stdout, "{target} {} left: {}", remaining.len(), names(&remaining))?;
                 session.stdout.flush()?;
             }
-            known = rest.len();
-            if rest.is_empty() {
+            last_count = remaining.len();
+            if remaining.is_empty() {
                 break;
             }
             if began.elapsed() > Duration::from_secs(self.timeout) {
                 let message = format!(
-                    "{place}: {known} of {} replicas are still there after {} s: {}",
-                    before.len(),
+                    "{target}: {last_count} of {} replicas are still there after {} s: {}",
+                    initial.len(),
                     self.timeout,
-                    names(&rest)
+                    names(&remaining)
                 );
                 return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message)
-                    .about(place.to_string())
-                    .next("the drain goes on; `codeco explain app/NAME` says what a replica waits for"));
+                    .about(target.to_string())
+                    .next("the drain continues; `codeco explain app/NAME` says what a replica waits for"));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        let object = place.to_string();
+        let object = target.to_string();
         match self.output.yaml() {
-            Some(yaml) => session.write_value(&Outcome { object, upkeep, moved: Some(before.len()) }, yaml),
+            Some(as_yaml) => {
+                session.write_value(&Outcome { object, upkeep: mode, moved: Some(initial.len()) }, as_yaml)
+            }
             None => Ok(writeln!(session.stdout, "{object} drained")?),
         }
     }
@@ -128,8 +130,8 @@ fn names(rows: &[ReplicaView]) -> String {
     names.join(", ")
 }
 
-fn state_label(upkeep: MaintenanceMode) -> &'static str {
-    match upkeep {
+fn state_label(mode: MaintenanceMode) -> &'static str {
+    match mode {
         MaintenanceMode::Open => "uncordoned",
         MaintenanceMode::Cordoned => "cordoned",
         MaintenanceMode::Draining => "draining",
@@ -137,9 +139,9 @@ fn state_label(upkeep: MaintenanceMode) -> &'static str {
 }
 
 /// Returns the replicas that are still on the node or in the cluster.
-fn remaining_replicas(client: &Client, place: &MaintenanceTarget) -> Result<Vec<ReplicaView>, Failure> {
+fn remaining_replicas(client: &Client, target: &MaintenanceTarget) -> Result<Vec<ReplicaView>, Failure> {
     let mut rows = client.list::<ReplicaView>("replicas", &Filter::default())?.items;
-    rows.retain(|row| match place {
+    rows.retain(|row| match target {
         MaintenanceTarget::Node(cluster, node) => {
             row.cluster.as_ref() == Some(cluster) && row.node.as_ref() == Some(node)
         }
@@ -150,11 +152,11 @@ fn remaining_replicas(client: &Client, place: &MaintenanceTarget) -> Result<Vec<
 
 fn request_maintenance(
     client: &Client,
-    place: &MaintenanceTarget,
-    upkeep: MaintenanceMode,
+    target: &MaintenanceTarget,
+    mode: MaintenanceMode,
 ) -> Result<(), Failure> {
-    let request = MaintenanceRequest { upkeep };
-    match place {
+    let request = MaintenanceRequest { upkeep: mode };
+    match target {
         MaintenanceTarget::Node(cluster, node) => {
             client.set_maintenance(&format!("nodes/{cluster}/{node}/upkeep"), request)
         }
@@ -180,7 +182,9 @@ fn find(client: &Client, name: &str) -> Result<MaintenanceTarget, Failure> {
         (1, Some(node)) => Ok(MaintenanceTarget::Node(node.cluster, node.name)),
         (0, _) | (_, None) => Err(Failure::not_found(format!("node/{wanted}"))
             .next("`codeco get nodes` lists them; a cluster is written cluster/NAME")),
-        (count, _) => Err(Failure::usage(format!("{count} clusters have a node called {wanted}"))
-            .next("write CLUSTER/NODE")),
+        (count, _) => {
+            Err(Failure::usage(format!("{count} clusters have a node named {wanted}"))
+                .next("write CLUSTER/NODE"))
+        }
     }
 }

@@ -44,9 +44,9 @@ impl ElectorateCommand {
         let Self::Replace(args) = self;
         let request = ElectorateRequest { with: args.node.clone() };
         session.client()?.replace_electorate(&args.cluster, &request)?;
-        if let Some(yaml) = args.output.yaml() {
+        if let Some(as_yaml) = args.output.yaml() {
             let outcome = Outcome { cluster: args.cluster, votes_alone: args.node };
-            return session.write_value(&outcome, yaml);
+            return session.write_value(&outcome, as_yaml);
         }
         writeln!(session.stdout, "cluster/{}: {} votes alone", args.cluster, args.node)?;
         Ok(())

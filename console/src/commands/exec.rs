@@ -22,13 +22,15 @@ impl ExecArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let replica = self.replica.find(&client)?;
-        let step = ExecStep::Session(client.exec(&replica, &ExecStep::Command(self.command))?.session);
+        // The first request starts the command. The following ones poll its session for output.
+        let poll = ExecStep::Session(client.exec(&replica, &ExecStep::Command(self.command))?.session);
         loop {
-            let piece = client.exec(&replica, &step)?;
-            session.stderr.write_all(&piece.stderr)?;
-            session.stdout.write_all(&piece.stdout)?;
+            let chunk = client.exec(&replica, &poll)?;
+            session.stderr.write_all(&chunk.stderr)?;
+            session.stdout.write_all(&chunk.stdout)?;
             session.stdout.flush()?;
-            if let Some(code) = piece.exit_code {
+            if let Some(code) = chunk.exit_code {
+                // `ExitClass::Status` passes the command's exit code on, even if it is 0.
                 return Err(Failure::new(ExitClass::Status(code), codes::CLOSED, "the command has ended"));
             }
         }

@@ -48,7 +48,7 @@ impl ExplainArgs {
         session.warn(&list.warnings)?;
         list.items.retain(|d| self.service.as_deref().is_none_or(|service| service == d.service.as_str()));
         list.items.retain(|d| self.index.is_none_or(|index| index == d.index));
-        let (mut later, mut present) = (Vec::new(), String::new());
+        let (mut later_decisions, mut current_state) = (Vec::new(), String::new());
         if !self.all {
             // A member that cannot list the replicas can still report the latest decisions.
             let replicas = client
@@ -63,16 +63,17 @@ impl ExplainArgs {
                 replicas.retain(|r| r.app.as_str() == name);
                 // Decisions outlive their replicas, and may belong to an earlier application of the same
                 // name.
-                let known: BTreeSet<_> = replicas.iter().map(|r| (&r.service, r.index)).collect();
-                list.items.retain(|d| known.contains(&(&d.service, d.index)));
+                let existing: BTreeSet<_> = replicas.iter().map(|r| (&r.service, r.index)).collect();
+                list.items.retain(|d| existing.contains(&(&d.service, d.index)));
             }
             let replicas = replicas.unwrap_or_default();
-            (list.items, later) = effective_decisions(list.items, &replicas);
-            present = present::render(&name, &replicas, &list.items, session.paint);
+            (list.items, later_decisions) = effective_decisions(list.items, &replicas);
+            current_state = present::render(&name, &replicas, &list.items, session.paint);
         }
-        let is_plain = self.why_not.is_none() && self.output.yaml().is_none();
-        if is_plain && !present.is_empty() {
-            session.stdout.write_all(present.as_bytes())?;
+        // The default output is the current state. Scores follow only if a filter or `-o wide` asks for them.
+        let is_default_output = self.why_not.is_none() && self.output.yaml().is_none();
+        if is_default_output && !current_state.is_empty() {
+            session.stdout.write_all(current_state.as_bytes())?;
             if self.service.is_none() && self.index.is_none() && self.output != Output::Wide {
                 return Ok(writeln!(
                     session.stdout,
@@ -90,15 +91,15 @@ impl ExplainArgs {
             ));
         }
         match (&self.why_not, self.output.yaml()) {
-            (_, Some(yaml)) => session.write_value(&list, yaml),
+            (_, Some(as_yaml)) => session.write_value(&list, as_yaml),
             (Some(place), None) => explain_why_not(&client, &list, place, session),
             (None, None) => {
-                let text = |d: &DecisionView| {
-                    let later = later.iter().find(|later| is_same_replica_and_level(later, d));
+                let render_with_note = |d: &DecisionView| {
+                    let later = later_decisions.iter().find(|later| is_same_replica_and_level(later, d));
                     let later = later.map(|later| later_decision_note(later, now())).unwrap_or_default();
                     render(d, now(), session.paint) + &later
                 };
-                let texts: Vec<String> = list.items.iter().map(text).collect();
+                let texts: Vec<String> = list.items.iter().map(render_with_note).collect();
                 Ok(session.stdout.write_all(texts.join("\n").as_bytes())?)
             }
         }
@@ -114,16 +115,17 @@ fn effective_decisions(
     replicas: &[ReplicaView],
 ) -> (Vec<DecisionView>, Vec<DecisionView>) {
     let level = |d: &DecisionView| u8::from(d.level == DecisionLevel::Node);
+    // Group by replica and level, with the newest decision first in each group.
     decisions.sort_by(|a, b| {
         let key = |d: &DecisionView| (d.service.clone(), d.index, level(d));
         key(a).cmp(&key(b)).then(b.at.cmp(&a.at))
     });
     let (mut current, mut later): (Vec<DecisionView>, Vec<DecisionView>) = (Vec::new(), Vec::new());
-    for alike in decisions.chunk_by(is_same_replica_and_level) {
-        let runs_by = |d: &DecisionView| replicas.iter().any(|replica| is_placed_by(replica, d));
-        let at = alike.iter().position(runs_by).unwrap_or(0);
-        current.push(alike[at].clone());
-        later.extend(alike[..at].first().cloned());
+    for group in decisions.chunk_by(is_same_replica_and_level) {
+        let is_in_effect = |d: &DecisionView| replicas.iter().any(|replica| is_placed_by(replica, d));
+        let effective_index = group.iter().position(is_in_effect).unwrap_or(0);
+        current.push(group[effective_index].clone());
+        later.extend(group[..effective_index].first().cloned());
     }
     (current, later)
 }
@@ -136,8 +138,8 @@ fn is_same_replica_and_level(a: &DecisionView, b: &DecisionView) -> bool {
 /// Returns `true` if the replica is where the decision put it. A lost replica counts as not placed, so later
 /// decisions apply to it.
 fn is_placed_by(replica: &ReplicaView, decision: &DecisionView) -> bool {
-    let is_its = replica.service == decision.service && replica.index == decision.index;
-    is_its
+    let is_same_replica = replica.service == decision.service && replica.index == decision.index;
+    is_same_replica
         && replica.phase != ReplicaPhase::Lost
         && match decision.level {
             DecisionLevel::Node => replica.token.is_some() && replica.token == decision.token,
@@ -148,6 +150,7 @@ fn is_placed_by(replica: &ReplicaView, decision: &DecisionView) -> bool {
         }
 }
 
+/// Prints, for each replica, why the node or cluster `place` was not chosen.
 fn explain_why_not(
     client: &Client,
     list: &List<DecisionView>,
@@ -167,13 +170,13 @@ fn explain_why_not(
         _ => (DecisionLevel::Cluster, name, None),
     };
     for decision in list.items.iter().filter(|d| d.level == level) {
-        let of_cluster = list.items.iter().find(|d| {
+        let cluster_decision = list.items.iter().find(|d| {
             d.level == DecisionLevel::Cluster && d.service == decision.service && d.index == decision.index
         });
         let answer = why_not(decision, &name)
-            .or_else(|| cluster_not_chosen(&name, cluster.as_deref()?, of_cluster?))
+            .or_else(|| cluster_not_chosen(&name, cluster.as_deref()?, cluster_decision?))
             .unwrap_or_else(|| {
-                format!("{name} was not looked at: it was not known, or not of the chosen cluster")
+                format!("{name} was not considered: it was unknown, or not in the chosen cluster")
             });
         let replica = format!("{}/{}-{}", decision.app, decision.service, decision.index);
         writeln!(session.stdout, "{replica}: {answer}")?;
@@ -198,17 +201,17 @@ mod tests {
     use crate::tests::fleet::{cluster_decision, node_decision, replicas};
 
     #[test]
-    fn decision_that_a_replica_runs_by_is_shown_and_a_later_one_only_named() {
-        let runs = node_decision();
-        let mut failed = runs.clone();
-        (failed.at, failed.token) = (WallTime(runs.at.0 + 10_000), Some("1.2.3.5".to_owned()));
-        let decisions = vec![failed.clone(), runs.clone(), cluster_decision()];
+    fn effective_decision_is_separated_from_a_later_failed_one() {
+        let effective = node_decision();
+        let mut failed = effective.clone();
+        (failed.at, failed.token) = (WallTime(effective.at.0 + 10_000), Some("1.2.3.5".to_owned()));
+        let decisions = vec![failed.clone(), effective.clone(), cluster_decision()];
         let (current, later) = effective_decisions(decisions.clone(), &replicas());
-        assert_eq!(current, [cluster_decision(), runs.clone()]);
+        assert_eq!(current, [cluster_decision(), effective.clone()]);
         assert_eq!(later, [failed.clone()]);
-        let lost = replicas().into_iter().map(|of| ReplicaView { phase: ReplicaPhase::Lost, ..of });
-        for nowhere in [vec![], lost.collect()] {
-            let (current, later) = effective_decisions(decisions.clone(), &nowhere);
+        let lost = replicas().into_iter().map(|replica| ReplicaView { phase: ReplicaPhase::Lost, ..replica });
+        for unplaced in [vec![], lost.collect()] {
+            let (current, later) = effective_decisions(decisions.clone(), &unplaced);
             assert_eq!((&current[1], later), (&failed, vec![]), "of what runs nowhere, the newest");
         }
     }

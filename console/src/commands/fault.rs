@@ -120,16 +120,17 @@ impl FaultCommand {
                 )
             }
             Self::Delay { network, by, jitter } => {
-                let how = PacketImpairment { delay_us: by, jitter_us: jitter, ..PacketImpairment::default() };
-                network.run(session, how, "sends late")
+                let impairment =
+                    PacketImpairment { delay_us: by, jitter_us: jitter, ..PacketImpairment::default() };
+                network.run(session, impairment, "sends late")
             }
             Self::Loss { network, share } => {
-                let how = PacketImpairment { loss_per_million: share, ..PacketImpairment::default() };
-                network.run(session, how, "loses packets")
+                let impairment = PacketImpairment { loss_per_million: share, ..PacketImpairment::default() };
+                network.run(session, impairment, "loses packets")
             }
-            Self::Pause { target, life } => {
-                let wish = FaultSpec::Pause { seconds: seconds_as_u32(life)? };
-                inject(session, &target, |_| wish.clone(), &format!("is paused for {life} s"))
+            Self::Pause { target, life: duration_secs } => {
+                let fault = FaultSpec::Pause { seconds: seconds_as_u32(duration_secs)? };
+                inject(session, &target, |_| fault.clone(), &format!("is paused for {duration_secs} s"))
             }
             Self::Kill { target } => inject(session, &target, |_| FaultSpec::Kill, "is killed"),
             Self::Heal { target } => inject(session, &target, |_| FaultSpec::Heal, "is healed"),
@@ -138,27 +139,32 @@ impl FaultCommand {
 }
 
 impl NetworkArgs {
-    fn run(self, session: &mut Session<'_>, how: PacketImpairment, effect: &str) -> Result<(), Failure> {
+    fn run(
+        self,
+        session: &mut Session<'_>,
+        impairment: PacketImpairment,
+        effect: &str,
+    ) -> Result<(), Failure> {
         let seconds = seconds_as_u32(self.life)?;
-        let wish = |of_cluster: bool| FaultSpec::Network {
-            from: match (self.from.is_empty(), of_cluster) {
+        let make_fault = |is_cluster: bool| FaultSpec::Network {
+            from: match (self.from.is_empty(), is_cluster) {
                 (false, _) => FaultPeers::Members(self.from.clone()),
                 (true, true) => FaultPeers::OtherClusters,
                 (true, false) => FaultPeers::Everybody,
             },
-            inbound: how.inbound,
-            outbound: how.outbound,
-            loss_per_million: how.loss_per_million,
-            delay_us: how.delay_us,
-            jitter_us: how.jitter_us,
+            inbound: impairment.inbound,
+            outbound: impairment.outbound,
+            loss_per_million: impairment.loss_per_million,
+            delay_us: impairment.delay_us,
+            jitter_us: impairment.jitter_us,
             seconds,
         };
-        inject(session, &self.target, wish, &format!("{effect} for {seconds} s"))
+        inject(session, &self.target, make_fault, &format!("{effect} for {seconds} s"))
     }
 }
 
 /// Injects a fault into every targeted member. Continues after an error, so that one unresponsive member does
-/// not leave a cluster half partitioned.
+/// not leave a cluster half partitioned. `make_fault` receives `true` if the target is a whole cluster.
 fn inject(
     session: &mut Session<'_>,
     target: &str,
@@ -166,20 +172,21 @@ fn inject(
     effect: &str,
 ) -> Result<(), Failure> {
     let client = session.client()?;
-    let (members, of_cluster) = members(&client, target)?;
-    let mut failed = None;
+    let (members, is_cluster) = members(&client, target)?;
+    let mut last_failure = None;
     for member in members {
-        let request = FaultRequest { member: member.clone(), fault: make_fault(of_cluster) };
+        let request = FaultRequest { member: member.clone(), fault: make_fault(is_cluster) };
         match client.fault(&request) {
             Ok(()) => writeln!(session.stdout, "{member} {effect}")?,
             Err(failure) => {
-                if let Some(before) = failed.replace(failure) {
-                    write!(session.stderr, "{}", before.to_text())?;
+                // The last failure is returned, so only the earlier ones are printed here.
+                if let Some(earlier) = last_failure.replace(failure) {
+                    write!(session.stderr, "{}", earlier.to_text())?;
                 }
             }
         }
     }
-    failed.map_or(Ok(()), Err)
+    last_failure.map_or(Ok(()), Err)
 }
 
 /// Returns the targeted members, and `true` if the target is a whole cluster.
@@ -215,7 +222,7 @@ fn micros(text: &str) -> Result<u64, String> {
         _ => None,
     };
     let value = digits.parse::<u64>().ok().zip(factor).and_then(|(value, factor)| value.checked_mul(factor));
-    value.ok_or_else(|| format!("{text:?} is no span of time: expected such as 50ms, 1s or 300us"))
+    value.ok_or_else(|| format!("{text:?} is no span of time: expected a value such as 50ms, 1s or 300us"))
 }
 
 /// Parses a percentage such as `10%` or `0.5%` into parts per million.
@@ -225,7 +232,7 @@ fn share(text: &str) -> Result<u32, String> {
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     percent
         .map(|percent| (percent * 10_000.0).round() as u32)
-        .ok_or_else(|| format!("{text:?} is no share: expected such as 10% or 0.5%"))
+        .ok_or_else(|| format!("{text:?} is not a percentage: expected a value such as 10% or 0.5%"))
 }
 
 fn panic(session: &mut Session<'_>, object: &[String], member: String, times: u32) -> Result<(), Failure> {
@@ -251,14 +258,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_and_shares_are_read_in_their_units_and_refused_otherwise() {
+    fn durations_and_percentages_need_a_valid_unit() {
         assert_eq!((micros("50ms"), micros("1s"), micros("300us")), (Ok(50_000), Ok(1_000_000), Ok(300)));
         assert_eq!((share("10%"), share("0.5%"), share("100%")), (Ok(100_000), Ok(5_000), Ok(1_000_000)));
-        for wrong in ["", "50", "ms", "-1ms", "1h"] {
-            assert!(micros(wrong).is_err(), "{wrong}");
+        for invalid in ["", "50", "ms", "-1ms", "1h"] {
+            assert!(micros(invalid).is_err(), "{invalid}");
         }
-        for wrong in ["", "10", "%", "-1%", "101%", "nan%"] {
-            assert!(share(wrong).is_err(), "{wrong}");
+        for invalid in ["", "10", "%", "-1%", "101%", "nan%"] {
+            assert!(share(invalid).is_err(), "{invalid}");
         }
     }
 }

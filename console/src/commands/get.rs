@@ -24,20 +24,20 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 
 /// Output formats of `get`: the common ones, plus manifests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Format {
-    Usual(Output),
+enum GetFormat {
+    Common(Output),
     Manifest,
 }
 
-impl ValueEnum for Format {
+impl ValueEnum for GetFormat {
     fn value_variants<'a>() -> &'a [Self] {
         use Output::{Json, Table, Wide, Yaml};
-        &[Self::Usual(Table), Self::Usual(Wide), Self::Usual(Json), Self::Usual(Yaml), Self::Manifest]
+        &[Self::Common(Table), Self::Common(Wide), Self::Common(Json), Self::Common(Yaml), Self::Manifest]
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
         match self {
-            Self::Usual(output) => output.to_possible_value(),
+            Self::Common(output) => output.to_possible_value(),
             Self::Manifest => {
                 Some(PossibleValue::new("manifest").help("Applications as they were applied, for `apply`"))
             }
@@ -82,7 +82,7 @@ pub(crate) struct GetArgs {
     limit: Option<u32>,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
+    output: GetFormat,
     /// Keep running and print changes.
     #[arg(short, long)]
     watch: bool,
@@ -102,7 +102,7 @@ impl GetArgs {
             since: None,
             selector: None,
             limit: None,
-            output: Format::Usual(output),
+            output: GetFormat::Common(output),
             watch: false,
         }
     }
@@ -111,10 +111,10 @@ impl GetArgs {
         let (kind, name) = object::parse(&self.object)?;
         let filter = self.filter(kind)?;
         match kind {
-            Kind::App if self.output == Format::Manifest && !self.watch => {
+            Kind::App if self.output == GetFormat::Manifest && !self.watch => {
                 manifests(session, name.as_deref(), filter)
             }
-            _ if self.output == Format::Manifest => {
+            _ if self.output == GetFormat::Manifest => {
                 Err(Failure::usage("-o manifest is for apps, without --watch"))
             }
             Kind::App => self.print::<AppView>(session, kind, name.as_deref(), &filter),
@@ -131,16 +131,17 @@ impl GetArgs {
     }
 
     fn filter(&self, kind: Kind) -> Result<Filter, Failure> {
-        let only = |given: bool, option: &str, kinds: &[Kind]| {
-            if !given || kinds.contains(&kind) {
+        // Rejects an option that was given for a kind that it does not apply to.
+        let only_for = |is_given: bool, option: &str, kinds: &[Kind]| {
+            if !is_given || kinds.contains(&kind) {
                 return Ok(());
             }
             let names: Vec<String> = kinds.iter().map(|kind| format!("{kind}s")).collect();
             Err(Failure::usage(format!("--{option} is not for {kind}s, but for {}", names.join(" and "))))
         };
-        only(self.selector.is_some(), "selector", &[Kind::Node])?;
-        only(self.replica.is_some(), "replica", &[Kind::Decision])?;
-        only(self.since.is_some(), "since", &[Kind::Event, Kind::Decision])?;
+        only_for(self.selector.is_some(), "selector", &[Kind::Node])?;
+        only_for(self.replica.is_some(), "replica", &[Kind::Decision])?;
+        only_for(self.since.is_some(), "since", &[Kind::Event, Kind::Decision])?;
         // Report an invalid selector before any request is sent.
         let selector = self.selector.as_deref().map(parse_arg::<Selector>).transpose()?;
         let namespaced = kind.is_namespaced() && !self.all_namespaces;
@@ -172,12 +173,13 @@ impl GetArgs {
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)));
         }
-        if let Format::Usual(output) = self.output
-            && let Some(yaml) = output.yaml()
+        if let GetFormat::Common(output) = self.output
+            && let Some(as_yaml) = output.yaml()
         {
+            // A single object that was requested by name is printed without the list around it.
             return match (name, list.items.as_slice()) {
-                (Some(_), [only]) => session.write_value(only, yaml),
-                _ => session.write_value(&list, yaml),
+                (Some(_), [only]) => session.write_value(only, as_yaml),
+                _ => session.write_value(&list, as_yaml),
             };
         }
         if list.items.is_empty() {
@@ -185,12 +187,12 @@ impl GetArgs {
             return Ok(writeln!(session.stderr, "No {} found{place}.", R::PATH)?);
         }
         let table = render::table(&list.items, now());
-        Ok(session.stdout.write_all(table.render(self.width(session)).as_bytes())?)
+        Ok(session.stdout.write_all(table.render(self.table_options(session)).as_bytes())?)
     }
 
-    fn width(&self, session: &Session<'_>) -> TableOptions {
+    fn table_options(&self, session: &Session<'_>) -> TableOptions {
         TableOptions {
-            wide: self.output == Format::Usual(Output::Wide),
+            wide: self.output == GetFormat::Common(Output::Wide),
             all_namespaces: self.all_namespaces,
             paint: session.paint,
         }
@@ -204,32 +206,32 @@ impl GetArgs {
         name: Option<&str>,
         filter: &Filter,
     ) -> Result<(), Failure> {
-        let (mut known, mut away, mut headed) = (Vec::new(), false, false);
+        let (mut previous_rows, mut is_unreachable, mut is_header_printed) = (Vec::new(), false, false);
         loop {
             match client.list::<R>(R::PATH, filter) {
                 Ok(list) => {
-                    away = false;
+                    is_unreachable = false;
                     let list = filter_by_name(list, name);
                     let table = render::table(&list.items, now());
-                    let news = table.row_fingerprints();
-                    let lines = table.lines(self.width(session));
-                    if let (Some(header), false) = (lines.first(), headed) {
+                    let current_rows = table.row_fingerprints();
+                    let lines = table.lines(self.table_options(session));
+                    if let (Some(header), false) = (lines.first(), is_header_printed) {
                         writeln!(session.stdout, "{header}")?;
-                        headed = true;
+                        is_header_printed = true;
                     }
-                    for (row, line) in news.iter().zip(lines.iter().skip(1)) {
-                        if !known.contains(row) {
+                    for (row, line) in current_rows.iter().zip(lines.iter().skip(1)) {
+                        if !previous_rows.contains(row) {
                             writeln!(session.stdout, "{line}")?;
                         }
                     }
                     session.stdout.flush()?;
-                    known = news;
+                    previous_rows = current_rows;
                 }
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
-                    if !away {
+                    if !is_unreachable {
                         write!(session.stderr, "{}", failure.to_text())?;
                     }
-                    away = true;
+                    is_unreachable = true;
                 }
                 Err(failure) => return Err(failure),
             }
@@ -238,6 +240,7 @@ impl GetArgs {
     }
 }
 
+/// Prints applications as YAML documents that `apply` accepts.
 fn manifests(session: &mut Session<'_>, name: Option<&str>, filter: Filter) -> Result<(), Failure> {
     let filter = Filter { app: name.map(parse_arg).transpose()?.or(filter.app), ..filter };
     let list = session.client()?.list::<serde_json::Value>("manifests", &filter)?;

@@ -24,17 +24,17 @@ impl HistoryArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (namespace, name) = self.app.names()?;
         let list = session.client()?.history(&namespace, &name)?;
-        if let Some(yaml) = self.output.yaml() {
-            return session.write_value(&list, yaml);
+        if let Some(as_yaml) = self.output.yaml() {
+            return session.write_value(&list, as_yaml);
         }
-        for (at, version) in list.items.iter().enumerate() {
-            let present = if at + 1 == list.items.len() { " (present)" } else { "" };
-            let changes = list.items[..at]
+        for (index, version) in list.items.iter().enumerate() {
+            let marker = if index + 1 == list.items.len() { " (present)" } else { "" };
+            let changes = list.items[..index]
                 .last()
-                .map(|before| lines(&differences(&before.manifest, &version.manifest)));
+                .map(|previous| lines(&differences(&previous.manifest, &version.manifest)));
             write!(
                 session.stdout,
-                "generation {}{present}\n{}",
+                "generation {}{marker}\n{}",
                 version.generation,
                 changes.unwrap_or_default()
             )?;
@@ -65,11 +65,11 @@ impl RollbackArgs {
         };
         let wanted = wanted.ok_or_else(|| {
             let kept: Vec<String> = versions.iter().map(|version| version.generation.to_string()).collect();
-            let what = self.to.map_or_else(
+            let missing = self.to.map_or_else(
                 || "an earlier version".to_owned(),
                 |generation| format!("generation {generation}"),
             );
-            Failure::not_found(format!("{what} of app/{name}"))
+            Failure::not_found(format!("{missing} of app/{name}"))
                 .next(format!("its home keeps these generations: {}", kept.join(", ")))
         })?;
         let apps = load_manifests(&format!("app/{name}"), &wanted.manifest.to_string())

@@ -44,20 +44,24 @@ impl LogsArgs {
     }
 }
 
+/// Polls the log and prints new output, until the application is deleted.
 fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Result<(), Failure> {
-    let (mut mark, mut is_away) = (String::new(), false);
+    let (mut cursor, mut has_warned) = (String::new(), false);
     loop {
-        match client.logs(query, Some(mark.clone())) {
+        match client.logs(query, Some(cursor.clone())) {
             Ok(answer) => {
+                // The first line of the response is the cursor for the next request. The rest is log output.
                 let mut parts = answer.splitn(2, |byte| *byte == b'\n');
-                (mark, is_away) =
+                (cursor, has_warned) =
                     (String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned(), false);
                 session.stdout.write_all(parts.next().unwrap_or_default())?;
                 session.stdout.flush()?;
             }
-            Err(failure) if mark.is_empty() || !is_transient(&failure) => return Err(failure),
+            // An empty cursor means that no request has succeeded yet, so even a transient failure is final.
+            Err(failure) if cursor.is_empty() || !is_transient(&failure) => return Err(failure),
             Err(_) if is_deleted(client, query) => return Ok(()),
-            Err(failure) if !std::mem::replace(&mut is_away, true) => {
+            // Warn once per outage.
+            Err(failure) if !std::mem::replace(&mut has_warned, true) => {
                 session.warn(&[format!("{}; waiting for it", failure.body.message)])?;
             }
             Err(_) => {}
@@ -72,6 +76,7 @@ fn is_transient(failure: &Failure) -> bool {
         || failure.body.code == codes::NODE_UNREACHABLE.as_str()
 }
 
+/// Returns `true` if the application is surely gone. A list with warnings may be incomplete.
 fn is_deleted(client: &Client, query: &LogQuery) -> bool {
     let (namespace, app) = (Some(query.namespace.clone()), Some(query.app.clone()));
     let apps =

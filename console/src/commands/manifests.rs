@@ -19,12 +19,12 @@ const APPS_MAX: usize = FILE_DOCUMENTS_MAX;
 /// Reads and validates every file.
 pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<Vec<CodecoApp>, Failure> {
     let files = paths.iter().map(|path| files_of(path)).collect::<Result<Vec<_>, _>>()?.concat();
-    let (mut all, mut errors) = (Vec::new(), Vec::new());
-    let mut first_in: BTreeMap<(String, String), &Path> = BTreeMap::new();
+    let (mut unique_apps, mut errors) = (Vec::new(), Vec::new());
+    let mut file_by_app: BTreeMap<(String, String), &Path> = BTreeMap::new();
     for file in &files {
-        if files.len().max(all.len()) > APPS_MAX {
+        if files.len().max(unique_apps.len()) > APPS_MAX {
             return Err(Failure::usage(format!("more than {APPS_MAX} files or applications"))
-                .next("give them in parts"));
+                .next("split them over several commands"));
         }
         let name = file.display().to_string();
         let text = if name == "-" {
@@ -33,16 +33,17 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
             text::read_file(file, FILE_BYTES_MAX)
         };
         let apps = load_manifests(&name, &text.map_err(|error| unreadable(&name, &error))?);
-        for app in apps.map_err(|more| errors.extend(more)).unwrap_or_default() {
-            match first_in.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
-                None => all.push(app),
+        // Collect the errors of an invalid file and continue, so that all errors are reported at once.
+        for app in apps.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default() {
+            match file_by_app.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
+                None => unique_apps.push(app),
                 // The same file may be given both directly and through its directory.
-                Some(_) if all.contains(&app) => {}
+                Some(_) if unique_apps.contains(&app) => {}
                 Some(first) => errors.push(duplicate_error(&name, &app, first)),
             }
         }
     }
-    if errors.is_empty() { Ok(all) } else { Err(Failure::manifests(errors)) }
+    if errors.is_empty() { Ok(unique_apps) } else { Err(Failure::manifests(errors)) }
 }
 
 /// Serializes one application. Each is sent in its own request, so the request size limit does not apply to a
@@ -71,10 +72,11 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>, Failure> {
         return Ok(vec![path.to_owned()]);
     }
     let is_manifest = |path: &PathBuf| {
-        let end = path.extension().and_then(|end| end.to_str()).map(str::to_ascii_lowercase);
+        let extension = path.extension().and_then(|end| end.to_str()).map(str::to_ascii_lowercase);
         // macOS writes a `._NAME` file beside each file on non-Apple file systems.
-        let is_fork = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
-        path.is_file() && !is_fork && matches!(end.as_deref(), Some("yaml" | "yml" | "json"))
+        let is_resource_fork =
+            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
+        path.is_file() && !is_resource_fork && matches!(extension.as_deref(), Some("yaml" | "yml" | "json"))
     };
     let mut files = Vec::new();
     for entry in std::fs::read_dir(path).map_err(|e| unreadable(&name, &e))? {
@@ -93,7 +95,7 @@ fn unreadable(name: &str, error: &io::Error) -> Failure {
     let failure = |class, code| Failure::new(class, code, format!("cannot read {name}: {error}")).about(name);
     match error.kind() {
         io::ErrorKind::NotFound if name.contains("://") => {
-            let message = format!("{name} is an address, and only files are read");
+            let message = format!("{name} is an address, but only files can be read");
             Failure::new(ExitClass::NotFound, codes::UNREADABLE_FILE, message)
                 .next("fetch it first: curl -fsSL ADDRESS | codeco apply -f -")
         }

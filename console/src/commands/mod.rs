@@ -209,7 +209,7 @@ fn exactly_one<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, F
         (0, _) | (_, None) => {
             Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)))
         }
-        (count, _) => Err(Failure::usage(format!("{kind}/{name} names {count} {}", R::PATH))
+        (count, _) => Err(Failure::usage(format!("{kind}/{name} matches {count} {}", R::PATH))
             .next(format!("write its full name: codeco get {}", R::PATH))),
     }
 }

@@ -54,30 +54,31 @@ impl NodeCommand {
         let client = session.client()?;
         let (name, forgotten, outcome, output) = match self {
             Self::Leave { node, timeout, output } => {
-                let (name, cluster, short) = parse_node(&node)?;
-                client.leave(&cluster, &short)?;
+                let (name, cluster, node_name) = parse_node(&node)?;
+                client.leave(&cluster, &node_name)?;
                 let wait = Duration::from_secs(timeout);
-                (name, forget_with_retry(&client, &cluster, &short, wait)?, "left", output)
+                (name, forget_with_retry(&client, &cluster, &node_name, wait)?, "left", output)
             }
             Self::Forget { node, force, output } => {
-                let (name, cluster, short) = parse_node(&node)?;
-                (name, client.forget(&cluster, &short, force)?, "forgotten", output)
+                let (name, cluster, node_name) = parse_node(&node)?;
+                (name, client.forget(&cluster, &node_name, force)?, "forgotten", output)
             }
         };
         session.warn(&forgotten.warnings)?;
         match output.yaml() {
-            Some(yaml) => session.write_value(&forgotten, yaml),
+            Some(as_yaml) => session.write_value(&forgotten, as_yaml),
             None => Ok(writeln!(session.stdout, "node/{name} {outcome}")?),
         }
     }
 }
 
+/// Parses `[node/]CLUSTER/NODE` into the full name `CLUSTER/NODE` and its two parts.
 fn parse_node(node: &str) -> Result<(String, ClusterName, NodeName), Failure> {
     let name = node.strip_prefix("node/").unwrap_or(node);
-    let (cluster, short) = name
+    let (cluster, node_name) = name
         .split_once('/')
         .ok_or_else(|| Failure::usage(format!("{node:?} is no node")).next("write CLUSTER/NODE"))?;
-    Ok((name.to_owned(), parse_arg(cluster)?, parse_arg(short)?))
+    Ok((name.to_owned(), parse_arg(cluster)?, parse_arg(node_name)?))
 }
 
 /// Retries `forget` for up to `wait`. A node cannot be forgotten until its process has exited, its lease has
@@ -96,7 +97,7 @@ fn forget_with_retry(
             }
             Err(failure) if is_transient(&failure) => {
                 let message = format!(
-                    "node {cluster}/{node} has left, and is not removed yet: {}",
+                    "node {cluster}/{node} has left, but is not removed yet: {}",
                     failure.body.message
                 );
                 return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message)

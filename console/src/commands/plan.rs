@@ -33,7 +33,7 @@ impl PlanArgs {
             plans.extend(client.plan(&format!("app/{}", app.metadata.name), &to_yaml(app)?)?);
         }
         match self.output.yaml() {
-            Some(yaml) => session.write_value(&plans, yaml)?,
+            Some(as_yaml) => session.write_value(&plans, as_yaml)?,
             None => {
                 for plan in &plans {
                     print(session, plan, self.output == Output::Wide)?;
@@ -41,7 +41,7 @@ impl PlanArgs {
             }
         }
         if self.detailed_exitcode && plans.iter().any(|plan| plan.changes) {
-            return Err(Failure::new(ExitClass::Changes, codes::CLOSED, "applying would change something"));
+            return Err(Failure::new(ExitClass::Changes, codes::CLOSED, "there are changes to apply"));
         }
         Ok(())
     }
@@ -49,13 +49,13 @@ impl PlanArgs {
 
 fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), Failure> {
     let (app, generation) = (&plan.app, plan.generation);
-    let what = if plan.changes { "would be made" } else { "is there already" };
-    writeln!(session.stdout, "app/{app}: generation {generation} {what}")?;
+    let status = if plan.changes { "would be created" } else { "exists already" };
+    writeln!(session.stdout, "app/{app}: generation {generation} {status}")?;
     session.stdout.write_all(differences::lines(&plan.differences).as_bytes())?;
     let mut counts = [0_u32; 5];
     for replica in &plan.replicas {
-        let (at, sign, label) = sign(replica.action);
-        counts[at] += 1;
+        let (count_index, sign, label) = action_style(replica.action);
+        counts[count_index] += 1;
         let place = place(replica);
         let reason =
             if replica.reason.is_empty() { String::new() } else { format!("  ({})", replica.reason) };
@@ -73,7 +73,8 @@ fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), F
     session.warn(&plan.warnings)
 }
 
-fn sign(action: PlannedAction) -> (usize, char, &'static str) {
+/// Returns the action's index in the summary counts, its diff sign and its label.
+fn action_style(action: PlannedAction) -> (usize, char, &'static str) {
     match action {
         PlannedAction::Create => (0, '+', "create on"),
         PlannedAction::Change => (1, '~', "change"),
@@ -83,16 +84,19 @@ fn sign(action: PlannedAction) -> (usize, char, &'static str) {
     }
 }
 
+/// Formats the replica's location: its target, its origin for a removal, or both for a change.
 fn place(replica: &PlannedReplica) -> String {
-    let text = |cluster: Option<String>, node: Option<String>| match (cluster, node) {
+    let location = |cluster: Option<String>, node: Option<String>| match (cluster, node) {
         (Some(cluster), Some(node)) => format!("{cluster}/{node}"),
         (Some(cluster), None) => cluster,
         _ => String::new(),
     };
     let name = |n: &codeco_protocol::ids::NodeName| n.to_string();
-    let to = text(replica.cluster.as_ref().map(ToString::to_string), replica.node.as_ref().map(name));
-    let from =
-        text(replica.from_cluster.as_ref().map(ToString::to_string), replica.from_node.as_ref().map(name));
+    let to = location(replica.cluster.as_ref().map(ToString::to_string), replica.node.as_ref().map(name));
+    let from = location(
+        replica.from_cluster.as_ref().map(ToString::to_string),
+        replica.from_node.as_ref().map(name),
+    );
     match replica.action {
         PlannedAction::Change => format!("{from} -> {to}"),
         PlannedAction::Remove => from,
@@ -103,7 +107,7 @@ fn place(replica: &PlannedReplica) -> String {
 fn print_scores(session: &mut Session<'_>, replica: &PlannedReplica) -> Result<(), Failure> {
     for candidate in &replica.candidates {
         let detail = match (&candidate.filtered_by, candidate.total) {
-            (Some(why), _) => why.clone(),
+            (Some(filter_reason), _) => filter_reason.clone(),
             (None, total) => {
                 let parts = candidate.parts.iter().map(|p| format!("{} {:.3}", p.name, p.contribution));
                 let parts: Vec<String> = parts.collect();

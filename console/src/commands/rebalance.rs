@@ -39,21 +39,21 @@ impl RebalanceArgs {
         let named = self.clusters.iter().map(|name| parse_arg(name.strip_prefix("cluster/").unwrap_or(name)));
         let mut clusters: Vec<ClusterName> = named.collect::<Result<_, _>>()?;
         if clusters.is_empty() {
-            let known = client.list::<ClusterView>("clusters", &Filter::default())?;
-            session.warn(&known.warnings)?;
-            clusters = known.items.into_iter().map(|cluster| cluster.name).collect();
+            let listed = client.list::<ClusterView>("clusters", &Filter::default())?;
+            session.warn(&listed.warnings)?;
+            clusters = listed.items.into_iter().map(|cluster| cluster.name).collect();
         }
-        let mut found = Vec::new();
+        let mut plans = Vec::new();
         for cluster in &clusters {
             let plan = client.rebalance(cluster, self.moves, self.apply)?;
             // Print each result at once, so that started moves are reported even if the next cluster fails.
             if self.output.yaml().is_none() {
                 print(session, &plan)?;
             }
-            found.push(plan);
+            plans.push(plan);
         }
         match self.output.yaml() {
-            Some(yaml) => session.write_value(&found, yaml),
+            Some(as_yaml) => session.write_value(&plans, as_yaml),
             None => Ok(()),
         }
     }
@@ -61,19 +61,20 @@ impl RebalanceArgs {
 
 fn print(session: &mut Session<'_>, plan: &RebalanceView) -> Result<(), Failure> {
     let (cluster, replicas) = (&plan.cluster, plan.replicas);
-    let width = TableOptions { paint: session.paint, ..TableOptions::default() };
+    let options = TableOptions { paint: session.paint, ..TableOptions::default() };
     let moving: BTreeSet<_> =
-        plan.moves.iter().map(|of| (&of.namespace, &of.app, &of.service, of.index)).collect();
+        plan.moves.iter().map(|step| (&step.namespace, &step.app, &step.service, step.index)).collect();
     if moving.is_empty() {
         writeln!(session.stdout, "cluster/{cluster}: no better places for its {replicas} replicas\n")?;
     } else {
-        let what =
-            if plan.applied { "on their way to better places" } else { "would be better placed elsewhere" };
-        writeln!(session.stdout, "cluster/{cluster}: {} of {replicas} replicas {what}\n", moving.len())?;
-        writeln!(session.stdout, "{}", moves(plan).render(width))?;
+        let status =
+            if plan.applied { "are moving to better places" } else { "would be better placed elsewhere" };
+        writeln!(session.stdout, "cluster/{cluster}: {} of {replicas} replicas {status}\n", moving.len())?;
+        writeln!(session.stdout, "{}", moves(plan).render(options))?;
     }
+    // The terms are the components of the placement's cost.
     if !plan.terms.is_empty() && replicas > 0 {
-        write!(session.stdout, "{}", terms(plan).render(width))?;
+        write!(session.stdout, "{}", terms(plan).render(options))?;
     }
     if !(plan.applied || plan.moves.is_empty()) {
         writeln!(session.stdout, "\nNothing was moved: `codeco rebalance {cluster} --apply` does it.")?;

@@ -23,27 +23,27 @@ pub(crate) struct ReplicaArg {
 
 impl ReplicaArg {
     pub(super) fn find(&self, client: &Client) -> Result<ReplicaName, Failure> {
-        let (name, copy) = parse_replica(&self.object)?;
+        let (name, replica) = parse_replica(&self.object)?;
         let apps = client.list::<AppView>("apps", &self.namespace.filter(Some(&name))?)?.items;
         let app = apps.into_iter().find(|app| app.name.as_str() == name);
         let app = app.ok_or_else(|| {
             Failure::not_found(format!("app/{name}"))
-                .next("`codeco get apps -A` lists all; -n names another namespace")
+                .next("`codeco get apps -A` lists all; -n selects another namespace")
         })?;
         let services: Vec<&ServiceName> = app.services.iter().map(|service| &service.name).collect();
-        let copy = match (copy, services.as_slice()) {
-            (Some(copy), _) => copy,
+        let replica = match (replica, services.as_slice()) {
+            (Some(replica), _) => replica,
             (None, [only]) => only.to_string(),
             (None, _) => {
-                let known: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
+                let names: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
                 return Err(Failure::usage(format!("app/{name} has several services"))
-                    .next(format!("write {name}/SERVICE, with one of: {}", known.join(", "))));
+                    .next(format!("write {name}/SERVICE, with one of: {}", names.join(", "))));
             }
         };
-        let (service, index) = resolve_service_index(&copy, &services).ok_or_else(|| {
-            let known: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
-            Failure::not_found(format!("service {copy} of app/{name}"))
-                .next(format!("its services: {}", known.join(", ")))
+        let (service, index) = resolve_service_index(&replica, &services).ok_or_else(|| {
+            let names: Vec<&str> = services.iter().map(|service| service.as_str()).collect();
+            Failure::not_found(format!("service {replica} of app/{name}"))
+                .next(format!("its services: {}", names.join(", ")))
         })?;
         Ok((app.namespace, app.name, service, index))
     }
@@ -52,38 +52,41 @@ impl ReplicaArg {
 /// Splits the arguments into application and `SERVICE-INDEX`. Accepts `web/edge-2`, `replica/web/edge-2`,
 /// `app/web edge-2` and `app web edge-2`.
 fn parse_replica(words: &[String]) -> Result<(String, Option<String>), Failure> {
-    let in_one = match words {
+    // The forms that hold the whole name in one slash-separated word.
+    let path = match words {
         [word] => Some(word.as_str()),
         [kind, word] if Kind::parse(kind) == Ok(Kind::Replica) => Some(word.as_str()),
         _ => None,
     };
-    if let Some(word) = in_one {
+    if let Some(word) = path {
         let parts: Vec<&str> = word.split('/').collect();
         return match parts.as_slice() {
-            [kind, app, copy] if Kind::parse(kind) == Ok(Kind::Replica) => {
-                Ok(((*app).into(), Some((*copy).into())))
+            [kind, app, replica] if Kind::parse(kind) == Ok(Kind::Replica) => {
+                Ok(((*app).into(), Some((*replica).into())))
             }
             [kind, app] if Kind::parse(kind) == Ok(Kind::App) => Ok(((*app).into(), None)),
             [app] => Ok(((*app).into(), None)),
-            [app, copy] if Kind::parse(app).is_err() => Ok(((*app).into(), Some((*copy).into()))),
-            _ => Err(Failure::usage(format!("{word:?} is no replica"))
+            // `APP/SERVICE-INDEX`, unless the first part is a kind, as in `node/web`.
+            [app, replica] if Kind::parse(app).is_err() => Ok(((*app).into(), Some((*replica).into()))),
+            _ => Err(Failure::usage(format!("{word:?} is not a replica name"))
                 .next("write APP/SERVICE-INDEX, as `codeco get replicas` shows it")),
         };
     }
     match words.split_last() {
-        Some((copy, app)) => Ok((name_of(app, Kind::App)?, Some(copy.clone()))),
+        Some((replica, app)) => Ok((name_of(app, Kind::App)?, Some(replica.clone()))),
         None => Err(Failure::usage("no replica was named")),
     }
 }
 
 /// Resolves `edge-2` to the service of that name if it exists, and otherwise to replica 2 of `edge`.
 fn resolve_service_index(word: &str, services: &[&ServiceName]) -> Option<(ServiceName, u32)> {
-    let known = |name: &str| services.iter().find(|service| service.as_str() == name).map(|s| (*s).clone());
-    if let Some(service) = known(word) {
+    let find_service =
+        |name: &str| services.iter().find(|service| service.as_str() == name).map(|s| (*s).clone());
+    if let Some(service) = find_service(word) {
         return Some((service, 0));
     }
     let (service, index) = word.rsplit_once('-')?;
-    Some((known(service)?, index.parse().ok()?))
+    Some((find_service(service)?, index.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -91,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replica_in_every_spelling_is_understood() {
+    fn all_spellings_of_a_replica_are_parsed() {
         for text in
             ["web/edge-2", "replica/web/edge-2", "replica web/edge-2", "app/web edge-2", "app web edge-2"]
         {
@@ -102,24 +105,24 @@ mod tests {
                 "{text}"
             );
         }
-        for whole in ["web", "app/web"] {
-            assert_eq!(parse_replica(&[whole.to_owned()]).unwrap(), ("web".to_owned(), None));
+        for app_only in ["web", "app/web"] {
+            assert_eq!(parse_replica(&[app_only.to_owned()]).unwrap(), ("web".to_owned(), None));
         }
-        for wrong in ["replica/web", "node/web edge-2", "a/b/c"] {
-            let words: Vec<String> = wrong.split(' ').map(ToOwned::to_owned).collect();
-            assert!(parse_replica(&words).is_err(), "{wrong}");
+        for invalid in ["replica/web", "node/web edge-2", "a/b/c"] {
+            let words: Vec<String> = invalid.split(' ').map(ToOwned::to_owned).collect();
+            assert!(parse_replica(&words).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn copy_is_read_from_the_end_of_the_word_unless_a_service_is_called_so() {
+    fn suffix_is_the_index_unless_a_service_has_that_name() {
         let (edge, edge_2) = (ServiceName::new("edge").unwrap(), ServiceName::new("edge-2").unwrap());
         assert_eq!(resolve_service_index("edge-2", &[&edge]), Some((edge.clone(), 2)));
         assert_eq!(resolve_service_index("edge-2", &[&edge, &edge_2]), Some((edge_2.clone(), 0)));
         assert_eq!(resolve_service_index("edge-2-1", &[&edge, &edge_2]), Some((edge_2, 1)));
         assert_eq!(resolve_service_index("edge", &[&edge]), Some((edge.clone(), 0)));
-        for wrong in ["core", "edge-x", "edge-", "-1"] {
-            assert_eq!(resolve_service_index(wrong, &[&edge]), None, "{wrong}");
+        for invalid in ["core", "edge-x", "edge-", "-1"] {
+            assert_eq!(resolve_service_index(invalid, &[&edge]), None, "{invalid}");
         }
     }
 }

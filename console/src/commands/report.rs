@@ -36,8 +36,8 @@ impl ReportCommand {
         let filter = Filter { cluster, ..Filter::default() };
         let list = session.client()?.list::<ShadowView>("shadows", &filter)?;
         session.warn(&list.warnings)?;
-        if let Some(yaml) = output.yaml() {
-            return session.write_value(&list, yaml);
+        if let Some(as_yaml) = output.yaml() {
+            return session.write_value(&list, as_yaml);
         }
         let texts: Vec<String> = list
             .items

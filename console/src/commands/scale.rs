@@ -33,35 +33,39 @@ impl ScaleArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let name = name_of(&self.object, Kind::App)?;
         let object = format!("app/{name}");
-        let kept = session.client()?.list::<Value>("manifests", &self.namespace.filter(Some(&name))?)?;
-        let kept =
-            kept.items.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
-        let mut apps = load_manifests(&object, &kept.to_string()).map_err(Failure::manifests)?;
+        // Scaling edits the stored manifest and applies it again.
+        let manifests = session.client()?.list::<Value>("manifests", &self.namespace.filter(Some(&name))?)?;
+        let manifest =
+            manifests.items.first().ok_or_else(|| Failure::not_found(&object).next("codeco get apps -A"))?;
+        let mut apps = load_manifests(&object, &manifest.to_string()).map_err(Failure::manifests)?;
         for app in &mut apps {
             let service = self.service_of(app)?;
             let placement = app.spec.placement.get_or_insert_with(Placement::default);
+            // A service with one replica per node or cluster has no count to set.
             if let Some(each) = placement.rules_for(&service).each {
                 let message = format!("service {service} of {object} has one replica for each {each}");
-                return Err(Failure::usage(message).next("change its selectors, or the labels of the places"));
+                return Err(Failure::usage(message)
+                    .next("change its selectors, or the labels of the nodes or clusters"));
             }
             placement.services.entry(service).or_default().replicas = Some(self.replicas);
         }
         apply_all(session, &apps, &self.wait)
     }
 
+    /// Returns the service to scale: the one named by `--service`, or the only one.
     fn service_of(&self, app: &CodecoApp) -> Result<String, Failure> {
         let names: Vec<&str> =
             app.spec.services.iter().map(|service| service.service_name.as_str()).collect();
-        let next = format!("name one with --service: {}", names.join(", "));
+        let hint = format!("name one with --service: {}", names.join(", "));
         match (self.service.as_deref(), names.as_slice()) {
             (Some(service), _) if names.contains(&service) => Ok(service.to_owned()),
             (Some(service), _) => {
-                Err(Failure::not_found(format!("service {service} of app/{}", app.metadata.name)).next(next))
+                Err(Failure::not_found(format!("service {service} of app/{}", app.metadata.name)).next(hint))
             }
             (None, [only]) => Ok((*only).to_owned()),
             (None, _) => {
                 Err(Failure::usage(format!("app/{} has {} services", app.metadata.name, names.len()))
-                    .next(next))
+                    .next(hint))
             }
         }
     }

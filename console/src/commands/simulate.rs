@@ -108,15 +108,16 @@ struct KpiSummary {
     bound: String,
 }
 
+/// Summarizes each KPI. Its values are sorted, so the minimum, median and maximum are found by index.
 fn kpis(batch: &Batch) -> Vec<KpiSummary> {
     let at = |values: &[f64], at: usize| values.get(at).copied().unwrap_or_default();
-    let summarize = |(figure, values): &(KpiResult, Vec<f64>)| KpiSummary {
-        about: figure.about.clone(),
-        unit: figure.unit,
+    let summarize = |(kpi, values): &(KpiResult, Vec<f64>)| KpiSummary {
+        about: kpi.about.clone(),
+        unit: kpi.unit,
         median: at(values, values.len() / 2),
         least: at(values, 0),
         most: at(values, values.len().saturating_sub(1)),
-        bound: figure.bound.clone(),
+        bound: kpi.bound.clone(),
     };
     batch.kpis.iter().map(summarize).collect()
 }
@@ -137,6 +138,7 @@ impl SimulateArgs {
         let mut scenario = read(&name)?;
         if let Some(nodes) = self.nodes {
             let nodes = usize::try_from(nodes).unwrap_or(usize::MAX);
+            // Each cluster needs at least one node. `fleet.nodes` is the number per cluster.
             scenario.fleet.clusters = scenario.fleet.clusters.min(nodes);
             scenario.fleet.nodes = nodes.div_ceil(scenario.fleet.clusters);
         }
@@ -158,11 +160,12 @@ impl SimulateArgs {
         scenario: &Scenario,
         seed: u64,
     ) -> Result<(), Failure> {
+        // Only the plots of a report need samples. An interval of 0 turns sampling off.
         let sample_s = if self.report.is_some() { 0.5 } else { 0.0 };
-        let playing = SimulationOptions { trace: self.trace, sample_s, planted: None };
+        let options = SimulationOptions { trace: self.trace, sample_s, planted: None };
         let began = Instant::now();
-        let outcome = run(scenario, seed, playing)
-            .map_err(|failure| violation_failure(session, name, scenario, &failure, playing))?;
+        let outcome = run(scenario, seed, options)
+            .map_err(|failure| violation_failure(session, name, scenario, &failure, options))?;
         if let Some(path) = &self.report {
             std::fs::write(path, report(name, seed, scenario, &outcome)).map_err(|error| {
                 Failure::new(ExitClass::Error, codes::OUTPUT, format!("{}: {error}", path.display()))
@@ -181,23 +184,24 @@ impl SimulateArgs {
         scenario: &Scenario,
         seeds: Range<u64>,
     ) -> Result<(), Failure> {
-        let (began, shown) = (Instant::now(), Mutex::new(Instant::now()));
+        let (began, last_drawn) = (Instant::now(), Mutex::new(Instant::now()));
         let (total, is_terminal) = (seeds.end - seeds.start, std::io::stderr().is_terminal());
         let progress = |progress: Progress| {
-            let mut shown = shown.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            if is_terminal && (shown.elapsed() >= PROGRESS_EVERY || progress.done == total) {
-                *shown = Instant::now();
-                let _ = write!(std::io::stderr(), "\r{}", bar(progress, total, began.elapsed()));
+            let mut last_drawn = last_drawn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            if is_terminal && (last_drawn.elapsed() >= PROGRESS_EVERY || progress.done == total) {
+                *last_drawn = Instant::now();
+                let _ = write!(std::io::stderr(), "\r{}", progress_bar(progress, total, began.elapsed()));
             }
         };
-        let playing = SimulationOptions::default();
-        let played = run_seeds(scenario, seeds.clone(), self.jobs(), playing, &progress);
+        let options = SimulationOptions::default();
+        let result = run_seeds(scenario, seeds.clone(), self.jobs(), options, &progress);
         if is_terminal {
             writeln!(session.stderr)?;
         }
         let batch =
-            played.map_err(|failure| violation_failure(session, name, scenario, &failure, playing))?;
+            result.map_err(|failure| violation_failure(session, name, scenario, &failure, options))?;
         self.print(session, name, scenario, &batch, seeds, began.elapsed())?;
+        // A run proves nothing about events that the scenario expects but that never occurred.
         let missing = batch.counts.missing(scenario);
         if missing.is_empty() {
             return Ok(());
@@ -208,7 +212,7 @@ impl SimulateArgs {
             format!("never happened, so nothing is shown about it: {}", missing.join(", ")),
         )
         .about(format!("scenario/{name}"))
-        .next("play more seeds, or take it out of `ends.happens` and `faults.mix`"))
+        .next("run more seeds, or remove it from `ends.happens` and `faults.mix`"))
     }
 
     fn print(
@@ -221,12 +225,12 @@ impl SimulateArgs {
         took: Duration,
     ) -> Result<(), Failure> {
         let Convergence { members, workloads, all } = &batch.settled;
-        if let Some(yaml) = self.output.yaml() {
+        if let Some(as_yaml) = self.output.yaml() {
             let summary = SimulationSummary {
                 scenario: name.to_owned(),
                 seeds: (seeds.start, seeds.end),
                 digest: format!("{:016x}", batch.digest),
-                virtual_seconds: batch.played_s,
+                virtual_seconds: batch.simulated_s,
                 real_seconds: took.as_secs_f64(),
                 members_settled: ConvergenceSummary::of(members),
                 workloads_settled: ConvergenceSummary::of(workloads),
@@ -235,7 +239,7 @@ impl SimulateArgs {
                 counts: batch.counts.lines().into_iter().collect(),
                 kpis: kpis(batch),
             };
-            return session.write_value(&summary, yaml);
+            return session.write_value(&summary, as_yaml);
         }
         write!(session.stdout, "{}", batch.counts)?;
         let fleet = &scenario.fleet;
@@ -257,7 +261,7 @@ impl SimulateArgs {
         writeln!(
             session.stdout,
             "after the last fault, in the median and at worst: members see each other as they are within {}; \
-             all replicas run as they should within {}; everybody knows the last word of everybody else within {} (seed {})",
+             all replicas run as they should within {}; all members have each other's latest facts within {} (seed {})",
             format_convergence(members),
             format_convergence(workloads),
             format_convergence(all),
@@ -266,35 +270,37 @@ impl SimulateArgs {
         writeln!(
             session.stdout,
             "replicas of lost nodes placed anew by one lead within a second: at most {}",
-            batch.moves_most
+            batch.peak_moves_per_second
         )?;
         writeln!(
             session.stdout,
             "{:.0} s of virtual time in {:.1} s: {:.0} x real time",
-            batch.played_s,
+            batch.simulated_s,
             took.as_secs_f64(),
-            batch.played_s / took.as_secs_f64().max(1e-9)
+            batch.simulated_s / took.as_secs_f64().max(1e-9)
         )?;
         Ok(())
     }
 }
 
+/// Loads a scenario. A file takes precedence over a built-in scenario of the same name.
 fn read(name: &str) -> Result<Scenario, Failure> {
-    let known = builtin_by_name(name).filter(|_| !Path::new(name).exists());
-    let read = known.unwrap_or_else(|| Scenario::read(Path::new(name)));
-    read.map_err(|error| {
+    let built_in = builtin_by_name(name).filter(|_| !Path::new(name).exists());
+    let scenario = built_in.unwrap_or_else(|| Scenario::read(Path::new(name)));
+    scenario.map_err(|error| {
         Failure::new(ExitClass::Usage, codes::SCENARIO_INVALID, error.to_string())
             .about(format!("scenario/{name}"))
-            .next("correct it; `codeco simulate --list` names those that come with the program")
+            .next("correct it; `codeco simulate --list` lists the built-in scenarios")
     })
 }
 
+/// Wraps the outcome of one seed in a batch, so that it is printed like a range of seeds.
 fn as_batch(outcome: Outcome, seed: u64) -> Batch {
     let mut batch = Batch {
         digest: outcome.digest,
-        played_s: outcome.played_s,
+        simulated_s: outcome.simulated_s,
         slowest: seed,
-        moves_most: outcome.moves_most,
+        peak_moves_per_second: outcome.peak_moves_per_second,
         counts: outcome.counts,
         ..Batch::default()
     };
@@ -303,7 +309,7 @@ fn as_batch(outcome: Outcome, seed: u64) -> Batch {
     batch
 }
 
-fn bar(progress: Progress, total: u64, took: Duration) -> String {
+fn progress_bar(progress: Progress, total: u64, took: Duration) -> String {
     const WIDTH: u64 = 24;
     let filled = usize::try_from(WIDTH * progress.done / total.max(1)).unwrap_or(0);
     let seconds = took.as_secs_f64().max(1e-9);
@@ -314,7 +320,7 @@ fn bar(progress: Progress, total: u64, took: Duration) -> String {
         "#".repeat(filled),
         " ".repeat(usize::try_from(WIDTH).unwrap_or(0) - filled),
         progress.done,
-        progress.played_s / seconds
+        progress.simulated_s / seconds
     )
 }
 
@@ -324,25 +330,25 @@ fn violation_failure(
     name: &str,
     scenario: &Scenario,
     failure: &RunFailure,
-    playing: SimulationOptions,
+    options: SimulationOptions,
 ) -> Failure {
     let seed = failure.seed;
     let replay = format!("codeco simulate {name} --seed {seed} --trace");
-    let broken = format!("seed {seed}, after {:.1} s: {}", failure.at_s, failure.violation);
+    let message = format!("seed {seed}, after {:.1} s: {}", failure.at_s, failure.violation);
     let error =
-        Failure::new(ExitClass::Error, codes::PROMISE_BROKEN, &broken).about(format!("scenario/{name}"));
+        Failure::new(ExitClass::Error, codes::PROMISE_BROKEN, &message).about(format!("scenario/{name}"));
     // Write errors are ignored: the failure is returned even if stderr is closed.
     for line in &failure.tail[failure.tail.len().saturating_sub(TAIL)..] {
         let _ = writeln!(session.stderr, "{line}");
     }
     let _ = writeln!(
         session.stderr,
-        "{broken}
+        "{message}
 replay: {replay}
-looking for a smaller scenario; Ctrl-C ends that"
+looking for a smaller scenario; press Ctrl-C to skip"
     );
     let smaller =
-        shrink(scenario, failure, SimulationOptions { trace: false, ..playing }).and_then(|shrunk| {
+        shrink(scenario, failure, SimulationOptions { trace: false, ..options }).and_then(|shrunk| {
             let base = Path::new(name)
                 .file_stem()
                 .map(|stem| stem.to_string_lossy().into_owned())

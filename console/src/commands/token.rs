@@ -59,19 +59,19 @@ impl TokenCommand {
                 .next("with --cluster or --hub leave it out; for the API add --api ROLE"));
         }
         if let (Some(role), Some(name)) = (args.api, args.name) {
-            let made = session.client()?.create_api_token(&ApiTokenRequest { name, role })?;
-            if let Some(yaml) = args.output.yaml() {
-                return session.write_value(&made, yaml);
+            let created = session.client()?.create_api_token(&ApiTokenRequest { name, role })?;
+            if let Some(as_yaml) = args.output.yaml() {
+                return session.write_value(&created, as_yaml);
             }
-            writeln!(session.stdout, "{}", made.token)?;
+            writeln!(session.stdout, "{}", created.token)?;
             writeln!(
                 session.stderr,
-                "For {}, as {}, until it is revoked; shown only now",
-                made.name, made.role
+                "For {}, as {}; shown only now, so keep this output until it is saved",
+                created.name, created.role
             )?;
             return Ok(());
         }
-        let whose = match (&args.cluster, args.nodes) {
+        let validity = match (&args.cluster, args.nodes) {
             (None, _) => "once, for a hub".to_owned(),
             (Some(cluster), 1) => format!("once, for a node of cluster {cluster}"),
             (Some(cluster), nodes) => format!("for {nodes} nodes of cluster {cluster}"),
@@ -83,15 +83,15 @@ impl TokenCommand {
             founds: args.founds,
             members: (args.nodes != 1).then_some(args.nodes),
         })?;
-        if let Some(yaml) = args.output.yaml() {
-            return session.write_value(&token, yaml);
+        if let Some(as_yaml) = args.output.yaml() {
+            return session.write_value(&token, as_yaml);
         }
         // Print only the token on standard output, for `$(codeco token create …)`.
         writeln!(session.stdout, "{}", token.token)?;
         let until = rfc3339(WallTime(token.expires_at));
-        writeln!(session.stderr, "Works {whose}, until {until}; hubs: {}", token.hubs.join(", "))?;
+        writeln!(session.stderr, "Works {validity}, until {until}; hubs: {}", token.hubs.join(", "))?;
         if args.founds {
-            writeln!(session.stderr, "Its first bearer founds the electorate of that cluster")?;
+            writeln!(session.stderr, "The first node that uses it founds the electorate of that cluster")?;
         }
         Ok(())
     }

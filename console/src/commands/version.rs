@@ -28,9 +28,9 @@ struct Versions {
 impl VersionArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = VersionView { version: env!("CARGO_PKG_VERSION").to_owned(), api: "v1".to_owned() };
-        if let Some(yaml) = self.output.yaml() {
+        if let Some(as_yaml) = self.output.yaml() {
             let server = if self.client { None } else { Some(session.client()?.version()?) };
-            return session.write_value(&Versions { client, server }, yaml);
+            return session.write_value(&Versions { client, server }, as_yaml);
         }
         writeln!(session.stdout, "client: {} (api {})", client.version, client.api)?;
         if !self.client {

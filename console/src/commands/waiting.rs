@@ -34,7 +34,7 @@ pub(super) struct Waiter<'a> {
     timeout: Duration,
 }
 
-/// The result of one poll.
+/// The result of one poll. The text completes a sentence that starts with the application's name.
 enum State {
     Done,
     Pending(String),
@@ -71,12 +71,14 @@ impl<'a> Waiter<'a> {
         Ok(writeln!(session.stdout, "app/{} ready", applied.name)?)
     }
 
+    /// Polls the application and its replicas until `evaluate` returns `Done` or `Stuck`, or the deadline
+    /// passes.
     fn poll_until(
         &self,
         session: &mut Session<'_>,
         namespace: &Namespace,
         name: &AppName,
-        state: impl Fn(Option<&AppView>, &[ReplicaView]) -> State,
+        evaluate: impl Fn(Option<&AppView>, &[ReplicaView]) -> State,
     ) -> Result<(), Failure> {
         let filter =
             Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
@@ -84,11 +86,12 @@ impl<'a> Waiter<'a> {
             let apps = self.client.list::<AppView>("apps", &filter)?;
             let replicas = self.client.list::<ReplicaView>("replicas", &filter)?.items;
             Ok::<_, Failure>(match (apps.items.first(), apps.warnings.first()) {
-                (None, Some(silent)) => State::Pending(format!("is not known: {silent}")),
-                (app, _) => state(app, &replicas),
+                // The application is missing from an incomplete list, so it may still exist.
+                (None, Some(warning)) => State::Pending(format!("is not known: {warning}")),
+                (app, _) => evaluate(app, &replicas),
             })
         };
-        let describe = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
+        let hint = format!("`codeco describe app/{name} -n {namespace}` shows its replicas and events");
         let mut last_reported = String::new();
         loop {
             let why = match poll() {
@@ -99,7 +102,7 @@ impl<'a> Waiter<'a> {
                         codes::APP_NOT_READY,
                         format!("app/{name} {why}"),
                     )
-                    .next(describe));
+                    .next(hint));
                 }
                 Ok(State::Pending(why)) => why,
                 Err(failure) if matches!(failure.class, ExitClass::Unreachable | ExitClass::Timeout) => {
@@ -109,7 +112,7 @@ impl<'a> Waiter<'a> {
             };
             if self.began.elapsed() >= self.timeout {
                 let message = format!("after {} s app/{name} {why}", self.timeout.as_secs());
-                return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).next(describe));
+                return Err(Failure::new(ExitClass::Timeout, codes::TIMEOUT, message).next(hint));
             }
             if why != last_reported {
                 writeln!(session.stderr, "app/{name} {}", clean(&why))?;
@@ -120,27 +123,32 @@ impl<'a> Waiter<'a> {
     }
 }
 
+/// Decides whether the application is ready in `generation` or a later one.
 fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State {
     let is_changing =
         app.conditions.iter().any(|c| c.kind == "Progressing" && c.status == ConditionStatus::True);
     let is_current = app.observed_generation >= generation;
-    let open = || replicas.iter().filter(|replica| !replica.ready && replica.phase != ReplicaPhase::Finished);
-    let named = |replica: &ReplicaView| {
+    let unready =
+        || replicas.iter().filter(|replica| !replica.ready && replica.phase != ReplicaPhase::Finished);
+    let describe = |replica: &ReplicaView| {
         let why = if replica.message.is_empty() { String::new() } else { format!(": {}", replica.message) };
         format!("{}-{} is {:?}{why}", replica.service, replica.index, replica.phase)
     };
-    // A failed copy of an earlier specification is about to be replaced.
-    if let Some(failed) = open().find(|replica| replica.phase == ReplicaPhase::Failed).filter(|_| is_current)
+    // A failed copy is final only in the current generation. One of an earlier generation is about to be
+    // replaced.
+    if let Some(failed) =
+        unready().find(|replica| replica.phase == ReplicaPhase::Failed).filter(|_| is_current)
     {
-        return State::Stuck(format!("does not get ready: {}", named(failed)));
+        return State::Stuck(format!("does not get ready: {}", describe(failed)));
     }
     // A surplus copy on an unresponsive node has no mandate and does not delay readiness.
-    let is_whole = open().all(|replica| replica.mandate.is_none() && replica.token.is_some());
-    if is_current && !is_changing && is_whole {
+    let are_all_ready = unready().all(|replica| replica.mandate.is_none() && replica.token.is_some());
+    if is_current && !is_changing && are_all_ready {
         return State::Done;
     }
+    // Report the most informative replica: preferably one that is not stopping, then one that has a message.
     let first =
-        open().min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
-    let why = first.map_or_else(|| "copies are being replaced".to_owned(), named);
+        unready().min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
+    let why = first.map_or_else(|| "copies are being replaced".to_owned(), describe);
     State::Pending(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
 }

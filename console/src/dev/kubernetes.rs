@@ -35,36 +35,36 @@ impl Kubernetes {
         session: &mut Session<'_>,
     ) -> Result<Self, Failure> {
         // A failure to print progress is not a reason to stop.
-        let tools = Tools::find_or_build(&mut |what| drop(writeln!(session.stdout, "{what}")));
+        let tools = Tools::find_or_build(&mut |progress| drop(writeln!(session.stdout, "{progress}")));
         let tools = tools.map_err(|e| failed(&e))?;
         let began = Instant::now();
         let folder = state.join("kubernetes");
         let start = |name: &str| Cluster::start(&tools, &folder.join(name), name);
-        let run = || {
+        let start_all = || {
             let management = start(MANAGEMENT)?;
             management.install_crds()?;
-            let mut all = vec![management];
+            let mut started = vec![management];
             for number in 1..=clusters {
                 let cluster = start(&format!("edge-{number}"))?;
                 cluster.install_crds()?;
                 cluster.add_nodes(&(1..=nodes).map(fake_node).collect::<Vec<_>>())?;
-                all.push(cluster);
+                started.push(cluster);
             }
             let kubeconfig = folder.join("kubeconfig");
-            merged_kubeconfig(&all, &kubeconfig)?;
-            Ok(Self { clusters: all, kubeconfig })
+            merged_kubeconfig(&started, &kubeconfig)?;
+            Ok(Self { clusters: started, kubeconfig })
         };
-        let this = run().map_err(|e| failed(&e))?;
-        for cluster in &this.clusters {
+        let kubernetes = start_all().map_err(|e| failed(&e))?;
+        for cluster in &kubernetes.clusters {
             if cluster.name() == MANAGEMENT {
                 fleet.add_hub_arg(format!("--kubeconfig={}", cluster.kubeconfig().display()).into());
             } else {
                 fleet.run_pods(cluster.name(), &cluster.kubeconfig());
             }
         }
-        let (count, took) = (this.clusters.len(), began.elapsed().as_secs_f64());
+        let (count, took) = (kubernetes.clusters.len(), began.elapsed().as_secs_f64());
         writeln!(session.stdout, "{count} Kubernetes clusters ready in {took:.2} s")?;
-        Ok(this)
+        Ok(kubernetes)
     }
 
     /// Applies a manifest to the management cluster as a Kubernetes object.
@@ -74,7 +74,7 @@ impl Kubernetes {
     }
 
     /// Prints example `kubectl` commands for these clusters.
-    pub(super) fn hints(&self, session: &mut Session<'_>) -> Result<(), Failure> {
+    pub(super) fn print_hints(&self, session: &mut Session<'_>) -> Result<(), Failure> {
         let kubectl = self.clusters[0].kubectl_path();
         writeln!(session.stdout, "  export KUBECONFIG={}", self.kubeconfig.display())?;
         writeln!(

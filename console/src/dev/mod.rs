@@ -25,7 +25,7 @@ use screen::Screen;
 const PROCESS_EXAMPLE: &str = include_str!("../../../deploy/examples/media-streaming-process.yaml");
 /// The example, with container images.
 const IMAGE_EXAMPLE: &str = include_str!("../../../deploy/examples/media-streaming.yaml");
-/// An example without replicas that must run at most once, because those are not supported as pods yet.
+/// The example that runs as pods, with `--kubernetes`.
 const POD_EXAMPLE: &str = include_str!("../../../deploy/examples/smart-buildings.yaml");
 /// Maximum time to wait for the example to become ready.
 const EXAMPLE_DEADLINE: Duration = Duration::from_secs(30);
@@ -77,18 +77,20 @@ pub(crate) struct DevCommand {
     once: bool,
 }
 
+/// Formats a count with its noun in singular or plural.
 fn counted(count: u32, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 fn failed(error: &LocalError) -> Failure {
     Failure::new(ExitClass::Error, codes::DEV_FAILED, error.to_string())
-        .next("correct the cause and start again; what was started has been stopped")
+        .next("correct the cause and start again; all started processes have been stopped")
 }
 
 fn default_state() -> PathBuf {
-    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let state = set("XDG_STATE_HOME").or_else(|| set("HOME").map(|home| home.join(".local").join("state")));
+    let env_path = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let state =
+        env_path("XDG_STATE_HOME").or_else(|| env_path("HOME").map(|home| home.join(".local").join("state")));
     state.unwrap_or_else(|| PathBuf::from(".codeco-state")).join("codeco").join("dev")
 }
 
@@ -149,7 +151,7 @@ impl DevCommand {
             self.place_example(&client, kubernetes.as_ref(), &stop, session)?;
         }
         if !self.once && !stop.load(Ordering::Acquire) {
-            hints(&fleet, &client, kubernetes.as_ref(), session)?;
+            print_hints(&fleet, &client, kubernetes.as_ref(), session)?;
             self.watch(&mut fleet, &client, &stop, session)?;
         }
         writeln!(session.stdout, "stopping the fleet; its state stays in {}", state.display())?;
@@ -169,9 +171,9 @@ impl DevCommand {
         stop: &AtomicBool,
         session: &mut Session<'_>,
     ) -> Result<(), Failure> {
-        let known = client.list::<AppView>("apps", &Filter::default())?;
+        let existing = client.list::<AppView>("apps", &Filter::default())?;
         let began = Instant::now();
-        if known.items.is_empty() {
+        if existing.items.is_empty() {
             let (name, text) = match self.runtime {
                 _ if kubernetes.is_some() => ("deploy/examples/smart-buildings.yaml", POD_EXAMPLE),
                 Runtime::Process => ("deploy/examples/media-streaming-process.yaml", PROCESS_EXAMPLE),
@@ -197,7 +199,7 @@ impl DevCommand {
             if began.elapsed() > EXAMPLE_DEADLINE {
                 writeln!(
                     session.stdout,
-                    "{ready} of {wanted} replicas ready after {} s; `codeco get replicas` says what is missing",
+                    "{ready} of {wanted} replicas ready after {} s; `codeco get replicas` shows which are not",
                     EXAMPLE_DEADLINE.as_secs()
                 )?;
                 return Ok(());
@@ -218,35 +220,37 @@ impl DevCommand {
         session: &mut Session<'_>,
     ) -> Result<(), Failure> {
         let mut screen = Screen::new(session.paint);
-        let mut due: Vec<(Instant, ExitedProcess)> = Vec::new();
+        let mut pending_restarts: Vec<(Instant, ExitedProcess)> = Vec::new();
         let mut next_poll = Instant::now();
         while !stop.load(Ordering::Acquire) {
-            for died in fleet.reap() {
-                let again = match self.restart_after {
+            for exited in fleet.reap() {
+                let restart_note = match self.restart_after {
                     0 => "it stays down".to_owned(),
                     seconds => format!("it is started again in {seconds} s"),
                 };
                 screen.print_line(
                     session,
-                    &format!("{} died by {}; {again}", died.name, describe(died.status)),
+                    &format!("{} died by {}; {restart_note}", exited.name, describe(exited.status)),
                 )?;
                 if self.restart_after > 0 {
-                    due.push((Instant::now() + Duration::from_secs(self.restart_after), died));
+                    pending_restarts.push((Instant::now() + Duration::from_secs(self.restart_after), exited));
                 }
             }
             let now = Instant::now();
-            let (ripe, later): (Vec<_>, Vec<_>) = due.into_iter().partition(|(at, _)| *at <= now);
-            due = later;
-            for (_, died) in ripe {
-                let started = match died.agent {
-                    Some(at) => fleet.start_agent(at),
+            let (due_now, later): (Vec<_>, Vec<_>) =
+                pending_restarts.into_iter().partition(|(restart_at, _)| *restart_at <= now);
+            pending_restarts = later;
+            for (_, exited) in due_now {
+                let started = match exited.agent {
+                    Some(index) => fleet.start_agent(index),
                     None => fleet.start_hub(),
                 };
                 let message = match started {
-                    Ok(()) => format!("{} is started again", died.name),
+                    Ok(()) => format!("{} is started again", exited.name),
                     Err(error) => {
-                        due.push((now + Duration::from_secs(self.restart_after), died.clone()));
-                        format!("{} could not be started again: {error}", died.name)
+                        pending_restarts
+                            .push((now + Duration::from_secs(self.restart_after), exited.clone()));
+                        format!("{} could not be started again: {error}", exited.name)
                     }
                 };
                 screen.print_line(session, &message)?;
@@ -268,7 +272,8 @@ fn fetch_state(client: &Client) -> Option<(Vec<NodeView>, Vec<ReplicaView>)> {
     Some((nodes, replicas))
 }
 
-fn hints(
+/// Prints commands to try, including one that kills an agent that runs replicas.
+fn print_hints(
     fleet: &LocalFleet,
     client: &Client,
     kubernetes: Option<&Kubernetes>,
@@ -278,25 +283,27 @@ fn hints(
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let codeco = words.join(" ");
     let (nodes, replicas) = fetch_state(client).unwrap_or_default();
-    let place = |of: &ReplicaView| Some(format!("{}/{}", of.cluster.as_ref()?, of.node.as_ref()?));
-    let busy: Vec<String> = replicas.iter().filter_map(place).collect();
+    let place =
+        |replica: &ReplicaView| Some(format!("{}/{}", replica.cluster.as_ref()?, replica.node.as_ref()?));
+    let busy_nodes: Vec<String> = replicas.iter().filter_map(place).collect();
     // Prefer a node that is not the lead. In a two-node cluster only the lead votes, so its work cannot move
     // while it is down.
-    let leads =
+    let is_lead =
         |name: &str| nodes.iter().any(|node| node.lead && format!("{}/{}", node.cluster, node.name) == name);
-    let victims = fleet.agents().iter().rev().filter(|agent| busy.contains(&agent.full_name()));
-    let victim = victims.min_by_key(|agent| leads(&agent.full_name()));
+    let victims = fleet.agents().iter().rev().filter(|agent| busy_nodes.contains(&agent.full_name()));
+    let victim = victims.min_by_key(|agent| is_lead(&agent.full_name()));
     let victim = victim.and_then(|agent| Some((agent.full_name(), agent.pid()?)));
     writeln!(session.stdout, "\ntry, in another terminal:")?;
     writeln!(session.stdout, "  {codeco} get replicas -o wide          # what runs where")?;
     let app = if kubernetes.is_some() { "smart-buildings" } else { "media-streaming" };
     writeln!(session.stdout, "  {codeco} explain app/{app}   # why it runs there")?;
     if let Some((name, pid)) = victim {
-        let then = if leads(&name) { "a lead, and see its work recover" } else { "and see its work move" };
-        writeln!(session.stdout, "  kill -9 {pid}   # crash {name}, {then}")?;
+        let effect =
+            if is_lead(&name) { "a lead, and see its work recover" } else { "and see its work move" };
+        writeln!(session.stdout, "  kill -9 {pid}   # crash {name}, {effect}")?;
     }
     if let Some(kubernetes) = kubernetes {
-        kubernetes.hints(session)?;
+        kubernetes.print_hints(session)?;
     }
     writeln!(session.stdout, "Ctrl-C stops everything.\n")?;
     Ok(())
@@ -305,27 +312,28 @@ fn hints(
 /// Returns a flag that is set on SIGINT or SIGTERM.
 fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
     let flag = Arc::new(AtomicBool::new(false));
-    let set = Arc::clone(&flag);
+    let thread_flag = Arc::clone(&flag);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    let (ready, armed) = std::sync::mpsc::channel();
+    let (setup_sender, setup_result) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         runtime.block_on(async {
             use tokio::signal::unix::{SignalKind, signal};
             let signals =
                 signal(SignalKind::interrupt()).and_then(|a| Ok((a, signal(SignalKind::terminate())?)));
-            // The receiver waits below.
-            let _ = ready.send(signals.as_ref().err().map(ToString::to_string));
+            // Report the setup error, or `None` once the handlers are installed. The receiver waits below, so
+            // sending cannot fail.
+            let _ = setup_sender.send(signals.as_ref().err().map(ToString::to_string));
             let Ok((mut interrupt, mut terminate)) = signals else { return };
             loop {
                 tokio::select! {
                     _ = interrupt.recv() => {}
                     _ = terminate.recv() => {}
                 }
-                set.store(true, Ordering::Release);
+                thread_flag.store(true, Ordering::Release);
             }
         });
     });
-    match armed.recv() {
+    match setup_result.recv() {
         Ok(None) => Ok(flag),
         Ok(Some(error)) => {
             Err(Failure::new(ExitClass::Error, codes::SIGNALS, format!("cannot handle signals: {error}")))
@@ -333,7 +341,7 @@ fn stop_flag() -> Result<Arc<AtomicBool>, Failure> {
         Err(_) => Err(Failure::new(
             ExitClass::Error,
             codes::SIGNALS,
-            "cannot handle signals: the thread for it ended",
+            "cannot handle signals: the signal thread ended",
         )),
     }
 }

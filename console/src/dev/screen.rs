@@ -10,14 +10,14 @@ use crate::session::Session;
 
 /// The output area of the live table.
 pub(super) struct Screen {
-    live: bool,
-    lines: usize,
-    last: String,
+    redraws: bool,
+    lines_shown: usize,
+    last_text: String,
 }
 
 impl Screen {
-    pub(super) fn new(live: bool) -> Self {
-        Self { live, lines: 0, last: String::new() }
+    pub(super) fn new(redraws: bool) -> Self {
+        Self { redraws, lines_shown: 0, last_text: String::new() }
     }
 
     /// Prints a line above the table.
@@ -32,9 +32,9 @@ impl Screen {
     pub(super) fn show(
         &mut self,
         session: &mut Session<'_>,
-        seen: Option<&(Vec<NodeView>, Vec<ReplicaView>)>,
+        state: Option<&(Vec<NodeView>, Vec<ReplicaView>)>,
     ) -> Result<(), Failure> {
-        let text = match seen {
+        let text = match state {
             Some((nodes, replicas)) => table(nodes, replicas),
             None => "the hub does not answer; clusters keep deciding without it\n".to_owned(),
         };
@@ -43,22 +43,23 @@ impl Screen {
 
     /// Displays `text` in place of the previous text.
     pub(super) fn show_text(&mut self, session: &mut Session<'_>, text: String) -> Result<(), Failure> {
-        if !self.live && text == self.last {
+        if !self.redraws && text == self.last_text {
             return Ok(());
         }
         self.clear(session)?;
         session.stdout.write_all(text.as_bytes())?;
         session.stdout.flush()?;
-        self.lines = text.lines().count();
-        self.last = text;
+        self.lines_shown = text.lines().count();
+        self.last_text = text;
         Ok(())
     }
 
     fn clear(&mut self, session: &mut Session<'_>) -> Result<(), Failure> {
-        if self.live && self.lines > 0 {
-            write!(session.stdout, "\x1b[{}A\x1b[J", self.lines)?;
+        if self.redraws && self.lines_shown > 0 {
+            // ANSI escapes: move the cursor up, then erase to the end of the screen.
+            write!(session.stdout, "\x1b[{}A\x1b[J", self.lines_shown)?;
         }
-        self.lines = 0;
+        self.lines_shown = 0;
         Ok(())
     }
 }
@@ -67,17 +68,17 @@ impl Screen {
 fn table(nodes: &[NodeView], replicas: &[ReplicaView]) -> String {
     let mut rows = vec![["NODE", "STATUS", "CPU FREE", "REPLICAS"].map(str::to_owned)];
     for node in nodes {
-        let here = replicas.iter().filter(|replica| {
+        let on_node = replicas.iter().filter(|replica| {
             replica.cluster.as_ref() == Some(&node.cluster) && replica.node.as_ref() == Some(&node.name)
         });
-        let names: Vec<String> = here
+        let names: Vec<String> = on_node
             .map(|replica| {
-                let mark = if replica.ready {
+                let phase_suffix = if replica.ready {
                     String::new()
                 } else {
                     format!(" ({:?})", replica.phase).to_lowercase()
                 };
-                format!("{}-{}{mark}", replica.service, replica.index)
+                format!("{}-{}{phase_suffix}", replica.service, replica.index)
             })
             .collect();
         let lead = if node.lead { ", lead" } else { "" };
@@ -88,7 +89,7 @@ fn table(nodes: &[NodeView], replicas: &[ReplicaView]) -> String {
             if names.is_empty() { "-".into() } else { names.join(", ") },
         ]);
     }
-    let nowhere: Vec<String> = replicas
+    let unplaced: Vec<String> = replicas
         .iter()
         .filter(|replica| replica.node.is_none())
         .map(|replica| format!("{}-{}: {}", replica.service, replica.index, replica.message))
@@ -101,7 +102,7 @@ fn table(nodes: &[NodeView], replicas: &[ReplicaView]) -> String {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{node:a$}  {status:b$}  {cpu:c$}  {names}");
     }
-    for line in nowhere {
+    for line in unplaced {
         let _ = writeln!(text, "not placed: {line}");
     }
     text

@@ -27,44 +27,45 @@ pub(super) fn watch_cluster(
     stop: &AtomicBool,
     session: &mut Session<'_>,
 ) -> Result<(), Failure> {
-    let from = kubeconfig.display().to_string();
+    let path = kubeconfig.display().to_string();
     let failed = |why: String| {
-        Failure::new(ExitClass::Error, codes::DEV_FAILED, format!("kubeconfig {from}: {why}"))
+        Failure::new(ExitClass::Error, codes::DEV_FAILED, format!("kubeconfig {path}: {why}"))
             .next("name the kubeconfig file of a cluster that `kubectl --kubeconfig FILE get nodes` reaches")
     };
     let runtime = tokio::runtime::Runtime::new()?;
-    let client = runtime.block_on(codeco_actors::kubernetes::client(&from)).map_err(failed)?;
+    let client = runtime.block_on(codeco_actors::kubernetes::client(&path)).map_err(failed)?;
     let version =
         runtime.block_on(async { tokio::time::timeout(API_TIMEOUT, client.apiserver_version()).await });
     let version = version.map_err(|_| failed(format!("no answer within {} s", API_TIMEOUT.as_secs())))?;
     let version = version.map_err(|error| failed(error.to_string()))?;
     writeln!(
         session.stdout,
-        "beside the schedulers of a cluster of Kubernetes {}; nothing is written to it, and pods that get a node from \
+        "observing the schedulers of a cluster with Kubernetes {}; nothing is written to it, and pods that get a node from \
          now on are compared",
         version.git_version
     )?;
-    let (report, mut reports) = watch::channel(ShadowReport::default());
-    let (ended, stopped) = oneshot::channel::<()>();
+    let (report_sender, mut reports) = watch::channel(ShadowReport::default());
+    let (stop_sender, stopped) = oneshot::channel::<()>();
     let names = SCHEDULER_NAMES.map(str::to_owned).to_vec();
     let options = SchedulerOptions { names, authority: Authority::Observe };
     let running = runtime.spawn(async move {
         // No other component reserves capacity in this cluster, so the channel stays empty.
         let (_, mut holds) = mpsc::channel(1);
         let stopped = Box::pin(async { drop(stopped.await) });
-        scheduler::run(client, options, report, &mut holds, stopped).await;
+        scheduler::run(client, options, report_sender, &mut holds, stopped).await;
     });
     let mut screen = Screen::new(session.paint);
-    let mut is_known = false;
-    while !(stop.load(Ordering::Acquire) || (once && is_known)) {
+    let mut has_nodes = false;
+    while !(stop.load(Ordering::Acquire) || (once && has_nodes)) {
         if reports.has_changed().unwrap_or(false) {
-            let now = reports.borrow_and_update().clone();
-            is_known |= now.nodes > 0;
-            screen.show_text(session, render::shadow(&now))?;
+            let report = reports.borrow_and_update().clone();
+            has_nodes |= report.nodes > 0;
+            screen.show_text(session, render::shadow(&report))?;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    drop(ended);
+    // Dropping the sender stops the scheduler.
+    drop(stop_sender);
     // The scheduler only observes, so its result can be ignored.
     let _ = runtime.block_on(running);
     Ok(())

@@ -41,10 +41,11 @@ impl fmt::Display for ApplyOutcome {
 
 fn failed(message: String) -> Failure {
     Failure::new(ExitClass::Error, codes::INSTALL_FAILED, message)
-        .next("correct the cause and run the same command again: what is there already stays")
+        .next("correct the cause and run the same command again: objects that were already applied stay")
 }
 
 fn resource(api_version: &str, kind: &str) -> ApiResource {
+    // An API version without a group, such as `v1`, belongs to the core group.
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind))
 }
@@ -57,15 +58,17 @@ impl Cluster {
             Failure::usage(format!("no Kubernetes cluster to install on: {error}"))
                 .next("name one with --kubeconfig FILE and --kube-context NAME")
         };
-        let known = match file {
+        let kubeconfig = match file {
             Some(file) => Kubeconfig::read_from(file),
             None => Kubeconfig::read(),
         };
-        let known = known.map_err(|error| unusable(error.to_string()))?;
-        let name = context.map(str::to_owned).or_else(|| known.current_context.clone()).unwrap_or_default();
+        let kubeconfig = kubeconfig.map_err(|error| unusable(error.to_string()))?;
+        let name =
+            context.map(str::to_owned).or_else(|| kubeconfig.current_context.clone()).unwrap_or_default();
         let options = KubeConfigOptions { context: context.map(str::to_owned), ..Default::default() };
         let client = runtime.block_on(async {
-            let config = Config::from_custom_kubeconfig(known, &options).await.map_err(|e| e.to_string())?;
+            let config =
+                Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(|e| e.to_string())?;
             Client::try_from(config).map_err(|error| error.to_string())
         });
         Ok(Self { client: client.map_err(unusable)?, runtime, name })
@@ -76,20 +79,23 @@ impl Cluster {
         &self.name
     }
 
+    /// Runs one request with a timeout. Errors are prefixed with `object`.
     fn request<T>(
         &self,
         object: &str,
-        asked: impl Future<Output = Result<T, kube::Error>>,
+        call: impl Future<Output = Result<T, kube::Error>>,
     ) -> Result<T, Failure> {
-        match self.runtime.block_on(async { tokio::time::timeout(REQUEST_TIMEOUT, asked).await }) {
+        match self.runtime.block_on(async { tokio::time::timeout(REQUEST_TIMEOUT, call).await }) {
             Ok(Ok(answer)) => Ok(answer),
+            // A conflict in server-side apply: another field manager owns a field.
             Ok(Err(kube::Error::Api(status))) if status.code == 409 => {
-                let what = format!("{object}: somebody else has set it otherwise: {}", status.message);
-                Err(failed(what).next("what Helm has installed is changed with `helm upgrade`"))
+                let message =
+                    format!("{object}: another tool has set conflicting values: {}", status.message);
+                Err(failed(message).next("a Helm installation is changed with `helm upgrade`"))
             }
             Ok(Err(kube::Error::Api(status))) => Err(failed(format!("{object}: {}", status.message))),
-            Ok(Err(error)) => Err(failed(format!("{object}: {} cannot be asked: {error}", self.name))),
-            Err(_) => Err(failed(format!("{object}: no answer of {} in {REQUEST_TIMEOUT:?}", self.name))),
+            Ok(Err(error)) => Err(failed(format!("{object}: {} cannot be reached: {error}", self.name))),
+            Err(_) => Err(failed(format!("{object}: no answer from {} in {REQUEST_TIMEOUT:?}", self.name))),
         }
     }
 
@@ -103,7 +109,7 @@ impl Cluster {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let (kind, name) = (text("/kind"), text("/metadata/name"));
         let resource = resource(text("/apiVersion"), kind);
-        let called = format!("{}/{name}", kind.to_lowercase());
+        let label = format!("{}/{name}", kind.to_lowercase());
         let mut object = object.clone();
         let api: Api<DynamicObject> = match text("/metadata/namespace") {
             "" => Api::all_with(self.client.clone(), &resource),
@@ -111,23 +117,24 @@ impl Cluster {
                 let namespaces =
                     Api::<DynamicObject>::all_with(self.client.clone(), &self::resource("v1", "Namespace"));
                 // In a dry run the namespace may not exist yet. The object is then validated in `default`.
-                let is_there = !dry_run || self.request(&called, namespaces.get_opt(namespace))?.is_some();
-                let namespace = if is_there { namespace } else { "default" };
+                let has_namespace =
+                    !dry_run || self.request(&label, namespaces.get_opt(namespace))?.is_some();
+                let namespace = if has_namespace { namespace } else { "default" };
                 object["metadata"]["namespace"] = namespace.into();
                 Api::namespaced_with(self.client.clone(), namespace, &resource)
             }
         };
-        let before = self.request(&called, api.get_metadata_opt(name))?;
+        let before = self.request(&label, api.get_metadata_opt(name))?;
         let parameters = PatchParams { dry_run, ..PatchParams::apply(manager) };
-        let after = self.request(&called, api.patch(name, &parameters, &Patch::Apply(&object)))?;
-        let what = match before {
+        let after = self.request(&label, api.patch(name, &parameters, &Patch::Apply(&object)))?;
+        let change = match before {
             None => "is new",
             Some(before) if before.metadata.resource_version == after.metadata.resource_version => {
-                "is as it was"
+                "is unchanged"
             }
             Some(_) => "is changed",
         };
-        Ok(ApplyOutcome { object: called, change: what })
+        Ok(ApplyOutcome { object: label, change })
     }
 
     /// Returns the number of nodes.
@@ -140,12 +147,12 @@ impl Cluster {
     /// Waits until all pods of a component are ready, and reports each change in progress.
     pub(super) fn wait(
         &self,
-        part: InstallComponent,
+        component: InstallComponent,
         namespace: &str,
         limit: Duration,
         report: &mut dyn FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (kind, name) = match part {
+        let (kind, name) = match component {
             InstallComponent::Hub => ("StatefulSet", "codeco-hub"),
             InstallComponent::Agent => ("DaemonSet", "codeco-node-agent"),
         };
@@ -153,21 +160,21 @@ impl Cluster {
             Api::namespaced_with(self.client.clone(), namespace, &resource("apps/v1", kind));
         let (began, mut last_reported) = (Instant::now(), String::new());
         loop {
-            let found = self.request(name, api.get(name))?;
-            let (ready, wanted) = progress(&serde_json::to_value(&found).unwrap_or_default());
-            let now = format!("{ready} of {wanted} pods ready");
-            if now != last_reported {
-                report(&now)?;
-                last_reported = now;
+            let workload = self.request(name, api.get(name))?;
+            let (ready, wanted) = progress(&serde_json::to_value(&workload).unwrap_or_default());
+            let status = format!("{ready} of {wanted} pods ready");
+            if status != last_reported {
+                report(&status)?;
+                last_reported = status;
             }
             if wanted > 0 && ready == wanted {
                 return Ok(());
             }
             if began.elapsed() > limit {
                 let why = self.first_waiting_reason(namespace, name).unwrap_or_default();
-                let what = format!("{last_reported} after {} s{why}", limit.as_secs());
+                let message = format!("{last_reported} after {} s{why}", limit.as_secs());
                 let next = format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/name={name}");
-                return Err(Failure::new(ExitClass::Timeout, codes::INSTALL_FAILED, what).next(next));
+                return Err(Failure::new(ExitClass::Timeout, codes::INSTALL_FAILED, message).next(next));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -177,8 +184,8 @@ impl Cluster {
     fn first_waiting_reason(&self, namespace: &str, name: &str) -> Option<String> {
         let api: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), namespace, &resource("v1", "Pod"));
-        let ours = ListParams::default().labels(&format!("app.kubernetes.io/name={name}"));
-        let pods = self.request("pods", api.list(&ours)).ok()?;
+        let by_label = ListParams::default().labels(&format!("app.kubernetes.io/name={name}"));
+        let pods = self.request("pods", api.list(&by_label)).ok()?;
         pods.items.iter().find_map(|pod| {
             let why = waiting_reason(&pod.data["status"])?;
             Some(format!("; {}: {why}", pod.metadata.name.as_deref().unwrap_or_default()))
@@ -187,28 +194,33 @@ impl Cluster {
 }
 
 /// Returns the number of pods that are updated and ready, and the desired number.
-fn progress(set: &Value) -> (i64, i64) {
-    let count = |pointer: &str| set.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
-    let wanted = match set["kind"].as_str() {
+fn progress(workload: &Value) -> (i64, i64) {
+    let count = |pointer: &str| workload.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
+    let wanted = match workload["kind"].as_str() {
         Some("DaemonSet") => count("/status/desiredNumberScheduled"),
         _ => count("/spec/replicas"),
     };
+    // The controller has not seen the latest specification yet, so its counts are stale.
     if count("/status/observedGeneration") != count("/metadata/generation") {
         return (0, wanted);
     }
+    // DaemonSets and StatefulSets name these fields differently. The absent one counts as 0.
     let updated = count("/status/updatedNumberScheduled") + count("/status/updatedReplicas");
     let ready = count("/status/numberReady") + count("/status/readyReplicas");
     (ready.min(updated), wanted)
 }
 
+/// Returns the reason why a pod is stuck: a waiting container or failed scheduling. Normal start-up is
+/// ignored.
 fn waiting_reason(status: &Value) -> Option<String> {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
     let containers = lists.into_iter().flatten().flatten();
     let waiting = containers.filter_map(|container| container.pointer("/state/waiting"));
     let conditions = status["conditions"].as_array().into_iter().flatten();
-    let unscheduled = conditions.filter(|one| one["type"] == "PodScheduled" && one["status"] == "False");
-    waiting.chain(unscheduled).find_map(|why| {
-        let text = |field: &str| why[field].as_str().unwrap_or_default().to_owned();
+    let unscheduled =
+        conditions.filter(|condition| condition["type"] == "PodScheduled" && condition["status"] == "False");
+    waiting.chain(unscheduled).find_map(|state| {
+        let text = |field: &str| state[field].as_str().unwrap_or_default().to_owned();
         let (reason, message) = (text("reason"), text("message"));
         let is_problem = !matches!(reason.as_str(), "" | "ContainerCreating" | "PodInitializing");
         is_problem.then(|| if message.is_empty() { reason } else { format!("{reason}: {message}") })
@@ -222,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_of_an_earlier_form_do_not_count_and_what_one_waits_for_is_told() {
+    fn progress_ignores_outdated_pods_and_waiting_reason_is_reported() {
         let mut set = json!({
             "kind": "DaemonSet",
             "metadata": { "generation": 2 },

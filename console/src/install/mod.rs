@@ -156,11 +156,11 @@ impl TargetArgs {
     /// Prints the objects, or applies them and waits for the pods. Returns `true` if the pods are running.
     fn install(
         &self,
-        part: InstallComponent,
+        component: InstallComponent,
         settings: &InstallSettings,
         session: &mut Session<'_>,
     ) -> Result<bool, Failure> {
-        let objects = objects::render(part, settings)?;
+        let objects = objects::render(component, settings)?;
         if let Some(output) = self.output {
             let yaml = output == Format::Yaml;
             for object in &objects {
@@ -172,18 +172,18 @@ impl TargetArgs {
             return Ok(false);
         }
         let cluster = self.connect()?;
-        let aim = if self.dry_run { "checking against" } else { "installing on" };
-        writeln!(session.stdout, "{aim} {}, namespace {}", cluster.name(), self.namespace)?;
+        let verb = if self.dry_run { "checking against" } else { "installing on" };
+        writeln!(session.stdout, "{verb} {}, namespace {}", cluster.name(), self.namespace)?;
         for object in &objects {
-            let done = cluster.apply(object, part.manager(), self.dry_run)?;
-            writeln!(session.stdout, "  {done}")?;
+            let outcome = cluster.apply(object, component.manager(), self.dry_run)?;
+            writeln!(session.stdout, "  {outcome}")?;
         }
         if self.dry_run {
-            writeln!(session.stdout, "the API server takes all of it; nothing was changed")?;
+            writeln!(session.stdout, "the API server accepts all of it; nothing was changed")?;
             return Ok(false);
         }
         let limit = Duration::from_secs(self.timeout);
-        cluster.wait(part, &self.namespace, limit, &mut |progress| {
+        cluster.wait(component, &self.namespace, limit, &mut |progress| {
             Ok(writeln!(session.stdout, "  {progress}")?)
         })?;
         Ok(true)
@@ -197,8 +197,8 @@ fn check_context(session: &Session<'_>) -> Result<(), Failure> {
     if Contexts::load(&session.contexts)?.contexts.iter().any(|known| known.name == *name) {
         return Ok(());
     }
-    let what = format!("--context {name} names a hub for codeco to talk to, and none of that name is known");
-    Err(Failure::usage(what)
+    let message = format!("--context {name} selects a CODECO context, and none of that name is known");
+    Err(Failure::usage(message)
         .next(format!("the Kubernetes cluster to install on is named by --kube-context {name}")))
 }
 
@@ -247,10 +247,10 @@ fn hubs_setting(addresses: &[SocketAddr]) -> (String, String) {
 impl AgentArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         check_context(session)?;
-        let mut install = self.target.install_settings()?;
-        install.settings.push(hubs_setting(&self.hubs));
-        install.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
-        if self.target.install(InstallComponent::Agent, &install, session)? {
+        let mut settings = self.target.install_settings()?;
+        settings.settings.push(hubs_setting(&self.hubs));
+        settings.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
+        if self.target.install(InstallComponent::Agent, &settings, session)? {
             writeln!(session.stdout, "\nThe agents run. Next:\n  codeco get nodes")?;
         }
         Ok(())
@@ -259,28 +259,29 @@ impl AgentArgs {
 
 impl JoinArgs {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let mut install = self.target.install_settings()?;
-        let is_trial = self.target.dry_run || self.target.output.is_some();
+        let mut settings = self.target.install_settings()?;
+        // A preview changes nothing, so no token is created for it.
+        let is_preview = self.target.dry_run || self.target.output.is_some();
         let mut addresses = self.hubs.clone();
-        if !is_trial {
+        if !is_preview {
             let nodes = match self.nodes {
                 Some(nodes) => nodes,
                 None => self.target.connect()?.count_nodes()?.clamp(1, MEMBERS_PER_TOKEN_MAX),
             };
-            let made = self.token(nodes, session)?;
+            let created = self.create_join_token(nodes, session)?;
             if addresses.is_empty() {
-                let advertised = made.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok());
+                let advertised = created.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok());
                 addresses.extend(advertised.filter(|hub| !hub.ip().is_unspecified()));
             }
-            install.token = Some(made.token);
+            settings.token = Some(created.token);
             writeln!(session.stdout, "cluster {}: a token for {nodes} nodes, for a day", self.cluster)?;
         }
         if addresses.is_empty() {
             return Err(Failure::usage("the hub does not know at which address this cluster reaches it")
                 .next("name it: --hub IP:PORT, such as that of its Service; nothing was installed"));
         }
-        install.settings.push(hubs_setting(&addresses));
-        if self.target.install(InstallComponent::Agent, &install, session)? {
+        settings.settings.push(hubs_setting(&addresses));
+        if self.target.install(InstallComponent::Agent, &settings, session)? {
             let cluster = &self.cluster;
             writeln!(
                 session.stdout,
@@ -291,7 +292,11 @@ impl JoinArgs {
     }
 
     /// Creates one token for all nodes. If the cluster has no electorate yet, the first node founds it.
-    fn token(&self, nodes: u32, session: &Session<'_>) -> Result<codeco_hub::fleet::NewToken, Failure> {
+    fn create_join_token(
+        &self,
+        nodes: u32,
+        session: &Session<'_>,
+    ) -> Result<codeco_hub::fleet::NewToken, Failure> {
         let client = session.client()?;
         let mut request = TokenRequest {
             scope: Role::Node(self.cluster.clone()),
@@ -300,7 +305,7 @@ impl JoinArgs {
             members: Some(nodes),
         };
         match client.create_token(&request) {
-            Err(refused) if refused.body.code == codes::ELECTORATE_EXISTS.as_str() => {
+            Err(refusal) if refusal.body.code == codes::ELECTORATE_EXISTS.as_str() => {
                 request.founds = false;
                 client.create_token(&request)
             }

@@ -48,51 +48,53 @@ pub(super) struct InstallSettings {
 }
 
 /// Returns the objects in the order in which they must be applied.
-pub(super) fn render(part: InstallComponent, install: &InstallSettings) -> Result<Vec<Value>, Failure> {
-    let (text, labels) = match part {
+pub(super) fn render(component: InstallComponent, settings: &InstallSettings) -> Result<Vec<Value>, Failure> {
+    let (text, labels) = match component {
         InstallComponent::Hub => (HUB, json!({})),
         // Agents keep their state in a host directory, which the stricter Pod Security profiles forbid.
         InstallComponent::Agent => (AGENT, json!({ "pod-security.kubernetes.io/enforce": "privileged" })),
     };
     let mut objects = vec![json!({
-        "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": install.namespace, "labels": labels },
+        "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": settings.namespace, "labels": labels },
     })];
-    if let Some(token) = &install.token {
+    if let Some(token) = &settings.token {
         objects.push(json!({
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": { "name": TOKEN_SECRET, "namespace": install.namespace },
+            "metadata": { "name": TOKEN_SECRET, "namespace": settings.namespace },
             "data": { "token": STANDARD.encode(token) },
         }));
     }
     for document in serde_yaml_ng::Deserializer::from_str(text) {
         let mut object = Value::deserialize(document)
             .map_err(|error| Failure::new(ExitClass::Error, codes::INTERNAL, error.to_string()))?;
-        adapt(&mut object, install);
+        adapt(&mut object, settings);
         objects.push(object);
     }
     Ok(objects)
 }
 
-fn adapt(object: &mut Value, install: &InstallSettings) {
+/// Patches one rendered object with the user's namespace, Service type, image and environment variables.
+fn adapt(object: &mut Value, settings: &InstallSettings) {
     if let Some(namespace) = object.pointer_mut("/metadata/namespace") {
-        *namespace = install.namespace.as_str().into();
+        *namespace = settings.namespace.as_str().into();
     }
+    // The subjects of a role binding name the namespace of their service account.
     let subjects = object.get_mut("subjects").and_then(Value::as_array_mut);
     for subject in subjects.into_iter().flatten() {
-        subject["namespace"] = install.namespace.as_str().into();
+        subject["namespace"] = settings.namespace.as_str().into();
     }
-    if let (Some(kind), Some(found)) = (install.service, object.pointer_mut("/spec/type")) {
-        *found = kind.into();
+    if let (Some(service_type), Some(field)) = (settings.service, object.pointer_mut("/spec/type")) {
+        *field = service_type.into();
     }
     let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
     for list in ["initContainers", "containers"] {
         for container in pod.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Some(image) = &install.image {
+            if let Some(image) = &settings.image {
                 container["image"] = image.as_str().into();
             }
             if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut) {
-                for (name, value) in &install.settings {
+                for (name, value) in &settings.settings {
                     variables.retain(|variable| variable["name"] != name.as_str());
                     variables.push(json!({ "name": name, "value": value }));
                 }
@@ -106,15 +108,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_carry_what_was_asked_for_and_are_otherwise_those_of_the_charts() {
-        let wish = InstallSettings {
+    fn settings_are_patched_into_the_chart_objects() {
+        let settings = InstallSettings {
             namespace: "fleet".into(),
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],
             token: Some("secret".into()),
             service: None,
         };
-        let objects = render(InstallComponent::Agent, &wish).unwrap();
+        let objects = render(InstallComponent::Agent, &settings).unwrap();
         assert_eq!(objects[0]["metadata"]["name"], "fleet");
         assert_eq!(objects[1]["data"]["token"], "c2VjcmV0");
         for object in objects.iter().filter(|object| !object["metadata"]["namespace"].is_null()) {
@@ -127,12 +129,15 @@ mod tests {
         assert_eq!(pod["initContainers"][0]["image"], "registry.example/agent:3");
         let container = &pod["containers"][0];
         assert_eq!(container["image"], "registry.example/agent:3");
-        let hubs = container["env"].as_array().unwrap().iter().filter(|one| one["name"] == "CODECO_HUBS");
-        assert_eq!(hubs.map(|one| &one["value"]).collect::<Vec<_>>(), ["203.0.113.7:7300"]);
+        let hubs =
+            container["env"].as_array().unwrap().iter().filter(|variable| variable["name"] == "CODECO_HUBS");
+        assert_eq!(hubs.map(|variable| &variable["value"]).collect::<Vec<_>>(), ["203.0.113.7:7300"]);
 
-        let hub =
-            render(InstallComponent::Hub, &InstallSettings { service: Some("NodePort"), ..wish }).unwrap();
-        let types = hub.iter().filter(|object| object["kind"] == "Service").map(|one| &one["spec"]["type"]);
+        let hub = render(InstallComponent::Hub, &InstallSettings { service: Some("NodePort"), ..settings })
+            .unwrap();
+        let types =
+            hub.iter().filter(|object| object["kind"] == "Service").map(|service| &service["spec"]["type"]);
+        // Only the first Service is exposed. The second one serves the metrics and keeps its default type.
         assert_eq!(types.collect::<Vec<_>>(), [&json!("NodePort"), &Value::Null], "metrics stay inside");
     }
 }

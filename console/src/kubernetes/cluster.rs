@@ -1,4 +1,5 @@
-//! One local Kubernetes cluster: its processes, its fake nodes, and access through `kubectl`.
+//! One local Kubernetes cluster: its processes, its fake nodes (simulated by kwok), and access through
+//! `kubectl`.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -39,8 +40,8 @@ rules:
 - level: Metadata
 ";
 
-/// A stage that kwok lacks. Like a kubelet, it marks a pod ready again after the node controller marked it
-/// not ready, for example after an API server outage.
+/// A kwok stage (lifecycle rule) that the built-in ones lack. Like a kubelet, it marks a pod ready again
+/// after the node controller marked it not ready, for example after an API server outage.
 const STAGE_READY_AGAIN: &str = r#"apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata: {name: pod-ready-again}
@@ -130,16 +131,17 @@ impl Cluster {
     /// [`KubernetesError`]. Processes that were already started are stopped.
     pub fn start(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
         let mut cluster = Self::prepare(tools, folder, name)?;
-        for part in [KubernetesComponent::Etcd, KubernetesComponent::ApiServer] {
-            cluster.start_part(part)?;
+        for component in [KubernetesComponent::Etcd, KubernetesComponent::ApiServer] {
+            cluster.start_component(component)?;
         }
         cluster.wait_ready()?;
-        for part in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
-            cluster.start_part(part)?;
+        for component in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
+            cluster.start_component(component)?;
         }
         Ok(cluster)
     }
 
+    /// Picks the ports and writes the keys and configuration files. Starts no process.
     fn prepare(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
         std::fs::create_dir_all(folder).map_err(file(folder, "make the folder"))?;
         let folder = folder.canonicalize().map_err(file(folder, "find"))?;
@@ -153,18 +155,19 @@ impl Cluster {
             lease_s: LEASE_S,
             running: Vec::new(),
         };
-        let accounts = cluster.folder.join("accounts.key");
-        if !accounts.exists() {
+        let accounts_key = cluster.folder.join("accounts.key");
+        if !accounts_key.exists() {
             let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
-                .map_err(|error| file(&accounts, "make")(std::io::Error::other(error)))?;
+                .map_err(|error| file(&accounts_key, "make")(std::io::Error::other(error)))?;
             cluster.write("accounts.pub", &key.public_key_pem())?;
             cluster.write("accounts.key", &key.serialize_pem())?;
         }
+        // A random id serves as the administrator's token.
         let secret = MemberId::random().0;
         cluster.write("tokens.csv", &format!("{secret:032x},{USER},{USER},\"system:masters\"\n"))?;
         cluster.write("audit.yaml", AUDIT_POLICY)?;
         cluster.write("stages.yaml", STAGE_READY_AGAIN)?;
-        let config = cluster.access(&format!("{secret:032x}"));
+        let config = cluster.admin_kubeconfig(&format!("{secret:032x}"));
         cluster.write("kubeconfig", &serde_json::to_string_pretty(&config).unwrap_or_default())?;
         Ok(cluster)
     }
@@ -173,7 +176,8 @@ impl Cluster {
         write_secret(&self.folder.join(name), text)
     }
 
-    fn access(&self, secret: &str) -> Kubeconfig {
+    /// Builds the administrator's kubeconfig, with `secret` as its token.
+    fn admin_kubeconfig(&self, secret: &str) -> Kubeconfig {
         // The API server creates this file on first start. It also contains the signing certificate.
         let authority = self.folder.join("certificates").join("apiserver.crt");
         let server = format!("https://127.0.0.1:{}", self.ports.api);
@@ -190,11 +194,11 @@ impl Cluster {
         }
     }
 
-    fn arguments(&self, part: KubernetesComponent) -> Vec<String> {
+    fn arguments(&self, component: KubernetesComponent) -> Vec<String> {
         let path = |name: &str| self.folder.join(name).display().to_string();
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let Ports { etcd, peer, api, kwok } = self.ports;
-        let pairs: Vec<(&str, String)> = match part {
+        let pairs: Vec<(&str, String)> = match component {
             KubernetesComponent::Etcd => vec![
                 ("data-dir", path("etcd")),
                 ("listen-client-urls", url(etcd)),
@@ -261,27 +265,27 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KubernetesError::Local`].
-    pub fn start_part(&mut self, part: KubernetesComponent) -> Result<(), KubernetesError> {
-        let log_path = self.log_path(part);
+    pub fn start_component(&mut self, component: KubernetesComponent) -> Result<(), KubernetesError> {
+        let log_path = self.log_path(component);
         let log =
             File::options().create(true).append(true).open(&log_path).map_err(file(&log_path, "open"))?;
         let errors = log.try_clone().map_err(file(&log_path, "open"))?;
-        let program = self.tools.program(part.program());
+        let program = self.tools.program(component.program());
         // The child stays in this process group, so Ctrl-C at a terminal stops all components.
         let child = Command::new(&program)
-            .args(self.arguments(part))
+            .args(self.arguments(component))
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors)
             .spawn()
             .map_err(file(&program, "start"))?;
-        self.running.push((part, Process { child, _alive: None }));
+        self.running.push((component, Process { child, _alive: None }));
         Ok(())
     }
 
     /// Kills a process of the cluster, as in a crash, and waits for it to exit.
-    pub fn kill(&mut self, part: KubernetesComponent) {
-        for (_, mut process) in self.running.extract_if(.., |(known, _)| *known == part) {
+    pub fn kill(&mut self, component: KubernetesComponent) {
+        for (_, mut process) in self.running.extract_if(.., |(candidate, _)| *candidate == component) {
             // The process may already have exited.
             let _ = process.child.kill();
             let _ = process.child.wait();
@@ -295,18 +299,18 @@ impl Cluster {
     /// [`KubernetesError::Local`].
     pub fn set_lease(&mut self, seconds: u32) -> Result<(), KubernetesError> {
         self.lease_s = seconds;
-        for part in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
-            self.kill(part);
-            self.start_part(part)?;
+        for component in [KubernetesComponent::ControllerManager, KubernetesComponent::Kwok] {
+            self.kill(component);
+            self.start_component(component)?;
         }
         Ok(())
     }
 
     /// Suspends or resumes a process of the cluster. Requests to a suspended process block.
-    pub fn set_suspended(&self, part: KubernetesComponent, hangs: bool) {
+    pub fn set_suspended(&self, component: KubernetesComponent, suspended: bool) {
         use rustix::process::{Pid, Signal, kill_process};
-        let signal = if hangs { Signal::STOP } else { Signal::CONT };
-        for (_, process) in self.running.iter().filter(|(known, _)| *known == part) {
+        let signal = if suspended { Signal::STOP } else { Signal::CONT };
+        for (_, process) in self.running.iter().filter(|(candidate, _)| *candidate == component) {
             let pid = i32::try_from(process.child.id()).ok().and_then(Pid::from_raw);
             // The process may already have exited.
             let _ = pid.map(|pid| kill_process(pid, signal));
@@ -315,8 +319,11 @@ impl Cluster {
 
     /// Returns the process id of a component.
     #[must_use]
-    pub fn pid(&self, part: KubernetesComponent) -> Option<u32> {
-        self.running.iter().find(|(known, _)| *known == part).map(|(_, process)| process.child.id())
+    pub fn pid(&self, component: KubernetesComponent) -> Option<u32> {
+        self.running
+            .iter()
+            .find(|(candidate, _)| *candidate == component)
+            .map(|(_, process)| process.child.id())
     }
 
     /// Waits until the API server is ready.
@@ -343,8 +350,8 @@ impl Cluster {
 
     /// Returns the path of a component's log.
     #[must_use]
-    pub fn log_path(&self, part: KubernetesComponent) -> PathBuf {
-        self.folder.join(format!("{}.log", part.program()))
+    pub fn log_path(&self, component: KubernetesComponent) -> PathBuf {
+        self.folder.join(format!("{}.log", component.program()))
     }
 
     /// Returns the path of the audit log, which has one JSON line per answered request.
@@ -417,7 +424,8 @@ impl Cluster {
         let list = serde_json::json!({ "apiVersion": "v1", "kind": "List", "items": items });
         // Use `apply`, because nodes from an earlier start may already exist.
         self.kubectl(&["apply", "-f", "-"], &list.to_string())?;
-        let (mut last, mut since) = (usize::MAX, Instant::now());
+        // The deadline restarts whenever more nodes become ready.
+        let (mut fewest_waiting, mut last_progress) = (usize::MAX, Instant::now());
         loop {
             // `kubectl wait` checks nodes one by one, which takes a minute for a few hundred.
             let found = self.kubectl(&["get", "nodes", NODES_READY], "")?;
@@ -425,13 +433,13 @@ impl Cluster {
             if waiting == 0 {
                 return Ok(());
             }
-            if waiting < last {
-                (last, since) = (waiting, Instant::now());
-            } else if since.elapsed() > READY_DEADLINE {
+            if waiting < fewest_waiting {
+                (fewest_waiting, last_progress) = (waiting, Instant::now());
+            } else if last_progress.elapsed() > READY_DEADLINE {
                 let arguments = "get nodes".to_owned();
                 return Err(KubernetesError::Refused {
                     arguments,
-                    said: format!("{waiting} nodes do not become ready"),
+                    said: format!("{waiting} nodes did not become ready"),
                 });
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -442,13 +450,13 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         // Only etcd has state to save; the other components can be killed.
-        for part in [
+        for component in [
             KubernetesComponent::Scheduler,
             KubernetesComponent::Kwok,
             KubernetesComponent::ControllerManager,
             KubernetesComponent::ApiServer,
         ] {
-            self.kill(part);
+            self.kill(component);
         }
         let mut etcd = self.running.drain(..).map(|(_, etcd)| ("etcd".to_owned(), etcd)).collect();
         stop_all(&mut etcd, &mut Vec::new());
@@ -456,11 +464,12 @@ impl Drop for Cluster {
 }
 
 impl KwokNode {
+    /// Builds the Kubernetes `Node` object.
     fn object(&self) -> serde_json::Value {
-        let own = [("kubernetes.io/hostname", self.name.as_str()), ("kubernetes.io/os", "linux")];
-        let others = self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let standard = [("kubernetes.io/hostname", self.name.as_str()), ("kubernetes.io/os", "linux")];
+        let custom = self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let labels: serde_json::Map<String, serde_json::Value> =
-            own.into_iter().chain(others).map(|(key, value)| (key.to_owned(), value.into())).collect();
+            standard.into_iter().chain(custom).map(|(key, value)| (key.to_owned(), value.into())).collect();
         let resources = serde_json::json!({ "cpu": self.cpu, "memory": self.memory, "pods": "110" });
         serde_json::json!({
             "apiVersion": "v1",
@@ -486,17 +495,19 @@ struct Kubeconfig {
 
 /// Kills processes left over from an earlier cluster in the same folder whose parent was killed.
 fn kill_orphans(folder: &Path) {
-    let marks = [folder.join("etcd"), folder.join("certificates"), folder.join("kubeconfig")];
-    let marks = marks.map(|path| format!("={}", path.display()));
+    // A process belongs to the cluster if one of its flags has one of these paths as its value.
+    let paths = [folder.join("etcd"), folder.join("certificates"), folder.join("kubeconfig")];
+    let suffixes = paths.map(|path| format!("={}", path.display()));
     let Ok(processes) = std::fs::read_dir("/proc") else { return };
     for process in processes.flatten() {
         let Some(pid) = process.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else {
             continue;
         };
-        let line = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
-        let line = String::from_utf8_lossy(&line);
-        let ours = line.split('\0').any(|argument| marks.iter().any(|mark| argument.ends_with(mark)));
-        if let Some(pid) = rustix::process::Pid::from_raw(pid).filter(|_| ours) {
+        let cmdline = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
+        let cmdline = String::from_utf8_lossy(&cmdline);
+        let is_orphan =
+            cmdline.split('\0').any(|argument| suffixes.iter().any(|suffix| argument.ends_with(suffix)));
+        if let Some(pid) = rustix::process::Pid::from_raw(pid).filter(|_| is_orphan) {
             // The process may already have exited.
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
         }
@@ -510,10 +521,10 @@ fn kill_orphans(folder: &Path) {
 pub fn merged_kubeconfig(clusters: &[Cluster], path: &Path) -> Result<(), KubernetesError> {
     let mut merged: Option<serde_json::Value> = None;
     for cluster in clusters {
-        let from = cluster.kubeconfig();
-        let text = std::fs::read(&from).map_err(file(&from, "read"))?;
+        let source = cluster.kubeconfig();
+        let text = std::fs::read(&source).map_err(file(&source, "read"))?;
         let one: serde_json::Value = serde_json::from_slice(&text)
-            .map_err(|error| file(&from, "read")(std::io::Error::other(error)))?;
+            .map_err(|error| file(&source, "read")(std::io::Error::other(error)))?;
         let Some(all) = &mut merged else {
             merged = Some(one);
             continue;

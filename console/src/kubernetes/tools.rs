@@ -48,6 +48,7 @@ fn on_path(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
+/// Lists the programs to install, or returns `None` if both are present.
 fn missing_prerequisites(has_etcd: bool, has_go: bool) -> Option<String> {
     let etcd = (!has_etcd).then_some("etcd: apt-get install etcd-server");
     let go = (!has_go).then_some("Go 1.26 or newer, which builds Kubernetes' programs");
@@ -56,9 +57,9 @@ fn missing_prerequisites(has_etcd: bool, has_go: bool) -> Option<String> {
 }
 
 fn cache_folder() -> PathBuf {
-    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = || set("XDG_CACHE_HOME").or_else(|| set("HOME").map(|home| home.join(".cache")));
-    set(FOLDER_VARIABLE)
+    let env_path = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let cache = || env_path("XDG_CACHE_HOME").or_else(|| env_path("HOME").map(|home| home.join(".cache")));
+    env_path(FOLDER_VARIABLE)
         .unwrap_or_else(|| cache().unwrap_or_else(std::env::temp_dir).join("codeco").join("kubernetes"))
 }
 
@@ -82,10 +83,12 @@ impl Tools {
             report("waiting for another process that builds Kubernetes' programs");
             flock(&lock, FlockOperation::LockExclusive).map_err(|e| file(&lock_path, "lock")(e.into()))?;
         }
+        // The file `built` holds the `go.mod` and `go.sum` of the last build, so a change to them triggers a
+        // new one.
         let built_path = tools.folder.join("built");
         let wanted = format!("{GO_MOD}{GO_SUM}");
-        let is_there = PROGRAMS.iter().all(|(program, _)| tools.program(program).is_file());
-        if is_there && std::fs::read_to_string(&built_path).is_ok_and(|built| built == wanted) {
+        let has_all_programs = PROGRAMS.iter().all(|(program, _)| tools.program(program).is_file());
+        if has_all_programs && std::fs::read_to_string(&built_path).is_ok_and(|built| built == wanted) {
             return Ok(tools);
         }
         tools.build(&source, report)?;
@@ -113,11 +116,16 @@ impl Tools {
         }
         let version = version();
         let minor = version.split('.').nth(1).unwrap_or_default();
-        let of = "k8s.io/component-base/version.git";
-        let flags = format!("-s -w -X {of}Version={version} -X {of}Major=1 -X {of}Minor={minor}");
-        for (at, (program, package)) in PROGRAMS.iter().enumerate() {
-            let (number, all) = (at + 1, PROGRAMS.len());
-            report(&format!("building {program} ({number} of {all}; once, and the first takes minutes)"));
+        // The linker sets the version that the programs report.
+        let variable_prefix = "k8s.io/component-base/version.git";
+        let flags = format!(
+            "-s -w -X {variable_prefix}Version={version} -X {variable_prefix}Major=1 -X {variable_prefix}Minor={minor}"
+        );
+        for (index, (program, package)) in PROGRAMS.iter().enumerate() {
+            let (number, total) = (index + 1, PROGRAMS.len());
+            report(&format!(
+                "building {program} ({number} of {total}; needed only once; the first takes minutes)"
+            ));
             let out = self.program(program);
             let mut go = Command::new("go");
             // Speed up the build: the linker would drop debug information anyway (`-w`), and the compiler
@@ -176,14 +184,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_without_etcd_and_go_is_told_of_both() {
-        let said = missing_prerequisites(false, false).unwrap();
-        assert!(said.contains("etcd") && said.contains("Go "), "{said}");
+    fn missing_etcd_and_go_are_both_reported() {
+        let message = missing_prerequisites(false, false).unwrap();
+        assert!(message.contains("etcd") && message.contains("Go "), "{message}");
         assert_eq!(missing_prerequisites(true, true), None);
     }
 
     #[test]
-    fn every_program_is_a_tool_of_the_module_and_its_version_is_read() {
+    fn go_mod_lists_every_program_and_the_kubernetes_version() {
         for (_, package) in PROGRAMS {
             assert!(GO_MOD.lines().any(|line| line.trim() == package), "{package} is not in go.mod");
         }

@@ -41,11 +41,11 @@ impl Api {
     /// # Errors
     /// The message that `codeco get` would print.
     pub fn list<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, String> {
-        let asked = || {
+        let fetch = || {
             let (kind, _) = object::parse(&[kind.to_owned()])?;
             let namespace = kind.is_namespaced().then(|| object::parse_arg(NAMESPACE_DEFAULT)).transpose()?;
             self.0.list(&format!("{kind}s"), &Filter { namespace, ..Filter::default() })
         };
-        asked().map(|list| list.items).map_err(|failure| failure.to_text())
+        fetch().map(|list| list.items).map_err(|failure| failure.to_text())
     }
 }

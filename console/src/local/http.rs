@@ -16,8 +16,8 @@ pub fn get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
     let mut answer = Vec::new();
     stream.take(4 << 20).read_to_end(&mut answer)?;
     let text = String::from_utf8_lossy(&answer);
-    let no_http = || io::Error::new(io::ErrorKind::InvalidData, "the answer is not HTTP");
-    let (head, body) = text.split_once("\r\n\r\n").ok_or_else(no_http)?;
-    let status = head.split_whitespace().nth(1).and_then(|code| code.parse().ok()).ok_or_else(no_http)?;
+    let not_http = || io::Error::new(io::ErrorKind::InvalidData, "the answer is not HTTP");
+    let (head, body) = text.split_once("\r\n\r\n").ok_or_else(not_http)?;
+    let status = head.split_whitespace().nth(1).and_then(|code| code.parse().ok()).ok_or_else(not_http)?;
     Ok((status, body.to_owned()))
 }

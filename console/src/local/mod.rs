@@ -195,21 +195,22 @@ impl LocalFleet {
         rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive)
             .map_err(|_| LocalError::InUse(options.state.clone()))?;
         let ports_path = options.state.join("ports.json");
-        let known: Ports = std::fs::read(&ports_path)
+        // Reuse the ports of the last start if they are still free.
+        let saved: Ports = std::fs::read(&ports_path)
             .ok()
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
             .unwrap_or_default();
-        let hub_ports = known.hub.filter(HubPorts::are_free).map_or_else(HubPorts::choose, Ok)?;
+        let hub_ports = saved.hub.filter(HubPorts::are_free).map_or_else(HubPorts::choose, Ok)?;
         let mut agents = Vec::new();
         for cluster in 1..=options.clusters {
             for node in 1..=options.nodes {
-                let kept = known.agents.get(agents.len()).copied().filter(AgentPorts::are_free);
+                let saved_ports = saved.agents.get(agents.len()).copied().filter(AgentPorts::are_free);
                 let (cluster, name) = (format!("edge-{cluster}"), format!("node-{node}"));
                 agents.push(LocalAgent {
                     state: options.state.join("agents").join(format!("{cluster}-{name}")),
                     cluster,
                     name,
-                    ports: kept.map_or_else(AgentPorts::choose, Ok)?,
+                    ports: saved_ports.map_or_else(AgentPorts::choose, Ok)?,
                     host: IpAddr::V4(Ipv4Addr::LOCALHOST),
                     launcher: Vec::new(),
                     arguments: Vec::new(),
@@ -241,8 +242,8 @@ impl LocalFleet {
     }
 
     /// Adds arguments for one agent. Call before starting the agent.
-    pub fn add_agent_args(&mut self, at: usize, arguments: impl IntoIterator<Item: Into<OsString>>) {
-        self.agents[at].arguments.extend(arguments.into_iter().map(Into::into));
+    pub fn add_agent_args(&mut self, index: usize, arguments: impl IntoIterator<Item: Into<OsString>>) {
+        self.agents[index].arguments.extend(arguments.into_iter().map(Into::into));
     }
 
     /// Adds an argument for the hub. Call before starting the hub.
@@ -252,8 +253,8 @@ impl LocalFleet {
 
     /// Sets a launcher for one agent, such as `ip netns exec NAME`, and the agent's address `host` in that
     /// environment. The launcher must exec the agent, not fork it.
-    pub fn set_agent_launcher(&mut self, at: usize, launcher: Vec<OsString>, host: IpAddr) {
-        (self.agents[at].launcher, self.agents[at].host) = (launcher, host);
+    pub fn set_agent_launcher(&mut self, index: usize, launcher: Vec<OsString>, host: IpAddr) {
+        (self.agents[index].launcher, self.agents[index].host) = (launcher, host);
     }
 
     /// Starts the hub and the agents, and waits until all are ready. Returns the time taken.
@@ -264,11 +265,11 @@ impl LocalFleet {
         let began = Instant::now();
         self.start_hub()?;
         self.wait_hub()?;
-        for at in 0..self.agents.len() {
-            self.start_agent(at)?;
+        for index in 0..self.agents.len() {
+            self.start_agent(index)?;
         }
-        for at in 0..self.agents.len() {
-            self.wait_agent(at)?;
+        for index in 0..self.agents.len() {
+            self.wait_agent(index)?;
         }
         Ok(began.elapsed())
     }
@@ -279,6 +280,7 @@ impl LocalFleet {
     /// [`LocalError`].
     pub fn start_hub(&mut self) -> Result<(), LocalError> {
         let ports = self.hub_ports;
+        // Certificates last 90 days.
         let mut arguments: Vec<OsString> =
             ["hub", "--name", "hub", "--certificate-hours", "2160"].map(Into::into).into();
         for (flag, port) in [("--listen", ports.udp), ("--api", ports.api), ("--http", ports.http)] {
@@ -307,15 +309,15 @@ impl LocalFleet {
     ///
     /// # Errors
     /// [`LocalError`].
-    pub fn start_agent(&mut self, at: usize) -> Result<(), LocalError> {
-        let agent = &self.agents[at];
+    pub fn start_agent(&mut self, index: usize) -> Result<(), LocalError> {
+        let agent = &self.agents[index];
         let token = if agent.state.join("member.pem").exists() {
             None
         } else {
-            Some(self.join_token(&agent.cluster, self.is_founder(at))?)
+            Some(self.join_token(&agent.cluster, self.is_founder(index))?)
         };
         let mut arguments: Vec<OsString> = Vec::new();
-        let cloud = is_cloud(&agent.cluster, self.options.clusters);
+        let in_cloud = is_cloud(&agent.cluster, self.options.clusters);
         let pairs: [(&str, OsString); 17] = [
             ("--api", agent.api().to_string().into()),
             ("--state", agent.state.clone().into()),
@@ -333,25 +335,25 @@ impl LocalFleet {
             ),
             ("--cpu", "4".into()),
             ("--memory", "4Gi".into()),
-            ("--power-watts", power_of(at, cloud).into()),
+            ("--power-watts", power_of(index, in_cloud).into()),
             // All agents would read the same RAPL counters of this machine.
             ("--rapl", "none".into()),
             // In an edge cluster, the first node represents a machine in a locked room.
-            ("--security", if cloud || agent.name == "node-1" { "High" } else { "Good" }.into()),
-            ("--compliance", if cloud { "Medium" } else { "High" }.into()),
-            ("--portability", if cloud { "High" } else { "Medium" }.into()),
-            ("--cost", if cloud { "0.02" } else { "0.08" }.into()),
+            ("--security", if in_cloud || agent.name == "node-1" { "High" } else { "Good" }.into()),
+            ("--compliance", if in_cloud { "Medium" } else { "High" }.into()),
+            ("--portability", if in_cloud { "High" } else { "Medium" }.into()),
+            ("--cost", if in_cloud { "0.02" } else { "0.08" }.into()),
             ("--link", "1G".into()),
-            ("--uplink", if cloud { "1G" } else { "100M" }.into()),
+            ("--uplink", if in_cloud { "1G" } else { "100M" }.into()),
         ];
         arguments.push("agent".into());
         for (flag, value) in pairs {
             arguments.extend([flag.into(), value]);
         }
-        for label in cluster_labels(&agent.cluster, cloud) {
+        for label in cluster_labels(&agent.cluster, in_cloud) {
             arguments.extend(["--cluster-label".into(), label.into()]);
         }
-        for label in node_labels(&agent.cluster, &agent.name, cloud) {
+        for label in node_labels(&agent.cluster, &agent.name, in_cloud) {
             arguments.extend(["--label".into(), label.into()]);
         }
         arguments.push("--stop-workloads-on-exit".into());
@@ -361,7 +363,7 @@ impl LocalFleet {
         arguments.extend(self.options.agent_args.iter().chain(&agent.arguments).cloned());
         let name = format!("{}-{}", agent.cluster, agent.name);
         let process = self.spawn(&name, &agent.launcher, &arguments, token)?;
-        self.agents[at].process = Some(process);
+        self.agents[index].process = Some(process);
         Ok(())
     }
 
@@ -369,8 +371,8 @@ impl LocalFleet {
     ///
     /// # Errors
     /// [`LocalError`].
-    pub fn wait_agent(&mut self, at: usize) -> Result<(), LocalError> {
-        let agent = &mut self.agents[at];
+    pub fn wait_agent(&mut self, index: usize) -> Result<(), LocalError> {
+        let agent = &mut self.agents[index];
         let name = format!("{}-{}", agent.cluster, agent.name);
         let log = self.options.state.join("logs").join(format!("{name}.log"));
         wait_ready(&name, agent.http(), &log, agent.process.as_mut())
@@ -378,13 +380,15 @@ impl LocalFleet {
 
     /// Returns `true` if the agent founds its cluster's electorate: it is the first agent, and no agent of
     /// the cluster has ever joined.
-    fn is_founder(&self, at: usize) -> bool {
-        let cluster = &self.agents[at].cluster;
-        let mut of_cluster = self.agents.iter().enumerate().filter(|(_, agent)| agent.cluster == *cluster);
-        let first = of_cluster.clone().next().map(|(first, _)| first);
-        first == Some(at) && !of_cluster.any(|(_, agent)| agent.state.join("member.pem").exists())
+    fn is_founder(&self, index: usize) -> bool {
+        let cluster = &self.agents[index].cluster;
+        let mut cluster_agents =
+            self.agents.iter().enumerate().filter(|(_, agent)| agent.cluster == *cluster);
+        let first = cluster_agents.clone().next().map(|(first, _)| first);
+        first == Some(index) && !cluster_agents.any(|(_, agent)| agent.state.join("member.pem").exists())
     }
 
+    /// Asks the hub for a join token. With `founds`, the token lets its node found the cluster's electorate.
     fn join_token(&self, cluster: &str, founds: bool) -> Result<String, LocalError> {
         let access = self.access()?;
         let context = Context {
@@ -398,7 +402,7 @@ impl LocalFleet {
         let cluster = cluster.parse().map_err(|e| LocalError::Api(format!("{e}")))?;
         let scope = codeco_protocol::ids::Role::Node(cluster);
         let request = TokenRequest { scope, ttl_seconds: 300, founds, members: None };
-        client.create_token(&request).map(|made| made.token).map_err(|e| LocalError::Api(e.to_text()))
+        client.create_token(&request).map(|created| created.token).map_err(|e| LocalError::Api(e.to_text()))
     }
 
     /// Returns the administrator's API credentials.
@@ -411,6 +415,7 @@ impl LocalFleet {
         serde_json::from_slice(&bytes).map_err(|e| file(&path, "understand")(io::Error::other(e)))
     }
 
+    /// Starts `codeco` with `arguments`, through `launcher` if it is not empty. `token` is a join token.
     fn spawn(
         &self,
         name: &str,
@@ -421,17 +426,17 @@ impl LocalFleet {
         let log_path = self.log_path(name);
         if std::fs::metadata(&log_path).is_ok_and(|metadata| metadata.len() > LOG_MAX) {
             let old = log_path.with_extension("log.old");
-            std::fs::rename(&log_path, &old).map_err(file(&log_path, "set aside"))?;
+            std::fs::rename(&log_path, &old).map_err(file(&log_path, "rename the old log"))?;
         }
         let log =
             File::options().create(true).append(true).open(&log_path).map_err(file(&log_path, "open"))?;
-        let line: Vec<&OsString> = launcher.iter().chain(&self.options.program).collect();
-        let (program, first) = line
+        let command_line: Vec<&OsString> = launcher.iter().chain(&self.options.program).collect();
+        let (program, leading_args) = command_line
             .split_first()
-            .ok_or_else(|| file(Path::new("codeco"), "start")(io::Error::other("no program is named")))?;
+            .ok_or_else(|| file(Path::new("codeco"), "start")(io::Error::other("no program was given")))?;
         let mut command = Command::new(program);
         command
-            .args(first)
+            .args(leading_args)
             .args(arguments)
             .env("CODECO_EXIT_WITH_STDIN", "true")
             .env_remove("CODECO_JOIN")
@@ -445,8 +450,8 @@ impl LocalFleet {
             command.env("CODECO_JOIN", token);
         }
         let mut child = command.spawn().map_err(file(Path::new(program), "start"))?;
-        let alive = child.stdin.take();
-        Ok(Process { child, _alive: alive })
+        let stdin_pipe = child.stdin.take();
+        Ok(Process { child, _alive: stdin_pipe })
     }
 
     /// The agents.
@@ -455,7 +460,8 @@ impl LocalFleet {
         &self.agents
     }
 
-    /// Returns the agents' API URLs, starting with one agent from each cluster.
+    /// Returns the agents' API URLs: the first node of every cluster, then the second of every cluster, and
+    /// so on.
     #[must_use]
     pub fn apis(&self) -> Vec<String> {
         let mut agents: Vec<&LocalAgent> = self.agents.iter().collect();
@@ -496,7 +502,7 @@ impl LocalFleet {
     /// Kills an agent (or the hub, for `None`) with SIGKILL, as in a crash, and waits for it to exit.
     pub fn kill(&mut self, agent: Option<usize>) {
         let process = match agent {
-            Some(at) => self.agents[at].process.take(),
+            Some(index) => self.agents[index].process.take(),
             None => self.hub.take(),
         };
         if let Some(mut process) = process {
@@ -512,34 +518,34 @@ impl LocalFleet {
         if let Some(status) = try_reap(&mut self.hub) {
             died.push(ExitedProcess { agent: None, name: "hub".into(), status });
         }
-        for (at, agent) in self.agents.iter_mut().enumerate() {
+        for (index, agent) in self.agents.iter_mut().enumerate() {
             if let Some(status) = try_reap(&mut agent.process) {
-                died.push(ExitedProcess { agent: Some(at), name: agent.full_name(), status });
+                died.push(ExitedProcess { agent: Some(index), name: agent.full_name(), status });
             }
         }
         died
     }
 
-    /// Stops the guards left by agents that died. Such a guard still runs the replicas that may run without
-    /// an agent.
+    /// Stops the guards of agents that died, and with them the `autonomous` replicas that they still run.
+    /// Adds the guards that fail to stop to `killed`.
     fn stop_guards(&self, killed: &mut Vec<String>) {
         if self.options.runtime != RuntimeKind::Process {
             return;
         }
         // Use a separate thread: the caller may be inside an async runtime, and runtimes cannot be nested.
-        let left = std::thread::scope(|scope| {
-            let ending = scope.spawn(|| {
+        let still_running = std::thread::scope(|scope| {
+            let stopper = scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
                 let folders = self.agents.iter().map(|agent| (agent, agent.state.join("guard")));
-                let left = folders.filter(|(_, folder)| {
-                    let ended = stop_guard(folder, STOP_DEADLINE);
-                    runtime.block_on(ended).is_err()
+                let failed = folders.filter(|(_, folder)| {
+                    let stopping = stop_guard(folder, STOP_DEADLINE);
+                    runtime.block_on(stopping).is_err()
                 });
-                Some(left.map(|(agent, _)| format!("guard of {}", agent.full_name())).collect::<Vec<_>>())
+                Some(failed.map(|(agent, _)| format!("guard of {}", agent.full_name())).collect::<Vec<_>>())
             });
-            ending.join().ok().flatten()
+            stopper.join().ok().flatten()
         });
-        killed.extend(left.unwrap_or_else(|| vec!["guards".into()]));
+        killed.extend(still_running.unwrap_or_else(|| vec!["guards".into()]));
     }
 
     /// Stops the agents and then the hub gracefully, and kills any process that does not exit in time.
@@ -572,8 +578,9 @@ fn is_cloud(cluster: &str, clusters: u32) -> bool {
     clusters >= 3 && cluster == format!("edge-{clusters}")
 }
 
-fn power_of(at: usize, cloud: bool) -> String {
-    if cloud { "100,400".into() } else { format!("{},{}", 30 + 10 * (at % 3), 120 + 40 * (at % 3)) }
+/// Returns the idle and peak power in watts, for `--power-watts`. Edge nodes cycle through three sizes.
+fn power_of(index: usize, cloud: bool) -> String {
+    if cloud { "100,400".into() } else { format!("{},{}", 30 + 10 * (index % 3), 120 + 40 * (index % 3)) }
 }
 
 fn cluster_labels(cluster: &str, cloud: bool) -> [String; 3] {
@@ -601,6 +608,7 @@ fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
+/// Returns a `map_err` adapter that turns an I/O error into "`path`: cannot `action`: …".
 pub(crate) fn file<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(io::Error) -> LocalError + 'a {
     move |source| LocalError::File { path: path.to_owned(), action, source }
 }

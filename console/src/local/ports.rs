@@ -32,6 +32,7 @@ pub(super) struct AgentPorts {
 /// Start of the port range. It lies below the ephemeral range (32768 and up on Linux), where an outgoing
 /// connection could take a port between its selection and its use.
 const FIRST: u32 = 20_000;
+/// Number of ports in the range.
 const COUNT: u32 = 12_000;
 /// Distance between the starting points of processes with consecutive ids: enough ports for two small fleets.
 const STRIDE: u32 = 40;
@@ -49,8 +50,8 @@ fn next_free_port(is_free: fn(u16) -> bool) -> Result<u16, LocalError> {
     let configured = std::env::var(PORTS_FROM).ok().and_then(|text| text.parse::<u32>().ok());
     let begin = configured.unwrap_or_else(|| std::process::id().wrapping_mul(STRIDE)) % COUNT;
     for _ in 0..COUNT {
-        let at = begin.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        match u16::try_from(FIRST + at) {
+        let offset = begin.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % COUNT;
+        match u16::try_from(FIRST + offset) {
             Ok(port) if is_free(port) => return Ok(port),
             _ => {}
         }

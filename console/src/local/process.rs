@@ -19,13 +19,15 @@ pub(crate) struct Process {
     pub(crate) _alive: Option<ChildStdin>,
 }
 
+/// Returns the exit status and clears `process` if the process has exited.
 pub(super) fn try_reap(process: &mut Option<Process>) -> Option<ExitStatus> {
     let status = process.as_mut()?.child.try_wait().ok()??;
     *process = None;
     Some(status)
 }
 
-/// Sends SIGTERM to all processes at once, then waits for each.
+/// Sends SIGTERM to all processes at once, then waits for each. One that does not exit in time is killed, and
+/// its name is added to `killed`.
 pub(crate) fn stop_all(processes: &mut Vec<(String, Process)>, killed: &mut Vec<String>) {
     for (_, process) in processes.iter() {
         if let Some(pid) = i32::try_from(process.child.id()).ok().and_then(Pid::from_raw) {
@@ -56,10 +58,11 @@ pub fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit status {code}"),
         (None, Some(signal)) => format!("signal {signal}"),
-        (None, None) => "an unknown end".into(),
+        (None, None) => "an unknown status".into(),
     }
 }
 
+/// Polls `/readyz` until it succeeds, the process exits or the deadline passes.
 pub(super) fn wait_ready(
     name: &str,
     http: SocketAddr,
@@ -85,6 +88,7 @@ pub(super) fn wait_ready(
     }
 }
 
+/// Returns the last eight lines of a log.
 fn tail(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().rev().take(8).collect();

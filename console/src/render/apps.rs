@@ -30,7 +30,8 @@ impl Row for AppView {
             AppPhase::Pending | AppPhase::Placing | AppPhase::Deleting => Tone::Busy,
             AppPhase::Degraded => Tone::Bad,
         };
-        let is_done =
+        // An application whose replicas have all finished is shown as `Finished`. One scaled to zero is not.
+        let is_finished =
             self.phase == AppPhase::Running && self.replicas_finished >= self.replicas_wanted.max(1);
         let generation = if self.generation == self.observed_generation {
             self.generation.to_string()
@@ -40,7 +41,7 @@ impl Row for AppView {
         vec![
             Cell::new(&self.namespace),
             Cell::new(&self.name),
-            Cell::toned(if is_done { "Finished".to_owned() } else { format!("{:?}", self.phase) }, tone),
+            Cell::toned(if is_finished { "Finished".to_owned() } else { format!("{:?}", self.phase) }, tone),
             Cell::new(format!("{}/{}", self.replicas_ready + self.replicas_finished, self.replicas_wanted)),
             Cell::new(clusters.join(",")),
             Cell::new(self.profile),

@@ -28,18 +28,20 @@ impl Row for CertView {
             CertState::Due => Tone::Busy,
             CertState::Expired | CertState::Revoked | CertState::Unknown => Tone::Bad,
         };
-        let clock = if self.clock_unknown { ",ClockUnknown" } else { "" };
+        let clock_flag = if self.clock_unknown { ",ClockUnknown" } else { "" };
         let renewed =
             self.renewed.map(|at| format!("{}x, {} ago", self.renewals, age(now.0.saturating_sub(at.0))));
-        let issues = self.issues_until.map(|until| format!("{} more", age(until.0.saturating_sub(now.0))));
+        // The time for which the member may still issue certificates to others.
+        let issuing_time_left =
+            self.issues_until.map(|until| format!("{} more", age(until.0.saturating_sub(now.0))));
         vec![
             Cell::new(&self.member),
             Cell::maybe(self.serial.as_ref()),
             Cell::new(&self.issuer),
             Cell::new(self.not_after.0.checked_sub(now.0).map_or("-".to_owned(), age)),
-            Cell::toned(format!("{:?}{clock}", self.state), tone),
+            Cell::toned(format!("{:?}{clock_flag}", self.state), tone),
             Cell::maybe(renewed.as_ref()),
-            Cell::maybe(issues.as_ref()),
+            Cell::maybe(issuing_time_left.as_ref()),
             Cell::new(rfc3339(self.not_after)),
             Cell::maybe(self.authority.as_ref()),
             Cell::new(self.trust),

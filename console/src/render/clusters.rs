@@ -18,9 +18,9 @@ pub(crate) fn voters(electorate: &ElectorateView) -> String {
 
 /// Formats a cluster's status and its true conditions, as in `Degraded,Braked`.
 pub(crate) fn status(cluster: &ClusterView) -> String {
-    let holding = cluster.conditions.iter().filter(|condition| condition.status == ConditionStatus::True);
-    let words = std::iter::once(format!("{:?}", cluster.status)).chain(holding.map(|c| c.kind.clone()));
-    words.collect::<Vec<_>>().join(",")
+    let active = cluster.conditions.iter().filter(|condition| condition.status == ConditionStatus::True);
+    let labels = std::iter::once(format!("{:?}", cluster.status)).chain(active.map(|c| c.kind.clone()));
+    labels.collect::<Vec<_>>().join(",")
 }
 
 impl Row for ClusterView {

@@ -11,18 +11,19 @@ const VALUE_MAX: usize = 200;
 /// Renders one line per difference.
 pub(crate) fn lines(differences: &[Difference]) -> String {
     let line = |Difference { field, from, to }: &Difference| {
-        let line = match (from.as_ref().map(short), to.as_ref().map(short)) {
+        let line = match (from.as_ref().map(truncated), to.as_ref().map(truncated)) {
             (Some(from), Some(to)) => format!("  ~ {field}: {from} -> {to}"),
             (Some(from), None) => format!("  - {field}: {from}"),
             (None, to) => format!("  + {field}: {}", to.unwrap_or_default()),
         };
         clean(&line) + "\n"
     };
-    let more = (differences.len() >= DIFFERENCES_MAX).then(|| "  and perhaps more\n".to_owned());
-    differences.iter().map(line).chain(more).collect()
+    // The list is capped at `DIFFERENCES_MAX`, so a full list may be incomplete.
+    let truncation_note = (differences.len() >= DIFFERENCES_MAX).then(|| "  and perhaps more\n".to_owned());
+    differences.iter().map(line).chain(truncation_note).collect()
 }
 
-fn short(value: &Value) -> String {
+fn truncated(value: &Value) -> String {
     let text = value.to_string();
-    text.char_indices().nth(VALUE_MAX).map_or_else(|| text.clone(), |(at, _)| format!("{}…", &text[..at]))
+    text.char_indices().nth(VALUE_MAX).map_or_else(|| text.clone(), |(end, _)| format!("{}…", &text[..end]))
 }

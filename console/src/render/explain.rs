@@ -22,7 +22,7 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
         let total = candidate(decision, &name).and_then(|candidate| candidate.total);
         Some(total.map_or(name.clone(), |total| format!("{name} (score {})", score(total))))
     };
-    let sums = match decision.check_sums() {
+    let sum_check = match decision.check_sums() {
         Ok(()) => "yes".to_owned(),
         Err(error) => format!("no: {error}"),
     };
@@ -36,7 +36,7 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
         .maybe("token", decision.token.as_ref())
         .with("policy", format!("{}, profile {}{model}", decision.policy, decision.profile))
         .with("decision", decision.id)
-        .with("parts add up", sums);
+        .with("parts add up", sum_check);
     text.push_str(&indented(&fields.render()));
     for intent in &decision.intents {
         let _ = writeln!(text, "  intent: {}", clean(intent));
@@ -54,11 +54,11 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
 
 /// Renders a note about a later decision that did not move the replica.
 pub(crate) fn later_decision_note(later: &DecisionView, now: WallTime) -> String {
-    let what = later.chosen.as_ref().map_or("no other place was found".to_owned(), |chosen| {
-        format!("{} was chosen, and the replica is not there", clean(chosen))
+    let outcome = later.chosen.as_ref().map_or("no other place was found".to_owned(), |chosen| {
+        format!("{} was chosen, but the replica is not there", clean(chosen))
     });
     let ago = since(later.at, now);
-    format!("\n  later, {ago} ago: {what}: {}; `--all` shows that decision, too\n", clean(&later.reason))
+    format!("\n  later, {ago} ago: {outcome}: {}; `--all` shows that decision, too\n", clean(&later.reason))
 }
 
 /// Explains in one sentence why the chosen candidate won.
@@ -67,18 +67,22 @@ pub(crate) fn why(decision: &DecisionView) -> String {
         let feasible = decision.candidates.iter().filter(|candidate| candidate.total.is_some()).count();
         return match (decision.candidates.len(), feasible) {
             (0, _) => "nobody was chosen: there was no candidate".to_owned(),
-            (all, 0) => format!("nobody was chosen: filters took out all {all} candidates"),
+            (count, 0) => format!("nobody was chosen: filters took out all {count} candidates"),
             _ => "nobody was chosen, though some candidates passed the filters".to_owned(),
         };
     };
     let Some(second) = runner_up(decision) else {
         return format!("{chosen} was the only candidate that passed the filters");
     };
-    let totals = |name: &str| candidate(decision, name).and_then(|found| Some((found, found.total?)));
-    let (Some((winner, won)), Some((loser, lost))) = (totals(chosen), totals(&second)) else {
+    let with_total = |name: &str| candidate(decision, name).and_then(|found| Some((found, found.total?)));
+    let (Some((winner, winner_total)), Some((loser, loser_total))) =
+        (with_total(chosen), with_total(&second))
+    else {
         return format!("{chosen} was chosen; its score or that of {second} is not recorded");
     };
-    let gap = lost - won;
+    let gap = loser_total - winner_total;
+    // The runner-up is cheaper, yet lost. Nodes are chosen for several replicas jointly, and a cluster can
+    // lose through its bid.
     if gap < 0.0 && decision.level == DecisionLevel::Node {
         return format!(
             "{chosen} was chosen together with other replicas; by itself {second} would cost {} less",
@@ -92,11 +96,14 @@ pub(crate) fn why(decision: &DecisionView) -> String {
         return format!("{second} scores lower by {}, but was not taken{bid}", number(-gap));
     }
     if gap == 0.0 {
-        return format!("{chosen} and {second} score the same, {}: the name decided", number(won));
+        return format!("{chosen} and {second} score the same, {}: the name decided", number(winner_total));
     }
     let largest = advantages(winner, loser).into_iter().next();
-    let because = largest.map_or_else(String::new, |lead| {
-        format!("; the largest difference is {}: {} against {}", lead.name, lead.ours, lead.theirs)
+    let because = largest.map_or_else(String::new, |advantage| {
+        format!(
+            "; the largest difference is {}: {} against {}",
+            advantage.name, advantage.winner_raw, advantage.loser_raw
+        )
     });
     format!("{chosen} costs {} less than {second}{because}", number(gap))
 }
@@ -112,34 +119,35 @@ fn raw_of(part: &ScorePart) -> String {
 /// A score part in which one candidate beats another.
 struct ScoreAdvantage {
     name: String,
-    ours: String,
-    theirs: String,
-    by: f64,
+    winner_raw: String,
+    loser_raw: String,
+    margin: f64,
 }
 
 /// Returns the score parts in which `winner` beats `loser`, largest difference first.
 fn advantages(winner: &Candidate, loser: &Candidate) -> Vec<ScoreAdvantage> {
-    let part = |of: &Candidate, name: &str| of.parts.iter().find(|part| part.name == name).cloned();
+    let find_part =
+        |candidate: &Candidate, name: &str| candidate.parts.iter().find(|part| part.name == name).cloned();
     let raw = |part: Option<&ScorePart>| part.map_or("nothing".to_owned(), raw_of);
     let mut names: Vec<&String> = winner.parts.iter().chain(&loser.parts).map(|part| &part.name).collect();
     names.sort();
     names.dedup();
-    let mut leads: Vec<ScoreAdvantage> = names
+    let mut advantages: Vec<ScoreAdvantage> = names
         .into_iter()
         .filter_map(|name| {
-            let (ours, theirs) = (part(winner, name), part(loser, name));
+            let (winner_part, loser_part) = (find_part(winner, name), find_part(loser, name));
             let cost = |part: &Option<ScorePart>| part.as_ref().map_or(0.0, |part| part.contribution);
-            let by = cost(&theirs) - cost(&ours);
-            (by > 0.0).then(|| ScoreAdvantage {
+            let margin = cost(&loser_part) - cost(&winner_part);
+            (margin > 0.0).then(|| ScoreAdvantage {
                 name: clean(name),
-                ours: raw(ours.as_ref()),
-                theirs: raw(theirs.as_ref()),
-                by,
+                winner_raw: raw(winner_part.as_ref()),
+                loser_raw: raw(loser_part.as_ref()),
+                margin,
             })
         })
         .collect();
-    leads.sort_by(|a, b| b.by.total_cmp(&a.by));
-    leads
+    advantages.sort_by(|a, b| b.margin.total_cmp(&a.margin));
+    advantages
 }
 
 /// Explains why `name` was not chosen in `decision`. Returns `None` if it was not considered.
@@ -147,35 +155,35 @@ pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
     if decision.chosen.as_deref() == Some(name) {
         return Some(format!("{name} was chosen: {}", why(decision)));
     }
-    let Some(found) = candidate(decision, name) else {
+    let Some(loser) = candidate(decision, name) else {
         let filter = decision.filters.iter().find(|filter| filter.candidates.iter().any(|c| c == name))?;
         return Some(format!("{name} was taken out by a filter: {}", clean(&filter.reason)));
     };
-    if let Some(filter) = &found.filtered_by {
+    if let Some(filter) = &loser.filtered_by {
         return Some(format!("{name} was taken out by a filter: {}", clean(filter)));
     }
-    let refused = found.bid.as_ref().filter(|bid| bid.answer != BidAnswer::Yes);
-    let refused = refused.map(|bid| format!("; its bid was {}", bid_label(bid))).unwrap_or_default();
+    let failed_bid = loser.bid.as_ref().filter(|bid| bid.answer != BidAnswer::Yes);
+    let bid_note = failed_bid.map(|bid| format!("; its bid was {}", bid_label(bid))).unwrap_or_default();
     let winner = decision.chosen.as_deref().and_then(|chosen| candidate(decision, chosen));
-    let Some((winner, (won, lost))) =
-        winner.and_then(|winner| Some((winner, winner.total.zip(found.total)?)))
+    let Some((winner, (winner_total, loser_total))) =
+        winner.and_then(|winner| Some((winner, winner.total.zip(loser.total)?)))
     else {
-        return Some(format!("{name} passed the filters; {}{refused}", why(decision)));
+        return Some(format!("{name} passed the filters; {}{bid_note}", why(decision)));
     };
     let mut text = format!(
-        "{name} lost to {}: score {} against {}, lower is better{refused}",
+        "{name} lost to {}: score {} against {}, lower is better{bid_note}",
         winner.name,
-        score(lost),
-        score(won)
+        score(loser_total),
+        score(winner_total)
     );
-    for lead in advantages(winner, found) {
+    for advantage in advantages(winner, loser) {
         let _ = write!(
             text,
             "\n  - {}: {} against {}, costs {} more",
-            lead.name,
-            lead.theirs,
-            lead.ours,
-            number(lead.by)
+            advantage.name,
+            advantage.loser_raw,
+            advantage.winner_raw,
+            number(advantage.margin)
         );
     }
     Some(text)
@@ -183,9 +191,9 @@ pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
 
 /// Returns the recorded runner-up, or else the best of the other candidates.
 fn runner_up(decision: &DecisionView) -> Option<String> {
-    let rest =
+    let others =
         decision.candidates.iter().filter(|candidate| Some(&candidate.name) != decision.chosen.as_ref());
-    let best = rest.filter_map(|candidate| Some((candidate.total?, &candidate.name)));
+    let best = others.filter_map(|candidate| Some((candidate.total?, &candidate.name)));
     let best = best.min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, name)| name.clone());
     decision.runner_up.clone().or(best)
 }
@@ -212,14 +220,15 @@ const SCORES: &[Column] = &[
     Column::new("NOTE"),
 ];
 
+/// Builds the score table: one row per score part and one for the total, best candidate first.
 fn scores(decision: &DecisionView) -> Table {
     let mut feasible: Vec<(&Candidate, f64)> =
         decision.candidates.iter().filter_map(|candidate| Some((candidate, candidate.total?))).collect();
     feasible.sort_by(|a, b| a.1.total_cmp(&b.1));
     let mut rows = Vec::new();
-    for (found, total) in feasible {
-        let mut name = found.name.as_str();
-        for part in &found.parts {
+    for (candidate, total) in feasible {
+        let mut name = candidate.name.as_str();
+        for part in &candidate.parts {
             rows.push(vec![
                 Cell::new(name),
                 Cell::new(&part.name),
@@ -229,10 +238,12 @@ fn scores(decision: &DecisionView) -> Table {
                 Cell::new(score(part.contribution)),
                 Cell::new(if part.note.is_empty() { " " } else { &part.note }),
             ]);
+            // Show the name only in a candidate's first row. A space keeps a cell blank, whereas an empty one
+            // shows `-`.
             name = " ";
         }
         let (note, tone) = match &decision.chosen {
-            Some(chosen) if *chosen == found.name => ("chosen", Tone::Good),
+            Some(chosen) if *chosen == candidate.name => ("chosen", Tone::Good),
             _ => (" ", Tone::Plain),
         };
         rows.push(vec![

@@ -1,4 +1,4 @@
-//! Table rows for models and their gates.
+//! Table rows for forecast models: their state, and their loss compared with the best baseline.
 
 use codeco_protocol::api::{ModelState, ModelView};
 use codeco_protocol::units::{Micros, WallTime};
@@ -28,27 +28,28 @@ impl Row for ModelView {
             ModelState::Shadow => Tone::Busy,
             ModelState::Off | ModelState::NoModel | ModelState::Learner => Tone::Plain,
         };
-        let named = match self.version {
+        let versioned_name = match self.version {
             0 => self.model.clone(),
             version => format!("{}/{version}", self.model),
         };
         let best = self.best_baseline().map(|best| format!("{} {}", best.name, score(best.loss)));
-        let trained = self.windows.zip(self.nodes).map(|(windows, nodes)| {
+        let training_data = self.windows.zip(self.nodes).map(|(windows, nodes)| {
             let step =
                 self.step_ms.map(|ms| format!(", {}", Micros::from_millis(ms.into()))).unwrap_or_default();
             format!("{windows} windows of {nodes} nodes{step}")
         });
         vec![
             Cell::new(&self.place),
-            Cell::new(named),
+            Cell::new(versioned_name),
             Cell::toned(format!("{:?}", self.state), tone),
+            // A time of 0 stands for no value.
             Cell::maybe((self.since.0 > 0).then(|| since(self.since, now)).as_ref()),
             Cell::maybe(self.loss().map(score).as_ref()),
             Cell::maybe(best.as_ref()),
             Cell::maybe(self.rounds.as_ref()),
             Cell::new(&self.reason),
             Cell::maybe(self.coverage.map(|share| format!("{:.1} %", share * 100.0)).as_ref()),
-            Cell::maybe(trained.as_ref()),
+            Cell::maybe(training_data.as_ref()),
             Cell::maybe(self.trial.as_ref()),
         ]
     }

@@ -9,11 +9,11 @@ use super::{Cell, Column, Row, Tone};
 /// Formats the node's status followed by its notable conditions, like kubectl's `Ready,SchedulingDisabled`.
 fn status(node: &NodeView) -> String {
     let flags = ["Cordoned", "Draining", "Full", "CertificateExpired", "CertificateRevoked", "ClockUnknown"];
-    let raised =
+    let is_set =
         |flag: &&str| node.conditions.iter().any(|c| c.kind == **flag && c.status == ConditionStatus::True);
-    let mut words = vec![format!("{:?}", node.status)];
-    words.extend(flags.iter().filter(|flag| raised(flag)).map(|flag| (*flag).to_owned()));
-    words.join(",")
+    let mut labels = vec![format!("{:?}", node.status)];
+    labels.extend(flags.iter().filter(|flag| is_set(flag)).map(|flag| (*flag).to_owned()));
+    labels.join(",")
 }
 
 impl Row for NodeView {

@@ -40,6 +40,7 @@ pub(crate) fn millis(us: u64) -> String {
 /// Formats a fraction as a percentage: `0%`, `0.4%`, `12%`.
 pub(crate) fn percent(share: f64) -> String {
     let percent = share * 100.0;
+    // From 9.95 on, one decimal would round to `10.0%`.
     if percent > 0.0 && percent < 9.95 { format!("{percent:.1}%") } else { format!("{percent:.0}%") }
 }
 
@@ -73,10 +74,11 @@ pub(crate) fn seconds(text: &str) -> Result<u64, String> {
         "m" => 60,
         "h" => 3_600,
         "d" => 86_400,
+        // An unknown unit yields 0, which is rejected below.
         _ => 0,
     };
     let value = digits.parse::<u64>().ok().and_then(|n| n.checked_mul(factor)).filter(|&n| n > 0);
-    value.ok_or_else(|| format!("{text:?} is no span of time: expected such as 90s, 30m, 1h or 2d"))
+    value.ok_or_else(|| format!("{text:?} is no span of time: expected a value such as 90s, 30m, 1h or 2d"))
 }
 
 #[cfg(test)]
@@ -84,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn age_is_told_in_the_unit_a_person_would_choose() {
+    fn age_uses_a_readable_unit() {
         let all: Vec<String> =
             [0, 12, 119, 120, 7_199, 7_200, 172_800].into_iter().map(format_seconds).collect();
         assert_eq!(all, ["0s", "12s", "119s", "2m", "119m", "2h", "2d"]);
@@ -94,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn round_trip_and_share_are_told_as_precisely_as_is_of_use() {
+    fn larger_round_trips_and_percentages_get_fewer_decimals() {
         let all: Vec<String> = [0, 354, 12_432, 2_000_000].into_iter().map(millis).collect();
         assert_eq!(all, ["0.00 ms", "0.35 ms", "12.4 ms", "2000 ms"]);
         let all: Vec<String> = [0.0, 0.0042, 0.12, 1.0].into_iter().map(percent).collect();
@@ -102,19 +104,19 @@ mod tests {
     }
 
     #[test]
-    fn number_is_short_and_never_lost() {
+    fn number_is_short_but_never_rounds_to_zero() {
         let all: Vec<String> =
             [0.0, 0.5, 12.34, 1234.5, -0.25, 0.0001, f64::NAN].into_iter().map(number).collect();
         assert_eq!(all, ["0", "0.5", "12.3", "1234", "-0.25", "1.0e-4", "NaN"]);
     }
 
     #[test]
-    fn span_of_time_is_read_in_its_units_and_refused_otherwise() {
+    fn duration_must_be_positive_with_a_known_unit() {
         assert_eq!(seconds("90"), Ok(90));
         assert_eq!(seconds("1h"), Ok(3_600));
         assert_eq!(seconds("2d"), Ok(172_800));
-        for wrong in ["", "h", "0s", "1w", "-1h", "99999999999999999999d", "1.5h"] {
-            assert!(seconds(wrong).is_err(), "{wrong}");
+        for invalid in ["", "h", "0s", "1w", "-1h", "99999999999999999999d", "1.5h"] {
+            assert!(seconds(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -18,14 +18,17 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
     if replicas.is_empty() {
         return String::new();
     }
-    let last: BTreeMap<_, _> = decisions.iter().map(|d| ((&d.service, d.index), d)).collect();
+    // Later entries overwrite earlier ones, so a replica's node decision wins over its cluster decision.
+    let decision_by_replica: BTreeMap<_, _> = decisions.iter().map(|d| ((&d.service, d.index), d)).collect();
     let row = |replica: &ReplicaView| {
         let place = replica
             .cluster
             .iter()
             .map(ToString::to_string)
             .chain(replica.node.iter().map(ToString::to_string));
-        let reason = match last.get(&(&replica.service, replica.index)) {
+        let reason = match decision_by_replica.get(&(&replica.service, replica.index)) {
+            // No place was found. A replica that has a cluster shows both its message and the decision's
+            // reason; any other shows the first of them that is not empty.
             Some(decision)
                 if decision.chosen.is_none() && !replica.ready && replica.phase != ReplicaPhase::Finished =>
             {

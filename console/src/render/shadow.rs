@@ -12,6 +12,7 @@ pub(crate) fn shadow(report: &ShadowReport) -> String {
         same_node,
         other_node,
         refused_by_us,
+        // In these names, "us" is CODECO and "them" is the other scheduler.
         refused_by_them,
         refused_by_both,
         other_reasons,
@@ -21,13 +22,14 @@ pub(crate) fn shadow(report: &ShadowReport) -> String {
     let waiting = refused_by_them + refused_by_both;
     let mut text = format!(
         "{placed} pods placed by others: {same_node} where we had put them, {other_node} on another node that fits, \
-         {refused_by_us} where we see an obstacle\n\
+         {refused_by_us} on a node that we rule out\n\
          {waiting} pods without a node: we had one for {refused_by_them}, and other reasons for {other_reasons}\n\
          {} of {} nodes in use; {} if our decisions had been followed, closely packed\n",
         report.nodes_in_use, report.nodes, report.nodes_in_use_by_ours,
     );
-    for dissent in &report.dissents {
-        let (pod, theirs, ours) = (clean(&dissent.pod), clean(&dissent.theirs), clean(&dissent.ours));
+    for disagreement in &report.dissents {
+        let (pod, theirs, ours) =
+            (clean(&disagreement.pod), clean(&disagreement.theirs), clean(&disagreement.ours));
         // Writing into a String cannot fail.
         let _ = writeln!(text, "{pod}\n  theirs: {theirs}\n  ours:   {ours}");
     }

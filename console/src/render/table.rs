@@ -17,22 +17,22 @@ enum ColumnVisibility {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Column {
     title: &'static str,
-    show: ColumnVisibility,
+    visibility: ColumnVisibility,
     /// True if the value changes with time alone. `--watch` ignores changes in such columns.
     volatile: bool,
 }
 
 impl Column {
     pub(crate) const fn new(title: &'static str) -> Self {
-        Self { title, show: ColumnVisibility::Always, volatile: false }
+        Self { title, visibility: ColumnVisibility::Always, volatile: false }
     }
 
     pub(crate) const fn wide(title: &'static str) -> Self {
-        Self { title, show: ColumnVisibility::Wide, volatile: false }
+        Self { title, visibility: ColumnVisibility::Wide, volatile: false }
     }
 
     pub(crate) const fn namespace() -> Self {
-        Self { title: "NAMESPACE", show: ColumnVisibility::AllNamespaces, volatile: false }
+        Self { title: "NAMESPACE", visibility: ColumnVisibility::AllNamespaces, volatile: false }
     }
 
     pub(crate) const fn title(&self) -> &'static str {
@@ -95,13 +95,13 @@ pub(crate) struct Table {
 
 impl Table {
     /// Returns the lines of the table, header first. A table without rows has no lines.
-    pub(crate) fn lines(&self, width: TableOptions) -> Vec<String> {
+    pub(crate) fn lines(&self, options: TableOptions) -> Vec<String> {
         if self.rows.is_empty() {
             return Vec::new();
         }
-        let shown: Vec<usize> =
-            (0..self.columns.len()).filter(|&c| is_shown(self.columns[c].show, width)).collect();
-        let widths: Vec<usize> = shown
+        let shown_columns: Vec<usize> =
+            (0..self.columns.len()).filter(|&c| is_shown(self.columns[c].visibility, options)).collect();
+        let widths: Vec<usize> = shown_columns
             .iter()
             .map(|&c| {
                 let cells =
@@ -109,38 +109,40 @@ impl Table {
                 cells.chain([self.columns[c].title.len()]).max().unwrap_or(0)
             })
             .collect();
-        let header = shown.iter().map(|&c| (self.columns[c].title, Tone::Plain));
+        let header = shown_columns.iter().map(|&c| (self.columns[c].title, Tone::Plain));
         let mut lines = vec![line(header, &widths, false)];
         for row in &self.rows {
-            let cells = shown.iter().filter_map(|&c| row.get(c)).map(|cell| (cell.text.as_str(), cell.tone));
-            lines.push(line(cells, &widths, width.paint));
+            let cells =
+                shown_columns.iter().filter_map(|&c| row.get(c)).map(|cell| (cell.text.as_str(), cell.tone));
+            lines.push(line(cells, &widths, options.paint));
         }
         lines
     }
 
     /// Renders the whole table.
-    pub(crate) fn render(&self, width: TableOptions) -> String {
-        self.lines(width).iter().map(|line| format!("{line}\n")).collect()
+    pub(crate) fn render(&self, options: TableOptions) -> String {
+        self.lines(options).iter().map(|line| format!("{line}\n")).collect()
     }
 
     /// Returns each row's non-volatile cells as one string, for detecting changes.
     pub(crate) fn row_fingerprints(&self) -> Vec<String> {
-        let of_row = |row: &Vec<Cell>| {
-            let lasting = row.iter().zip(self.columns).filter(|(_, column)| !column.volatile);
-            lasting.map(|(cell, _)| cell.text.as_str()).collect::<Vec<_>>().join("\t")
+        let fingerprint = |row: &Vec<Cell>| {
+            let stable = row.iter().zip(self.columns).filter(|(_, column)| !column.volatile);
+            stable.map(|(cell, _)| cell.text.as_str()).collect::<Vec<_>>().join("\t")
         };
-        self.rows.iter().map(of_row).collect()
+        self.rows.iter().map(fingerprint).collect()
     }
 }
 
-fn is_shown(show: ColumnVisibility, width: TableOptions) -> bool {
-    match show {
+fn is_shown(visibility: ColumnVisibility, options: TableOptions) -> bool {
+    match visibility {
         ColumnVisibility::Always => true,
-        ColumnVisibility::Wide => width.wide,
-        ColumnVisibility::AllNamespaces => width.all_namespaces,
+        ColumnVisibility::Wide => options.wide,
+        ColumnVisibility::AllNamespaces => options.all_namespaces,
     }
 }
 
+/// Joins cells into one line, padded to the column widths and three spaces apart.
 fn line<'a>(cells: impl Iterator<Item = (&'a str, Tone)>, widths: &[usize], painted: bool) -> String {
     let mut line = String::new();
     for ((text, tone), width) in cells.zip(widths) {
@@ -153,6 +155,7 @@ fn line<'a>(cells: impl Iterator<Item = (&'a str, Tone)>, widths: &[usize], pain
 
 /// Colours `text` according to `tone`.
 fn paint(text: &str, tone: Tone, painted: bool) -> String {
+    // ANSI colour codes: green, yellow and red.
     let colour = match tone {
         Tone::Good if painted => 32,
         Tone::Busy if painted => 33,
@@ -178,14 +181,14 @@ mod tests {
     fn table_is_aligned_and_shows_only_the_columns_asked_for() {
         let text = table("3s").render(TableOptions::default());
         assert_eq!(text, "NAME     AGE\norigin   3s\nä [31m   3s\n");
-        let width = TableOptions { wide: true, all_namespaces: true, paint: true };
-        assert_eq!(table("3s").lines(width)[0], "NAMESPACE   NAME     AGE   MORE");
-        assert_eq!(table("3s").lines(width)[1], "default     origin   3s    -");
-        assert_eq!(Table { columns: COLUMNS, rows: Vec::new() }.render(width), "");
+        let options = TableOptions { wide: true, all_namespaces: true, paint: true };
+        assert_eq!(table("3s").lines(options)[0], "NAMESPACE   NAME     AGE   MORE");
+        assert_eq!(table("3s").lines(options)[1], "default     origin   3s    -");
+        assert_eq!(Table { columns: COLUMNS, rows: Vec::new() }.render(options), "");
     }
 
     #[test]
-    fn table_that_only_grew_older_has_no_news() {
+    fn fingerprints_ignore_volatile_columns() {
         assert_eq!(table("3s").row_fingerprints(), table("4s").row_fingerprints());
     }
 

@@ -8,17 +8,18 @@ use super::fixture::{CommandOutput, Fixture};
 use super::fleet;
 use crate::failure::ExitClass;
 
-fn ok(fixture: &Fixture, arguments: &[&str]) -> CommandOutput {
-    let ran = fixture.run(arguments);
-    assert_eq!(ran.class, ExitClass::Done, "{arguments:?}: {}", ran.stderr);
-    ran
+/// Runs a command and asserts that it succeeds.
+fn run_ok(fixture: &Fixture, arguments: &[&str]) -> CommandOutput {
+    let output = fixture.run(arguments);
+    assert_eq!(output.class, ExitClass::Done, "{arguments:?}: {}", output.stderr);
+    output
 }
 
 const APP: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: NAME}\n\
     spec: {codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}\n";
 
 #[test]
-fn apply_takes_files_folders_and_standard_input_in_order_and_delete_takes_them_back() {
+fn apply_and_delete_process_manifests_in_order() {
     let fixture = Fixture::new();
     let folder = fixture.folder.path().join("manifests");
     std::fs::create_dir(&folder).unwrap();
@@ -27,33 +28,35 @@ fn apply_takes_files_folders_and_standard_input_in_order_and_delete_takes_them_b
     }
     std::fs::write(folder.join("notes.txt"), "not a manifest").unwrap();
     let folder = folder.to_str().unwrap();
-    let ran = fixture.run_with(&["apply", "-f", folder, "-f", "-"], APP.replace("NAME", "c"));
-    assert_eq!(ran.class, ExitClass::Done, "{}", ran.stderr);
-    let lines: Vec<&str> = ran.stdout.lines().collect();
+    let output = fixture.run_with(&["apply", "-f", folder, "-f", "-"], APP.replace("NAME", "c"));
+    assert_eq!(output.class, ExitClass::Done, "{}", output.stderr);
+    let lines: Vec<&str> = output.stdout.lines().collect();
     assert_eq!(lines[0], "app/a created (generation 1, on 3 members)");
     assert_eq!(lines.len(), 3);
-    ok(&fixture, &["delete", "-f", folder]);
-    ok(&fixture, &["delete", "app", "c", "-n", "shop"]);
+    run_ok(&fixture, &["delete", "-f", folder]);
+    run_ok(&fixture, &["delete", "app", "c", "-n", "shop"]);
     let calls = ["apply default/a", "apply default/b", "apply default/c"];
     assert_eq!(fixture.fleet.calls()[..3], calls);
     assert_eq!(fixture.fleet.calls()[3..], ["delete default/a", "delete default/b", "delete shop/c"]);
 }
 
 #[test]
-fn apply_takes_hundreds_of_applications_from_windows_and_refuses_two_versions_of_one() {
+fn apply_reads_windows_files_and_refuses_conflicting_duplicates() {
     let fixture = Fixture::new();
     let folder = fixture.folder.path().join("manifests");
     std::fs::create_dir(&folder).unwrap();
     let all: Vec<String> = (0..100).map(|number| APP.replace("NAME", &format!("a{number}"))).collect();
+    // A file as Windows tools write it: UTF-16 with a byte order mark and CRLF line endings.
     let text = format!("\u{feff}{}", all.join("---\n").replace('\n', "\r\n"));
     std::fs::write(
         folder.join("ALL.YAML"),
         text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>(),
     )
     .unwrap();
+    // An identical duplicate is accepted; a different one is not.
     std::fs::write(folder.join("same.yaml"), &all[0]).unwrap();
     let arguments = ["apply", "-f", folder.to_str().unwrap()];
-    assert_eq!(ok(&fixture, &arguments).stdout.lines().count(), 100);
+    assert_eq!(run_ok(&fixture, &arguments).stdout.lines().count(), 100);
 
     std::fs::write(folder.join("same.yaml"), all[0].replace("image: i", "image: j")).unwrap();
     let refused = fixture.run(&arguments).stderr;
@@ -65,47 +68,47 @@ fn apply_takes_hundreds_of_applications_from_windows_and_refuses_two_versions_of
 }
 
 #[test]
-fn context_takes_a_token_from_windows_and_none_that_is_empty() {
+fn context_add_strips_bom_and_crlf_and_refuses_an_empty_token() {
     let fixture = Fixture::new();
     assert!(
         fixture.run_with(&["context", "add", "empty"], "\u{feff}\r\n").stderr.contains("there is no token")
     );
     let token = format!("\u{feff}{}\r\n", fixture.token_of(codeco_hub::api::ApiRole::Viewer));
     assert_eq!(fixture.run_with(&["context", "add", "windows"], token).class, ExitClass::Done);
-    ok(&fixture, &["get", "nodes"]);
+    run_ok(&fixture, &["get", "nodes"]);
 }
 
 #[test]
-fn examples_of_this_repository_are_applied_as_they_are() {
+fn example_manifests_apply_unchanged() {
     let fixture = Fixture::new();
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/examples/media-streaming");
     for file in [format!("{folder}.yaml"), format!("{folder}-process.yaml")] {
-        assert!(ok(&fixture, &["apply", "-f", &file]).stdout.contains("app/media-streaming created"));
+        assert!(run_ok(&fixture, &["apply", "-f", &file]).stdout.contains("app/media-streaming created"));
     }
 }
 
 #[test]
 fn get_prints_tables_for_people_and_json_and_yaml_for_programs() {
     let fixture = Fixture::new();
-    let table = ok(&fixture, &["get", "apps"]);
+    let table = run_ok(&fixture, &["get", "apps"]);
     assert!(table.stdout.starts_with("NAME    STATUS    READY"), "{}", table.stdout);
     assert_eq!(table.stderr, "warning: edge-2-a did not answer in time\n");
-    let all = ok(&fixture, &["get", "apps", "-A", "-o", "wide"]);
+    let all = run_ok(&fixture, &["get", "apps", "-A", "-o", "wide"]);
     assert!(all.stdout.starts_with("NAMESPACE   NAME") && all.stdout.contains("UID"), "{}", all.stdout);
-    let json = ok(&fixture, &["get", "no", "-o", "json"]).stdout;
+    let json = run_ok(&fixture, &["get", "no", "-o", "json"]).stdout;
     let list: List<NodeView> = serde_json::from_str(&json).unwrap();
     assert_eq!((list.kind.as_str(), list.items), ("NodeList", fleet::nodes()));
-    let one = ok(&fixture, &["get", "node", "edge-1-b", "-o", "yaml"]).stdout;
+    let one = run_ok(&fixture, &["get", "node", "edge-1-b", "-o", "yaml"]).stdout;
     assert_eq!(serde_yaml_ng::from_str::<NodeView>(&one).unwrap(), fleet::nodes()[1]);
     for kind in ["replicas", "clusters", "events", "decisions", "actors", "rs/media/origin-0"] {
-        assert!(ok(&fixture, &["get", kind]).stdout.lines().count() >= 2, "{kind}");
+        assert!(run_ok(&fixture, &["get", kind]).stdout.lines().count() >= 2, "{kind}");
     }
 }
 
 /// A writer that fails with a broken pipe after a number of flushes.
 struct ClosingPipe {
     text: Vec<u8>,
-    rounds: u32,
+    flushes_left: u32,
 }
 
 impl Write for ClosingPipe {
@@ -114,90 +117,91 @@ impl Write for ClosingPipe {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.rounds = self.rounds.checked_sub(1).ok_or(io::ErrorKind::BrokenPipe)?;
+        self.flushes_left = self.flushes_left.checked_sub(1).ok_or(io::ErrorKind::BrokenPipe)?;
         Ok(())
     }
 }
 
 #[test]
-fn get_with_watch_prints_a_row_again_only_when_it_changes_and_ends_quietly_with_its_reader() {
+fn watch_prints_unchanged_rows_once_and_ends_quietly_on_a_closed_pipe() {
     let fixture = Fixture::new();
-    let mut output = ClosingPipe { text: Vec::new(), rounds: 2 };
+    let mut output = ClosingPipe { text: Vec::new(), flushes_left: 2 };
     let (class, stderr) = fixture.run_into(&["get", "nodes", "--watch"], "", &mut output);
     assert_eq!((class, stderr.as_str()), (ExitClass::Done, ""));
     let text = String::from_utf8(output.text).unwrap();
-    assert_eq!(text.lines().count(), 3, "three looks, each row once:\n{text}");
+    assert_eq!(text.lines().count(), 3, "three polls, each row printed once:\n{text}");
 }
 
 #[test]
-fn describe_shows_what_belongs_to_an_object() {
+fn describe_shows_details_and_related_objects() {
     let fixture = Fixture::new();
-    let app = ok(&fixture, &["describe", "app/media"]).stdout;
+    let app = run_ok(&fixture, &["describe", "app/media"]).stdout;
     for part in
         ["Durable on:   3 members", "origin: 1/1 ready", "25 Mbit/s", "media/origin-0", "origin-0 runs on"]
     {
         assert!(app.contains(part), "{part} in\n{app}");
     }
-    let replica = ok(&fixture, &["describe", "replica/media/cache-1"]).stdout;
+    let replica = run_ok(&fixture, &["describe", "replica/media/cache-1"]).stdout;
     assert!(replica.contains("Running (stale: this tells the past)"), "{replica}");
-    assert!(ok(&fixture, &["describe", "node", "edge-1-a"]).stdout.contains("zone=a"));
-    assert!(ok(&fixture, &["describe", "cluster/edge-1"]).stdout.contains("edge-1-b"));
+    assert!(run_ok(&fixture, &["describe", "node", "edge-1-a"]).stdout.contains("zone=a"));
+    assert!(run_ok(&fixture, &["describe", "cluster/edge-1"]).stdout.contains("edge-1-b"));
 }
 
 #[test]
-fn explain_shows_the_newest_decisions_cluster_first_and_all_when_asked() {
+fn explain_shows_the_newest_decisions_by_default_cluster_before_node() {
     let fixture = Fixture::new();
-    let short = ok(&fixture, &["explain", "app/media"]).stdout;
+    let short = run_ok(&fixture, &["explain", "app/media"]).stdout;
     assert!(
         short.starts_with("app/media: ") && short.contains("edge-1-b") && !short.contains("CONTRIBUTION"),
         "{short}"
     );
-    let text = ok(&fixture, &["explain", "app/media", "-o", "wide"]).stdout;
-    let (cluster, node) = (text.find("which cluster").unwrap(), text.find("which node").unwrap());
-    assert!(cluster < node && !text.contains("an older one"), "{text}");
+    let text = run_ok(&fixture, &["explain", "app/media", "-o", "wide"]).stdout;
+    let (cluster_offset, node_offset) =
+        (text.find("which cluster").unwrap(), text.find("which node").unwrap());
+    assert!(cluster_offset < node_offset && !text.contains("an older one"), "{text}");
     assert_eq!(text.matches("parts add up:   yes").count(), 2, "{text}");
-    assert!(ok(&fixture, &["explain", "app", "media", "--all"]).stdout.contains("an older one"));
-    let ran = fixture.run(&["explain", "app/media", "--service", "none"]);
-    assert_eq!(ran.class, ExitClass::NotFound, "{}", ran.stdout);
+    assert!(run_ok(&fixture, &["explain", "app", "media", "--all"]).stdout.contains("an older one"));
+    let output = fixture.run(&["explain", "app/media", "--service", "none"]);
+    assert_eq!(output.class, ExitClass::NotFound, "{}", output.stdout);
 }
 
 #[test]
-fn explain_why_not_names_the_filter_or_the_parts_that_lost() {
+fn explain_why_not_gives_the_reason_a_candidate_lost() {
     let fixture = Fixture::new();
-    let node = ok(&fixture, &["explain", "--why-not", "node/edge-1-a", "app/media"]).stdout;
+    let node = run_ok(&fixture, &["explain", "--why-not", "node/edge-1-a", "app/media"]).stdout;
     assert!(
         node.contains("edge-1/edge-1-a lost to edge-1/edge-1-b") && node.contains("- load: 0.5 share"),
         "{node}"
     );
-    let cluster = ok(&fixture, &["explain", "app/media", "--why-not", "cluster/edge-2"]).stdout;
+    let cluster = run_ok(&fixture, &["explain", "app/media", "--why-not", "cluster/edge-2"]).stdout;
     assert!(cluster.contains("its bid was silent"), "{cluster}");
-    let chosen = ok(&fixture, &["explain", "app/media", "--why-not", "node/edge-1-b"]).stdout;
+    let chosen = run_ok(&fixture, &["explain", "app/media", "--why-not", "node/edge-1-b"]).stdout;
     assert!(chosen.contains("edge-1-b was chosen"), "{chosen}");
 }
 
 #[test]
-fn logs_token_fault_and_version_ask_the_hub_for_just_that() {
+fn simple_commands_pass_their_arguments_to_the_hub() {
     let fixture = Fixture::new();
-    let logs = ok(&fixture, &["logs", "app/media", "origin-0", "-c", "main", "--tail", "9"]);
+    let logs = run_ok(&fixture, &["logs", "app/media", "origin-0", "-c", "main", "--tail", "9"]);
     assert_eq!(logs.stdout, "one\ntwo\u{fffd}\n");
-    let token = ok(&fixture, &["token", "create", "--cluster", "edge-1", "--ttl", "2h"]);
-    assert_eq!(token.stdout, "codeco1.abc\n", "the token alone");
+    let token = run_ok(&fixture, &["token", "create", "--cluster", "edge-1", "--ttl", "2h"]);
+    assert_eq!(token.stdout, "codeco1.abc\n", "standard output has only the token");
     assert!(token.stderr.contains("a node of cluster edge-1, until 2027"), "{}", token.stderr);
-    ok(&fixture, &["fault", "panic", "actor/metrics", "--member", "edge-1-a", "--times", "3"]);
+    run_ok(&fixture, &["fault", "panic", "actor/metrics", "--member", "edge-1-a", "--times", "3"]);
     let calls = fixture.fleet.calls();
     assert!(calls[0].contains("container: Some(\"main\"), tail_bytes: 9"), "{calls:?}");
     assert_eq!(calls[1..], ["token Node(edge-1) 7200", "panic edge-1-a metrics 3"]);
-    let version = ok(&fixture, &["version"]).stdout;
+    let version = run_ok(&fixture, &["version"]).stdout;
     assert_eq!(version.matches(env!("CARGO_PKG_VERSION")).count(), 2, "{version}");
 }
 
 #[test]
 fn contexts_are_listed_and_chosen_and_never_show_their_token() {
     let fixture = Fixture::new();
-    let list = ok(&fixture, &["context", "list"]).stdout;
+    let list = run_ok(&fixture, &["context", "list"]).stdout;
     assert!(list.lines().any(|line| line.starts_with("*         admin")), "{list}");
-    ok(&fixture, &["context", "use", "viewer"]);
-    let show = ok(&fixture, &["context", "show"]).stdout;
+    run_ok(&fixture, &["context", "use", "viewer"]);
+    let show = run_ok(&fixture, &["context", "show"]).stdout;
     assert!(show.contains("viewer"), "{show}");
     let secret = fixture.token_of(codeco_hub::api::ApiRole::Viewer);
     assert!(!(list + &show).contains(secret.rsplit('.').next().unwrap()));
@@ -205,31 +209,31 @@ fn contexts_are_listed_and_chosen_and_never_show_their_token() {
 }
 
 #[test]
-fn help_and_completion_are_answers_and_need_no_hub() {
+fn help_and_completion_succeed_without_a_hub() {
     let fixture = Fixture::new();
-    assert!(ok(&fixture, &["--help"]).stdout.contains("Exit codes"));
-    assert!(ok(&fixture, &["completion", "bash"]).stdout.contains("codeco"));
-    assert_eq!(ok(&fixture, &["version", "--client", "-o", "json"]).stderr, "");
+    assert!(run_ok(&fixture, &["--help"]).stdout.contains("Exit codes"));
+    assert!(run_ok(&fixture, &["completion", "bash"]).stdout.contains("codeco"));
+    assert_eq!(run_ok(&fixture, &["version", "--client", "-o", "json"]).stderr, "");
 }
 
 #[test]
 fn certificates_are_listed_and_revoked_and_the_authority_is_handed_over() {
     let fixture = Fixture::new();
     for arguments in [&["certs"][..], &["get", "certs"]] {
-        let table = ok(&fixture, arguments).stdout;
+        let table = run_ok(&fixture, arguments).stdout;
         let row = table.lines().nth(1).unwrap_or_default().to_owned();
         for word in ["edge-1/edge-1-a", "00000000000000000000000000000051", "edge-1/edge-1-b", "ClockUnknown"]
         {
             assert!(row.contains(word), "{table}");
         }
     }
-    let revoked = ok(&fixture, &["cert", "revoke", "node/edge-1/edge-1-a"]);
+    let revoked = run_ok(&fixture, &["cert", "revoke", "node/edge-1/edge-1-a"]);
     assert_eq!(revoked.stdout, "member edge-1/edge-1-a revoked\n");
     assert!(revoked.stderr.contains("TRUST 3"), "{}", revoked.stderr);
-    let rotated = ok(&fixture, &["ca", "rotate"]);
+    let rotated = run_ok(&fixture, &["ca", "rotate"]);
     for word in ["being made known", "sha256:01 is trusted", "waits for members", "  edge-1/edge-1-a\n"] {
         assert!(rotated.stdout.contains(word), "{}", rotated.stdout);
     }
-    assert!(ok(&fixture, &["ca", "status", "-o", "json"]).stdout.contains("\"handover\": \"madeKnown\""));
+    assert!(run_ok(&fixture, &["ca", "status", "-o", "json"]).stdout.contains("\"handover\": \"madeKnown\""));
     assert_eq!(fixture.fleet.calls(), ["revoke edge-1/edge-1-a", "rotate"]);
 }

@@ -15,29 +15,33 @@ use crate::contexts::{Context, save_and_use};
 use crate::failure::ExitClass;
 
 #[test]
-fn hub_that_is_not_there_is_named_with_its_context_and_address() {
+fn unreachable_hub_error_names_the_context_and_address() {
     let fixture = Fixture::new();
-    let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let server = format!("https://{free}");
+    let unused_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let server = format!("https://{unused_address}");
     save_and_use(&fixture.contexts(), Context { server: server.clone(), ..fixture.context("away", "t") })
         .unwrap();
-    let ran = fixture.run(&["get", "apps"]);
-    assert_eq!(ran.class, ExitClass::Unreachable);
+    let output = fixture.run(&["get", "apps"]);
+    assert_eq!(output.class, ExitClass::Unreachable);
     for part in ["\"away\"", server.as_str(), "nobody listens", "codeco context list", "[unreachable]"] {
-        assert!(ran.stderr.contains(part), "{part}: {}", ran.stderr);
+        assert!(output.stderr.contains(part), "{part}: {}", output.stderr);
     }
 }
 
 #[test]
-fn server_of_another_authority_or_a_node_posing_as_hub_is_sent_nothing() {
+fn untrusted_server_or_fake_hub_receives_no_request() {
     let (ours, theirs) = (Fixture::new(), Fixture::new());
     let posing = Fixture::with(Limits::default(), Role::Node(ClusterName::new("edge-1").unwrap()));
     let foreign = Context { ca: ours.ca_pem.clone(), ..theirs.context("foreign", "secret") };
     for (name, context) in [("foreign", foreign), ("posing", posing.context("posing", "secret"))] {
         save_and_use(&ours.contexts(), context).unwrap();
-        let ran = ours.run(&["get", "apps"]);
-        assert_eq!(ran.class, ExitClass::Unreachable, "{}", ran.stderr);
-        assert!(ran.stderr.contains("[wrong-server]") && ran.stderr.contains(name), "{}", ran.stderr);
+        let output = ours.run(&["get", "apps"]);
+        assert_eq!(output.class, ExitClass::Unreachable, "{}", output.stderr);
+        assert!(
+            output.stderr.contains("[wrong-server]") && output.stderr.contains(name),
+            "{}",
+            output.stderr
+        );
     }
     for fixture in [&theirs, &posing] {
         assert!(fixture.fleet.calls().is_empty());
@@ -45,16 +49,17 @@ fn server_of_another_authority_or_a_node_posing_as_hub_is_sent_nothing() {
 }
 
 #[test]
-fn fleet_that_does_not_answer_ends_with_7() {
+fn timeout_at_the_hub_is_reported_as_a_timeout() {
     let limits = Limits { request: Duration::from_millis(300), ..Limits::default() };
     let fixture = Fixture::with(limits, Role::Hub);
-    let ran = fixture.run(&["describe", "app/never"]);
-    assert_eq!(ran.class, ExitClass::Timeout, "{}", ran.stderr);
-    assert!(ran.stderr.contains("[timeout]"), "{}", ran.stderr);
+    // The fake fleet never answers for the application `never`.
+    let output = fixture.run(&["describe", "app/never"]);
+    assert_eq!(output.class, ExitClass::Timeout, "{}", output.stderr);
+    assert!(output.stderr.contains("[timeout]"), "{}", output.stderr);
 }
 
 #[test]
-fn hub_that_does_not_answer_in_the_clients_time_ends_with_7() {
+fn silent_hub_makes_the_client_time_out() {
     let fixture = Fixture::new();
     let context = fixture.context("admin", "codeco-api.x.y");
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -64,13 +69,14 @@ fn hub_that_does_not_answer_in_the_clients_time_ends_with_7() {
 }
 
 #[test]
-fn request_under_way_is_answered_when_the_hub_stops() {
+fn request_in_flight_is_answered_when_the_hub_stops() {
     let mut fixture = Fixture::new();
     let (entered, has_entered) = mpsc::channel();
     *fixture.fleet.entered.lock().unwrap() = Some(entered);
     let token = fixture.token_of(codeco_hub::api::ApiRole::Viewer);
     let context = fixture.context("viewer", &token);
-    let asking = std::thread::spawn(move || {
+    let request_thread = std::thread::spawn(move || {
+        // The fake fleet blocks a request for the application `held` until `release` is notified.
         let path = "apps?app=held";
         Client::new(&context).unwrap().call(&ureq::http::Method::GET, path, &[], None)
     });
@@ -83,31 +89,31 @@ fn request_under_way_is_answered_when_the_hub_stops() {
     // The server closes idle connections only after it has signalled shutdown to every connection.
     let _ = idle.read_to_end(&mut Vec::new());
     fixture.fleet.release.notify_one();
-    assert!(asking.join().unwrap().is_ok());
+    assert!(request_thread.join().unwrap().is_ok());
     fixture.wait_stopped();
     assert_eq!(fixture.run(&["get", "nodes"]).class, ExitClass::Unreachable);
 }
 
 #[test]
-fn broken_manifests_are_told_by_file_field_found_and_expected_and_nothing_is_applied() {
+fn invalid_manifests_are_reported_in_detail_and_not_applied() {
     let fixture = Fixture::new();
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/tests/broken");
     let prefix = format!("{}/", folder.display());
     let mut seen = 0;
     for entry in std::fs::read_dir(&folder).unwrap() {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|end| end == "expected") {
+        if path.extension().is_some_and(|extension| extension == "expected") {
             continue;
         }
-        let ran = fixture.run(&["apply", "-f", path.to_str().unwrap()]);
-        assert_eq!(ran.class, ExitClass::InvalidManifest, "{}", ran.stderr);
+        let output = fixture.run(&["apply", "-f", path.to_str().unwrap()]);
+        assert_eq!(output.class, ExitClass::InvalidManifest, "{}", output.stderr);
         let expected = std::fs::read_to_string(path.with_extension("expected")).unwrap();
         assert!(
-            ran.stderr.replace(&prefix, "").starts_with(&expected),
+            output.stderr.replace(&prefix, "").starts_with(&expected),
             "{}\nexpected\n{expected}",
-            ran.stderr
+            output.stderr
         );
-        assert!(ran.stderr.contains("nothing was applied [invalid-manifest]"), "{}", ran.stderr);
+        assert!(output.stderr.contains("nothing was applied [invalid-manifest]"), "{}", output.stderr);
         seen += 1;
     }
     assert!(seen >= 10, "{seen} broken manifests");
@@ -115,7 +121,7 @@ fn broken_manifests_are_told_by_file_field_found_and_expected_and_nothing_is_app
 }
 
 #[test]
-fn broken_manifest_that_reaches_the_hub_is_told_the_same_way() {
+fn hub_reports_an_invalid_manifest_with_file_and_field() {
     let fixture = Fixture::new();
     let token = fixture.token_of(codeco_hub::api::ApiRole::Operator);
     let client = Client::new(&fixture.context("operator", &token)).unwrap();
@@ -129,7 +135,7 @@ fn broken_manifest_that_reaches_the_hub_is_told_the_same_way() {
 }
 
 #[test]
-fn call_that_is_wrong_ends_with_2_and_an_object_that_is_not_there_with_3() {
+fn usage_errors_and_missing_objects_have_their_own_exit_classes() {
     let fixture = Fixture::new();
     for wrong in [
         &["get", "pods"][..],
@@ -138,11 +144,11 @@ fn call_that_is_wrong_ends_with_2_and_an_object_that_is_not_there_with_3() {
         &["describe", "node"],
         &["explain", "node/a"],
     ] {
-        let ran = fixture.run(wrong);
-        assert_eq!(ran.class, ExitClass::Usage, "{wrong:?}: {}", ran.stderr);
-        assert!(!ran.stderr.is_empty() && ran.stdout.is_empty());
+        let output = fixture.run(wrong);
+        assert_eq!(output.class, ExitClass::Usage, "{wrong:?}: {}", output.stderr);
+        assert!(!output.stderr.is_empty() && output.stdout.is_empty());
     }
-    for away in [
+    for missing in [
         &["get", "app", "gone"][..],
         &["describe", "node/gone"],
         &["explain", "app/gone"],
@@ -152,8 +158,8 @@ fn call_that_is_wrong_ends_with_2_and_an_object_that_is_not_there_with_3() {
         &["apply", "-f", "/gone.yaml"],
         &["--context", "gone", "get", "apps"],
     ] {
-        let ran = fixture.run(away);
-        assert_eq!(ran.class, ExitClass::NotFound, "{away:?}: {}", ran.stderr);
-        assert!(ran.stderr.contains("gone"), "{}", ran.stderr);
+        let output = fixture.run(missing);
+        assert_eq!(output.class, ExitClass::NotFound, "{missing:?}: {}", output.stderr);
+        assert!(output.stderr.contains("gone"), "{}", output.stderr);
     }
 }

@@ -12,7 +12,7 @@ use codeco_hub::api::{
 };
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_transport::identity::{
-    CERTIFICATE_LIFE, Ca, Credentials, CredentialsSlot, MemberKey, TrustClock, TrustDomain, Validity,
+    CERTIFICATE_LIFETIME, Ca, Credentials, CredentialsSlot, MemberKey, TrustClock, TrustDomain, Validity,
     certificate_pem,
 };
 use rustls::pki_types::ServerName;
@@ -61,7 +61,7 @@ impl Fixture {
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), now).unwrap();
         let key = MemberKey::generate().unwrap();
         let identity = Identity { role, id: MemberId(1) };
-        let validity = Validity::starting(now, CERTIFICATE_LIFE);
+        let validity = Validity::starting(now, CERTIFICATE_LIFETIME);
         let issued = ca.issue(&key.signing_request().unwrap(), &identity, validity).unwrap();
         let credentials = Credentials::new(&key, &issued.der, ca.certificate()).unwrap();
         let tls = tls_config(CredentialsSlot::new(credentials)).unwrap();
@@ -76,10 +76,10 @@ impl Fixture {
         let address = listener.local_addr().unwrap();
         let server =
             ApiServer::new(tls, fleet.clone(), tokens.clone(), refusals.clone(), limits, "hub".into());
-        let ((stop, stopped), (ends, ended)) = (oneshot::channel::<()>(), oneshot::channel());
+        let ((stop, stopped), (ended_sender, ended)) = (oneshot::channel::<()>(), oneshot::channel());
         runtime.spawn(async move {
             server.serve(listener, Box::pin(async { drop(stopped.await) })).await;
-            let _ = ends.send(());
+            let _ = ended_sender.send(());
         });
         let ca_pem = certificate_pem(ca.certificate());
         let (stop, ended, runtime) = (Some(stop), Some(ended), Some(runtime));
@@ -92,6 +92,7 @@ impl Fixture {
         fixture
     }
 
+    /// Returns the path of the contexts file.
     pub(super) fn contexts(&self) -> PathBuf {
         self.folder.path().join("contexts.yaml")
     }
@@ -116,12 +117,14 @@ impl Fixture {
         self.run_with(arguments, "")
     }
 
+    /// Runs `codeco` with `stdin` as its standard input.
     pub(super) fn run_with(&self, arguments: &[&str], stdin: impl AsRef<str>) -> CommandOutput {
         let mut stdout = Vec::new();
         let (class, stderr) = self.run_into(arguments, stdin.as_ref(), &mut stdout);
         CommandOutput { class, stdout: String::from_utf8_lossy(&stdout).into_owned(), stderr }
     }
 
+    /// Runs `codeco` with its output going to `stdout`. Returns the exit class and standard error.
     pub(super) fn run_into(
         &self,
         arguments: &[&str],
@@ -130,8 +133,8 @@ impl Fixture {
     ) -> (ExitClass, String) {
         let (mut stdin, mut stderr) = (stdin.as_bytes(), Vec::new());
         let contexts = self.contexts();
-        let (stdin, stderr_to): (_, &mut dyn Write) = (&mut stdin, &mut stderr);
-        let session = Session { contexts, context: None, stdin, stdout, stderr: stderr_to, paint: false };
+        let (stdin, stderr_writer): (_, &mut dyn Write) = (&mut stdin, &mut stderr);
+        let session = Session { contexts, context: None, stdin, stdout, stderr: stderr_writer, paint: false };
         let arguments = ["codeco"].iter().chain(arguments).map(OsString::from);
         let class = run(arguments, session);
         (class, String::from_utf8_lossy(&stderr).into_owned())
@@ -164,12 +167,13 @@ impl Fixture {
         String::from_utf8_lossy(&answer).into_owned()
     }
 
-    pub(super) fn count(&self, reason: RefusalReason) -> u64 {
+    /// Returns the number of refusals with the given reason.
+    pub(super) fn refusal_count(&self, reason: RefusalReason) -> u64 {
         self.refusals.counts().into_iter().find(|(found, _)| *found == reason).unwrap().1
     }
 
     /// Waits for the next report of a refusal.
-    pub(super) fn report(&mut self) -> RefusalReport {
+    pub(super) fn next_report(&mut self) -> RefusalReport {
         let next = async { tokio::time::timeout(TEST_TIMEOUT, self.reports.recv()).await };
         self.runtime.as_ref().unwrap().block_on(next).unwrap().unwrap()
     }

@@ -60,18 +60,18 @@ pub(crate) fn app() -> AppView {
 }
 
 pub(crate) fn replicas() -> Vec<ReplicaView> {
-    let one = |service: &str, index: u32, stale: bool| {
+    let replica = |service: &str, index: u32, stale: bool| {
         json!({
             "app": "media", "namespace": "default", "service": service, "index": index, "cluster": "edge-1",
             "node": "edge-1-b", "phase": "Running", "ready": true, "token": "1.2.3.4", "since": ago(30),
             "restarts": 0, "pid": 4711, "stale": stale, "ageMs": 350, "message": "",
         })
     };
-    serde_json::from_value(json!([one("origin", 0, false), one("cache", 1, true)])).unwrap()
+    serde_json::from_value(json!([replica("origin", 0, false), replica("cache", 1, true)])).unwrap()
 }
 
 pub(crate) fn nodes() -> Vec<NodeView> {
-    let one = |name: &str, lead: bool, status: &str| {
+    let node = |name: &str, lead: bool, status: &str| {
         json!({
             "name": name, "cluster": "edge-1", "id": "00000000-0000-4000-8000-000000000002",
             "ready": status == "Ready", "status": status, "lead": lead,
@@ -82,7 +82,8 @@ pub(crate) fn nodes() -> Vec<NodeView> {
                       {"name": "data-source/camera", "value": "rtsp://c", "source": "Declared", "ageMs": 120}],
         })
     };
-    serde_json::from_value(json!([one("edge-1-a", true, "Ready"), one("edge-1-b", false, "CutOff")])).unwrap()
+    serde_json::from_value(json!([node("edge-1-a", true, "Ready"), node("edge-1-b", false, "CutOff")]))
+        .unwrap()
 }
 
 pub(crate) fn cluster() -> ClusterView {
@@ -107,14 +108,14 @@ pub(super) fn events() -> Vec<EventView> {
 
 /// Returns a plan with one move that spreads two copies.
 pub(crate) fn rebalanced(cluster: ClusterName, applied: bool) -> RebalanceView {
-    let name = |text: &str| text.parse().unwrap();
+    let node_name = |text: &str| text.parse().unwrap();
     let step = MoveView {
         namespace: "default".parse().unwrap(),
         app: "shop".parse().unwrap(),
         service: "web".parse().unwrap(),
         index: 1,
-        from: name("a"),
-        to: name("b"),
+        from: node_name("a"),
+        to: node_name("b"),
         gain: 0.75,
     };
     let term = |name: &str, before, after| TermView { name: name.to_owned(), before, after };
@@ -151,18 +152,18 @@ fn now() -> WallTime {
 
 /// Returns an unsorted supervision tree with one busy actor and one that its supervisor has given up on.
 pub(crate) fn tree() -> Vec<ActorView> {
-    let one = |name: &str, parent: Option<&str>, state: &str, depth: u64, restarts: u64| {
+    let actor = |name: &str, parent: Option<&str>, state: &str, depth: u64, restarts: u64| {
         json!({"member": "edge-1/edge-1-a", "name": name, "parent": parent, "state": state, "restarts": restarts,
                "mailboxDepth": depth, "handled": 100, "handledPerSecond": 4.0, "waitP50Us": 8, "waitP99Us": 1024})
     };
-    let mut given_up = one("agent/mdm", Some("agent"), "GivenUp", 0, 5);
+    let mut given_up = actor("agent/mdm", Some("agent"), "GivenUp", 0, 5);
     given_up["lastError"] = json!("panicked: a fault was injected");
     serde_json::from_value(json!([
-        one("agent/swm/node/ledger", Some("agent/swm/node"), "Running", 3, 1),
+        actor("agent/swm/node/ledger", Some("agent/swm/node"), "Running", 3, 1),
         given_up,
-        one("agent", None, "Running", 0, 0),
-        one("agent/swm", Some("agent"), "Running", 0, 0),
-        one("agent/swm/node", Some("agent/swm"), "Running", 0, 0),
+        actor("agent", None, "Running", 0, 0),
+        actor("agent/swm", Some("agent"), "Running", 0, 0),
+        actor("agent/swm/node", Some("agent/swm"), "Running", 0, 0),
     ]))
     .unwrap()
 }
@@ -191,6 +192,7 @@ pub(super) fn models() -> Vec<ModelView> {
     .unwrap()
 }
 
+/// Builds a candidate with two score parts. `load` and `delay` are each a raw and a normalized value.
 fn candidate(name: &str, load: (f64, f64), delay: (f64, f64), bid: Option<BidAnswer>) -> Candidate {
     let parts = vec![
         ScorePart::new("load", (load.0, "share"), load.1, 0.4),
@@ -201,11 +203,11 @@ fn candidate(name: &str, load: (f64, f64), delay: (f64, f64), bid: Option<BidAns
     Candidate { name: name.to_owned(), total, parts, filtered_by: None, bid }
 }
 
-fn decision(level: &str, chosen: &str, second: &str, candidates: Vec<Candidate>) -> DecisionView {
+fn decision(level: &str, chosen: &str, runner_up: &str, candidates: Vec<Candidate>) -> DecisionView {
     let mut decision: DecisionView = serde_json::from_value(json!({
         "id": "00000000-0000-4000-8000-00000000000d", "at": ago(31), "level": level, "app": "media",
         "namespace": "default", "service": "origin", "index": 0, "action": "Reserve", "chosen": chosen,
-        "runnerUp": second, "policy": "heuristic/1", "profile": "Latency", "reason": "first placement",
+        "runnerUp": runner_up, "policy": "heuristic/1", "profile": "Latency", "reason": "first placement",
         "token": "1.2.3.4",
     }))
     .unwrap();
@@ -215,13 +217,13 @@ fn decision(level: &str, chosen: &str, second: &str, candidates: Vec<Candidate>)
 }
 
 pub(crate) fn node_decision() -> DecisionView {
-    let mut out = candidate("edge-1-c", (0.0, 0.0), (0.0, 0.0), None);
-    (out.total, out.parts, out.filtered_by) =
+    let mut filtered = candidate("edge-1-c", (0.0, 0.0), (0.0, 0.0), None);
+    (filtered.total, filtered.parts, filtered.filtered_by) =
         (None, Vec::new(), Some("cpu: wants 250m, 100m free".to_owned()));
     let candidates = vec![
         candidate("edge-1-a", (0.5, 1.5), (0.9, 1.1), None),
         candidate("edge-1-b", (0.2, 0.6), (0.8, 0.9), None),
-        out,
+        filtered,
     ];
     let mut decision = decision("Node", "edge-1-b", "edge-1-a", candidates);
     decision.filters = vec![FilterCount {
@@ -258,7 +260,7 @@ fn planned() -> Vec<PlannedReplica> {
     };
     let reason =
         "2 candidates: 2 lack label disk=ssd; it would fit with one node with label disk=ssd".to_owned();
-    let waits = PlannedReplica {
+    let waiting = PlannedReplica {
         index: 1,
         action: PlannedAction::Wait,
         cluster: None,
@@ -268,14 +270,15 @@ fn planned() -> Vec<PlannedReplica> {
         candidates: Vec::new(),
         ..web.clone()
     };
-    vec![web, waits]
+    vec![web, waiting]
 }
 
 #[async_trait]
 impl Fleet for FakeFleet {
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError> {
-        let named = filter.app.as_ref().map_or("", |app| app.as_str());
-        match named {
+        let requested = filter.app.as_ref().map_or("", |app| app.as_str());
+        // Two names are special: `never` gets no answer, and `held` waits for `release`.
+        match requested {
             "never" => std::future::pending().await,
             "held" => {
                 if let Some(entered) = self.entered.lock().unwrap().take() {
@@ -286,7 +289,8 @@ impl Fleet for FakeFleet {
             _ => {}
         }
         let mut list = List::new("App", vec![app()]);
-        list.items.retain(|app| named.is_empty() || named == "held" || app.name.as_str() == named);
+        list.items
+            .retain(|app| requested.is_empty() || requested == "held" || app.name.as_str() == requested);
         list.warnings = vec!["edge-2-a did not answer in time".to_owned()];
         Ok(list)
     }
@@ -383,7 +387,7 @@ impl Fleet for FakeFleet {
     }
 
     async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError> {
-        let planned = |app: CodecoApp| PlanView {
+        let plan_view = |app: CodecoApp| PlanView {
             differences: Vec::new(),
             namespace: app.metadata.namespace.parse().unwrap(),
             app: app.metadata.name.parse().unwrap(),
@@ -392,16 +396,16 @@ impl Fleet for FakeFleet {
             replicas: planned(),
             warnings: vec!["cluster edge-3 did not bid in time".to_owned()],
         };
-        Ok(apps.into_iter().map(planned).collect())
+        Ok(apps.into_iter().map(plan_view).collect())
     }
 
     async fn node_maintenance(
         &self,
         cluster: ClusterName,
         node: NodeName,
-        upkeep: Maintenance,
+        maintenance: Maintenance,
     ) -> Result<(), ApiError> {
-        self.record(format!("upkeep {cluster}/{node} {upkeep:?}"));
+        self.record(format!("upkeep {cluster}/{node} {maintenance:?}"));
         Ok(())
     }
 
@@ -518,8 +522,11 @@ impl Fleet for FakeFleet {
         invitation: Invitation,
     ) -> Result<NewToken, ApiError> {
         let Invitation { members, founds } = invitation;
-        let several = if members == 1 { String::new() } else { format!(" members {members}") };
-        self.record(format!("token {scope:?} {ttl_seconds}{several}{}", if founds { " founds" } else { "" }));
+        let members_suffix = if members == 1 { String::new() } else { format!(" members {members}") };
+        self.record(format!(
+            "token {scope:?} {ttl_seconds}{members_suffix}{}",
+            if founds { " founds" } else { "" }
+        ));
         let hubs = vec!["127.0.0.1:7000".to_owned()];
         Ok(NewToken { token: "codeco1.abc".to_owned(), expires_at: NOW.0, hubs })
     }

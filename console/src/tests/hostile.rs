@@ -12,9 +12,10 @@ use crate::failure::ExitClass;
 /// The short timeout used in tests of slow clients.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// Asserts that the server still serves a normal client.
 fn assert_healthy(fixture: &Fixture) {
-    let ran = fixture.run(&["get", "nodes"]);
-    assert_eq!(ran.class, ExitClass::Done, "{}", ran.stderr);
+    let output = fixture.run(&["get", "nodes"]);
+    assert_eq!(output.class, ExitClass::Done, "{}", output.stderr);
 }
 
 fn with_limits(change: impl FnOnce(&mut Limits)) -> Fixture {
@@ -32,9 +33,9 @@ fn garbage_on_the_port_is_refused_counted_and_reported_once() {
         stream.shutdown(std::net::Shutdown::Write).unwrap();
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer);
-        assert!(!String::from_utf8_lossy(&answer).contains("HTTP"), "nothing is told without TLS");
+        assert!(!String::from_utf8_lossy(&answer).contains("HTTP"), "no HTTP response without TLS");
     }
-    let report = fixture.report();
+    let report = fixture.next_report();
     assert_eq!(report.reason, RefusalReason::Handshake);
     assert!(report.peer.is_loopback() && !report.route.is_empty(), "{report:?}");
     assert_healthy(&fixture);
@@ -45,7 +46,7 @@ fn garbage_on_the_port_is_refused_counted_and_reported_once() {
 fn garbage_inside_tls_is_refused_and_counted() {
     let mut fixture = Fixture::new();
     fixture.raw(b"\x00\x01\x02 garbage\r\n\r\n");
-    assert_eq!(fixture.report().reason, RefusalReason::BadHttp);
+    assert_eq!(fixture.next_report().reason, RefusalReason::BadHttp);
     assert_healthy(&fixture);
 }
 
@@ -64,9 +65,11 @@ fn headers_too_many_or_too_large_are_refused() {
 #[test]
 fn body_too_large_is_refused_before_or_while_it_is_read() {
     let fixture = with_limits(|limits| limits.body_bytes_max = 4 << 10);
-    let head = |more: &str| {
+    let head = |extra_headers: &str| {
         let token = fixture.token_of(ApiRole::Operator);
-        format!("POST /api/v1/apps HTTP/1.1\r\nhost: h\r\nauthorization: Bearer {token}\r\n{more}\r\n\r\n")
+        format!(
+            "POST /api/v1/apps HTTP/1.1\r\nhost: h\r\nauthorization: Bearer {token}\r\n{extra_headers}\r\n\r\n"
+        )
     };
     let announced = fixture.raw(head("content-length: 1000000000\r\nconnection: close").as_bytes());
     let body = format!("2000\r\n{}\r\n0\r\n\r\n", "a".repeat(0x2000));
@@ -74,13 +77,13 @@ fn body_too_large_is_refused_before_or_while_it_is_read() {
     for answer in [announced, chunked] {
         assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("too-large"), "{answer}");
     }
-    assert_eq!(fixture.count(RefusalReason::BodyTooLarge), 2);
+    assert_eq!(fixture.refusal_count(RefusalReason::BodyTooLarge), 2);
     assert!(fixture.fleet.calls().is_empty());
     assert_healthy(&fixture);
 }
 
 #[test]
-fn handshakes_that_never_start_do_not_keep_others_waiting() {
+fn silent_connections_do_not_block_other_clients() {
     let fixture = Fixture::new();
     let silent: Vec<_> = (0..40).map(|_| fixture.tcp()).collect();
     assert_healthy(&fixture);
@@ -101,7 +104,7 @@ fn body_that_takes_too_long_is_refused() {
     let head = "POST /api/v1/apps HTTP/1.1\r\nhost: h\r\ncontent-length: 10\r\nconnection: close";
     let answer = fixture.raw(format!("{head}\r\nauthorization: Bearer {token}\r\n\r\nabc").as_bytes());
     assert!(answer.starts_with("HTTP/1.1 408") && answer.contains("body-timeout"), "{answer}");
-    assert_eq!(fixture.report().reason, RefusalReason::BodyTooSlow);
+    assert_eq!(fixture.next_report().reason, RefusalReason::BodyTooSlow);
 }
 
 #[test]
@@ -109,15 +112,15 @@ fn handshake_that_takes_too_long_is_cut_off() {
     let mut fixture = with_limits(|limits| limits.handshake = SHORT_TIMEOUT);
     let mut silent = fixture.tcp();
     assert_eq!(silent.read(&mut [0; 10]).unwrap_or(0), 0, "closed by the server");
-    assert_eq!(fixture.report().reason, RefusalReason::HandshakeTooSlow);
+    assert_eq!(fixture.next_report().reason, RefusalReason::HandshakeTooSlow);
 }
 
 #[test]
-fn connection_beyond_the_limit_of_its_address_is_closed_at_once() {
+fn connection_over_the_per_address_limit_is_closed_at_once() {
     let mut fixture = with_limits(|limits| limits.connections_per_peer_max = 2);
     let (first, second) = (fixture.tcp(), fixture.tcp());
     let mut third = fixture.tcp();
     assert_eq!(third.read(&mut [0; 10]).unwrap_or(0), 0);
-    assert_eq!(fixture.report().reason, RefusalReason::TooManyConnections);
+    assert_eq!(fixture.next_report().reason, RefusalReason::TooManyConnections);
     drop((first, second));
 }

@@ -11,7 +11,7 @@ use crate::failure::ExitClass;
 const APP: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: web}\n\
     spec: {codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}\n";
 
-/// Every route, with a valid request and the least privileged role that may send it.
+/// Every route: method, path, a valid body, and the least privileged role that may call it.
 const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
     ("GET", "version", "", ApiRole::Viewer),
     ("GET", "apps", "", ApiRole::Viewer),
@@ -30,11 +30,12 @@ const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
     ("POST", "faults/panic", r#"{"member":"m","actor":"a","times":1}"#, ApiRole::Admin),
 ];
 
+/// Builds a raw HTTP request.
 fn request(method: &str, path: &str, body: &str, token: Option<&str>) -> String {
-    let token = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let auth_header = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let length = body.len();
     format!(
-        "{method} /api/v1/{path} HTTP/1.1\r\nhost: hub\r\n{token}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
+        "{method} /api/v1/{path} HTTP/1.1\r\nhost: hub\r\n{auth_header}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
     )
 }
 
@@ -47,20 +48,20 @@ fn error(answer: &str) -> ErrorBody {
 }
 
 #[test]
-fn every_route_takes_its_role_and_stronger_ones_and_refuses_the_rest() {
+fn every_route_requires_its_role_or_a_higher_one() {
     let fixture = Fixture::new();
     let revoked = fixture.tokens.create("old", ApiRole::Admin).unwrap();
     fixture.tokens.revoke("old").unwrap();
     for (method, path, body, needed) in ROUTES {
-        let ask = |token: Option<&str>| fixture.raw(request(method, path, body, token).as_bytes());
+        let send = |token: Option<&str>| fixture.raw(request(method, path, body, token).as_bytes());
         for token in [None, Some(revoked.as_str()), Some("codeco-api.admin.AAAA")] {
-            let answer = ask(token);
+            let answer = send(token);
             assert_eq!(status(&answer), 401, "{method} {path}: {answer}");
             assert!(answer.to_lowercase().contains("www-authenticate: bearer"), "{answer}");
             assert_eq!(error(&answer).code, "unauthenticated");
         }
         for role in ApiRole::ALL {
-            let answer = ask(Some(&fixture.token_of(role)));
+            let answer = send(Some(&fixture.token_of(role)));
             if role < *needed {
                 assert_eq!(status(&answer), 403, "{role} {method} {path}: {answer}");
                 assert_eq!(error(&answer).code, "forbidden");
@@ -69,7 +70,7 @@ fn every_route_takes_its_role_and_stronger_ones_and_refuses_the_rest() {
             }
         }
     }
-    // No denied request has reached the fleet.
+    // No denied request has reached the fleet: each count equals the number of roles that may call the route.
     let calls = fixture.fleet.calls();
     let mut by_kind: BTreeMap<&str, usize> = BTreeMap::new();
     for call in &calls {
@@ -80,7 +81,7 @@ fn every_route_takes_its_role_and_stronger_ones_and_refuses_the_rest() {
 }
 
 #[test]
-fn refusals_are_counted_each_and_reported_once_for_each_reason() {
+fn refusals_are_all_counted_but_reported_once_per_reason() {
     let mut fixture = Fixture::new();
     let viewer = fixture.token_of(ApiRole::Viewer);
     for _ in 0..5 {
@@ -89,8 +90,8 @@ fn refusals_are_counted_each_and_reported_once_for_each_reason() {
         fixture.raw(request("DELETE", "apps/default/web", "", Some(&viewer)).as_bytes());
     }
     let reasons = [RefusalReason::NoToken, RefusalReason::BadToken, RefusalReason::WrongRole];
-    assert_eq!(reasons.map(|reason| fixture.count(reason)), [5, 5, 5]);
-    let reports = [fixture.report(), fixture.report(), fixture.report()];
+    assert_eq!(reasons.map(|reason| fixture.refusal_count(reason)), [5, 5, 5]);
+    let reports = [fixture.next_report(), fixture.next_report(), fixture.next_report()];
     assert_eq!(reports.clone().map(|report| report.reason), reasons);
     let last = &reports[2];
     assert_eq!((last.role, last.name.as_deref()), (Some(ApiRole::Viewer), Some("viewer")));
@@ -100,44 +101,48 @@ fn refusals_are_counted_each_and_reported_once_for_each_reason() {
 }
 
 #[test]
-fn route_unknown_or_method_wrong_is_an_error_like_all_others_and_only_for_those_with_a_token() {
+fn bad_requests_get_structured_errors_after_authentication() {
     let fixture = Fixture::new();
     let admin = fixture.token_of(ApiRole::Admin);
-    let ask = |method, path, token| fixture.raw(request(method, path, "", token).as_bytes());
-    assert_eq!(status(&ask("GET", "secrets", None)), 401);
-    let unknown = ask("GET", "secrets", Some(&admin));
+    let send = |method, path, token| fixture.raw(request(method, path, "", token).as_bytes());
+    assert_eq!(status(&send("GET", "secrets", None)), 401);
+    let unknown = send("GET", "secrets", Some(&admin));
     assert_eq!((status(&unknown), error(&unknown).code.as_str()), (404, "no-such-route"));
-    let method = ask("PUT", "apps", Some(&admin));
-    assert_eq!((status(&method), error(&method).code.as_str()), (405, "method-not-allowed"));
+    let wrong_method = send("PUT", "apps", Some(&admin));
+    assert_eq!((status(&wrong_method), error(&wrong_method).code.as_str()), (405, "method-not-allowed"));
     for path in ["apps?nmespace=a", "apps?namespace=A_B", "logs/default/media/origin/x"] {
-        let answer = ask("GET", path, Some(&admin));
+        let answer = send("GET", path, Some(&admin));
         assert_eq!((status(&answer), error(&answer).code.as_str()), (400, "invalid-request"), "{path}");
     }
 }
 
 #[test]
-fn command_without_the_role_or_with_a_wrong_token_ends_with_4_and_says_what_is_needed() {
+fn command_with_a_weak_role_or_bad_token_is_refused_with_advice() {
     let fixture = Fixture::new();
-    let ran = fixture.run(&["--context", "viewer", "delete", "app/web"]);
-    assert_eq!(ran.class, ExitClass::Refused);
-    assert!(ran.stderr.contains("needs operator [forbidden]"), "{}", ran.stderr);
-    let ran = fixture.run(&["--context", "operator", "token", "create", "--hub"]);
-    assert_eq!(ran.class, ExitClass::Refused, "{}", ran.stderr);
+    let output = fixture.run(&["--context", "viewer", "delete", "app/web"]);
+    assert_eq!(output.class, ExitClass::Refused);
+    assert!(output.stderr.contains("needs operator [forbidden]"), "{}", output.stderr);
+    let output = fixture.run(&["--context", "operator", "token", "create", "--hub"]);
+    assert_eq!(output.class, ExitClass::Refused, "{}", output.stderr);
     fixture.add_context("stale", "codeco-api.admin.AAAA");
-    let ran = fixture.run(&["get", "apps"]);
-    assert_eq!(ran.class, ExitClass::Refused);
-    assert!(ran.stderr.contains("[unauthenticated]") && ran.stderr.contains("next: "), "{}", ran.stderr);
+    let output = fixture.run(&["get", "apps"]);
+    assert_eq!(output.class, ExitClass::Refused);
+    assert!(
+        output.stderr.contains("[unauthenticated]") && output.stderr.contains("next: "),
+        "{}",
+        output.stderr
+    );
     assert!(fixture.fleet.calls().is_empty());
 }
 
 #[test]
-fn api_token_made_by_an_admin_works_with_its_role_and_its_name_is_taken_once() {
+fn created_api_token_has_its_role_and_a_unique_name() {
     let fixture = Fixture::new();
     let create = ["--context", "admin", "token", "create", "--api", "viewer", "--name", "grafana"];
-    let made = fixture.run(&create);
-    assert_eq!(made.class, ExitClass::Done, "{}", made.stderr);
-    assert!(made.stderr.contains("For grafana, as viewer"), "{}", made.stderr);
-    fixture.add_context("grafana", made.stdout.trim());
+    let created = fixture.run(&create);
+    assert_eq!(created.class, ExitClass::Done, "{}", created.stderr);
+    assert!(created.stderr.contains("For grafana, as viewer"), "{}", created.stderr);
+    fixture.add_context("grafana", created.stdout.trim());
     assert_eq!(fixture.run(&["get", "apps"]).class, ExitClass::Done);
     let refused = fixture.run(&["delete", "app/web"]);
     assert_eq!(refused.class, ExitClass::Refused);

@@ -6,11 +6,13 @@ use super::fleet::{self, NOW};
 use crate::render::explain::{render, why, why_not};
 use crate::render::{Row, TableOptions, table};
 
+/// Renders `rows` with all columns.
 fn wide<R: Row>(rows: &[R]) -> String {
-    let width = TableOptions { wide: true, all_namespaces: true, paint: false };
-    table(rows, NOW).render(width)
+    let options = TableOptions { wide: true, all_namespaces: true, paint: false };
+    table(rows, NOW).render(options)
 }
 
+/// Renders `rows` with the default columns.
 fn plain<R: Row>(rows: &[R]) -> String {
     table(rows, NOW).render(TableOptions::default())
 }
@@ -118,7 +120,7 @@ fn explanation_of_a_cluster_shows_bids() {
 }
 
 #[test]
-fn explanation_whose_parts_do_not_add_up_says_which() {
+fn explanation_names_a_candidate_whose_parts_do_not_add_up() {
     let mut decision = fleet::node_decision();
     decision.candidates[0].total = Some(9.0);
     let text = render(&decision, NOW, false);
@@ -126,7 +128,7 @@ fn explanation_whose_parts_do_not_add_up_says_which() {
 }
 
 #[test]
-fn reason_why_is_told_for_every_outcome() {
+fn why_explains_every_outcome() {
     let mut decision = fleet::node_decision();
     assert_eq!(
         why(&decision),
@@ -149,7 +151,7 @@ fn reason_why_is_told_for_every_outcome() {
 }
 
 #[test]
-fn reason_why_not_is_told_for_filtered_lost_refused_and_unknown_places() {
+fn why_not_explains_each_kind_of_rejected_candidate() {
     let node = fleet::node_decision();
     assert_eq!(
         why_not(&node, "edge-1-c").unwrap(),

@@ -50,10 +50,10 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, now: WallTime) {
 
 fn header(state: &State) -> Text<'_> {
     let mut spans = vec![Span::raw("codeco top  ")];
-    for (at, view) in View::ALL.into_iter().enumerate() {
+    for (index, view) in View::ALL.into_iter().enumerate() {
         let style =
             if view == state.view() { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
-        spans.push(Span::styled(format!(" {} {} ", at + 1, view.title()), style));
+        spans.push(Span::styled(format!(" {} {} ", index + 1, view.title()), style));
     }
     spans.push(Span::raw(format!("  {}", state.server)));
     if state.paused {
@@ -80,37 +80,41 @@ fn footer(state: &State) -> Text<'_> {
     Text::raw(format!("? keys   Enter everything   / filter   q leave{filter}"))
 }
 
+/// Draws the table of the current view.
 fn list(frame: &mut Frame<'_>, state: &State, area: Rect, now: WallTime) {
     let (titles, lines) = (rows::titles(state.view()), state.rows(now));
     if lines.is_empty() {
-        let why = if state.filter.is_empty() { "there is nothing to show" } else { "no row has this text" };
-        frame.render_widget(Paragraph::new(why), area);
+        let message =
+            if state.filter.is_empty() { "there is nothing to show" } else { "no row has this text" };
+        frame.render_widget(Paragraph::new(message), area);
         return;
     }
     let widths = widths(titles, &lines);
-    let at = state.position(&lines);
+    let selected = state.position(&lines);
     let height = usize::from(area.height.saturating_sub(1)).max(1);
     // Keep the selected row visible, and centred if possible.
-    let first = at.saturating_sub(height / 2).min(lines.len().saturating_sub(height));
+    let first = selected.saturating_sub(height / 2).min(lines.len().saturating_sub(height));
     let mut text = vec![Text::styled(padded(titles, &widths), Style::new().add_modifier(Modifier::DIM))];
     for (row, line) in lines.iter().enumerate().skip(first).take(height) {
-        text.push(styled_row(line, &widths, row == at));
+        text.push(styled_row(line, &widths, row == selected));
     }
     frame.render_widget(Paragraph::new(text), area);
 }
 
+/// Returns the width of each column.
 fn widths(titles: &[&str], lines: &[Line]) -> Vec<usize> {
     let widest = |column: usize, title: &str| {
         let cells = lines.iter().filter_map(|line| line.cells.get(column));
         cells.map(|cell| cell.text.chars().count()).chain([title.len()]).max().unwrap_or(0)
     };
     let last = titles.len().saturating_sub(1);
-    let width = |(at, title): (usize, &&str)| {
-        if at == last { widest(at, title) } else { widest(at, title).min(COLUMN_MAX) }
+    let width = |(column, title): (usize, &&str)| {
+        if column == last { widest(column, title) } else { widest(column, title).min(COLUMN_MAX) }
     };
     titles.iter().enumerate().map(width).collect()
 }
 
+/// Joins `texts` into one line, each fitted to its column width.
 fn padded(texts: &[&str], widths: &[usize]) -> String {
     let cells = texts.iter().zip(widths).map(|(text, width)| format!("{}  ", fitted(text, *width)));
     cells.collect::<String>().trim_end().to_owned()
@@ -148,14 +152,16 @@ fn styled_row(line: &Line, widths: &[usize], selected: bool) -> Text<'static> {
     Text::from(spans).style(style)
 }
 
+/// Draws the key bindings in a centred popup.
 fn help(frame: &mut Frame<'_>) {
-    let width = KEYS.iter().map(|(keys, what)| 16 + what.len().max(keys.len()) + 4).max().unwrap_or(0);
-    let size = |n: usize, most: u16| u16::try_from(n).unwrap_or(u16::MAX).min(most);
+    // The key column is 16 wide; spacing and borders take 4 more.
+    let width = KEYS.iter().map(|(keys, action)| 16 + action.len().max(keys.len()) + 4).max().unwrap_or(0);
+    let clamp = |n: usize, max: u16| u16::try_from(n).unwrap_or(u16::MAX).min(max);
     let area = frame.area();
-    let (width, height) = (size(width, area.width), size(KEYS.len() + 2, area.height));
-    let over = Rect::new((area.width - width) / 2, (area.height - height) / 2, width, height);
+    let (width, height) = (clamp(width, area.width), clamp(KEYS.len() + 2, area.height));
+    let popup = Rect::new((area.width - width) / 2, (area.height - height) / 2, width, height);
     let lines: Vec<Text<'_>> =
-        KEYS.iter().map(|(keys, what)| Text::raw(format!(" {keys:<16} {what}"))).collect();
-    frame.render_widget(Clear, over);
-    frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(" keys ")), over);
+        KEYS.iter().map(|(keys, action)| Text::raw(format!(" {keys:<16} {action}"))).collect();
+    frame.render_widget(Clear, popup);
+    frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(" keys ")), popup);
 }

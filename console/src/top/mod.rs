@@ -57,7 +57,7 @@ impl TopArgs {
         let client = session.client()?;
         if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
             return Err(Failure::usage("top needs a terminal")
-                .next("elsewhere: codeco get nodes --watch, or codeco get actors -o json"));
+                .next("without one, use: codeco get nodes --watch, or codeco get actors -o json"));
         }
         let state = State::new(client.server().to_owned(), self.view);
         let mut terminal = ratatui::try_init()?;
@@ -84,13 +84,14 @@ impl PollerControl {
 
     /// Waits until the next poll is due.
     fn wait(&self, pause: Duration) {
-        let now = self.poll_now.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.woken.wait_timeout_while(now, pause, |now| !*now);
-        let (mut now, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        *now = false;
+        let guard = self.poll_now.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.woken.wait_timeout_while(guard, pause, |requested| !*requested);
+        let (mut requested, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        *requested = false;
     }
 }
 
+/// Starts the polling thread and runs the UI until the user quits.
 fn watch(
     terminal: &mut DefaultTerminal,
     client: Client,
@@ -124,18 +125,18 @@ fn interact(
     control: &PollerControl,
 ) -> Result<(), Failure> {
     let clock = TrustClock::system();
-    let frame = Duration::from_secs(1) / FRAMES_PER_SECOND;
-    let (mut dirty, mut drawn) = (true, Instant::now());
+    let frame_time = Duration::from_secs(1) / FRAMES_PER_SECOND;
+    let (mut dirty, mut last_drawn) = (true, Instant::now());
     loop {
-        if dirty || drawn.elapsed() >= IDLE_REDRAW_INTERVAL {
+        if dirty || last_drawn.elapsed() >= IDLE_REDRAW_INTERVAL {
             terminal.draw(|frame| draw::draw(frame, state, clock.now()))?;
-            (dirty, drawn) = (false, Instant::now());
+            (dirty, last_drawn) = (false, Instant::now());
         }
         // Events within one frame share one redraw.
-        let end = Instant::now() + frame;
+        let frame_end = Instant::now() + frame_time;
         loop {
-            let left = end.saturating_duration_since(Instant::now());
-            if !event::poll(left.min(frame))? {
+            let remaining = frame_end.saturating_duration_since(Instant::now());
+            if !event::poll(remaining.min(frame_time))? {
                 break;
             }
             match event::read()? {
@@ -152,7 +153,7 @@ fn interact(
                 Event::Resize(..) => dirty = true,
                 _ => {}
             }
-            if left.is_zero() {
+            if remaining.is_zero() {
                 break;
             }
         }
@@ -174,7 +175,7 @@ fn poll_loop(
     every: Duration,
 ) {
     while !control.ended.load(Ordering::Relaxed) {
-        let view = View::of(control.view.load(Ordering::Relaxed));
+        let view = View::from_index(control.view.load(Ordering::Relaxed));
         if answers.send(fetch(client, view)).is_err() {
             return;
         }

@@ -20,7 +20,7 @@ pub(super) struct Line {
     pub(super) is_heading: bool,
 }
 
-fn line(key: String, cells: Vec<Cell>) -> Line {
+fn plain_line(key: String, cells: Vec<Cell>) -> Line {
     Line { key, cells, is_heading: false }
 }
 
@@ -61,7 +61,7 @@ fn fleet(data: &ViewData) -> Vec<Line> {
             Cell::new(""),
             Cell::new(age(cluster.age_ms)),
         ];
-        lines.push(Line { is_heading: true, ..line(format!("cluster/{}", cluster.name), cells) });
+        lines.push(Line { is_heading: true, ..plain_line(format!("cluster/{}", cluster.name), cells) });
         let nodes = data.nodes.iter().filter(|node| node.cluster == cluster.name);
         lines.extend(nodes.map(|node| {
             let name = format!("{}/{}", node.cluster, node.name);
@@ -78,7 +78,7 @@ fn fleet(data: &ViewData) -> Vec<Line> {
                 slowest,
                 Cell::new(age(node.age_ms)),
             ];
-            line(format!("node/{name}"), cells)
+            plain_line(format!("node/{name}"), cells)
         }));
     }
     lines
@@ -89,8 +89,9 @@ fn links_of(data: &ViewData, name: &str) -> (Cell, Cell) {
     let measured: Vec<_> =
         data.links.iter().filter(|link| link.from == name && link.status != LinkStatus::Unmeasured).collect();
     let up = measured.iter().filter(|link| link.status == LinkStatus::Up).count();
-    let bad = measured.iter().any(|link| matches!(link.status, LinkStatus::Down | LinkStatus::Silent));
-    let tone = if bad { Tone::Bad } else { Tone::Plain };
+    let has_bad_link =
+        measured.iter().any(|link| matches!(link.status, LinkStatus::Down | LinkStatus::Silent));
+    let tone = if has_bad_link { Tone::Bad } else { Tone::Plain };
     let slowest = measured.iter().filter_map(|link| link.rtt_us).max().map(millis);
     let links = if measured.is_empty() { String::new() } else { format!("{up}/{} up", measured.len()) };
     (Cell::toned(links, tone), Cell::maybe(slowest.as_ref()))
@@ -104,12 +105,13 @@ fn actors(actors: &[ActorView]) -> Vec<Line> {
     }
     let mut lines = Vec::new();
     for (member, mut tree) in members {
+        // Sorting by path segment puts each actor directly below its supervisor.
         tree.sort_by(|a, b| a.name.split('/').cmp(b.name.split('/')));
-        let bad = tree.iter().filter(|actor| actor.state != ActorState::Running).count();
-        let (status, tone) = if bad == 0 {
+        let not_running = tree.iter().filter(|actor| actor.state != ActorState::Running).count();
+        let (status, tone) = if not_running == 0 {
             ("all run".to_owned(), Tone::Good)
         } else {
-            (format!("{bad} do not run"), Tone::Bad)
+            (format!("{not_running} do not run"), Tone::Bad)
         };
         let waiting: u64 = tree.iter().map(|actor| actor.mailbox_depth).sum();
         let rate: f64 = tree.iter().map(|actor| actor.handled_per_second).sum();
@@ -117,7 +119,7 @@ fn actors(actors: &[ActorView]) -> Vec<Line> {
         let mut cells = vec![Cell::new(member), Cell::toned(status, tone), Cell::new(waiting)];
         cells.extend([Cell::new(""), Cell::new(""), Cell::new(format!("{}/s", number(rate)))]);
         cells.extend([Cell::new(restarts), Cell::new("")]);
-        lines.push(Line { is_heading: true, ..line(format!("member/{member}"), cells) });
+        lines.push(Line { is_heading: true, ..plain_line(format!("member/{member}"), cells) });
         lines.extend(tree.into_iter().map(actor));
     }
     lines
@@ -132,38 +134,41 @@ fn actor(actor: &ActorView) -> Line {
         ActorState::GivenUp => Tone::Bad,
         ActorState::Stopped => Tone::Plain,
     };
-    let waits = if actor.mailbox_depth > 0 { Tone::Busy } else { Tone::Plain };
+    let mailbox_tone = if actor.mailbox_depth > 0 { Tone::Busy } else { Tone::Plain };
     let cells = vec![
         Cell::new(format!("{}{name}", "  ".repeat(depth))),
         Cell::toned(format!("{:?}", actor.state), tone),
-        Cell::toned(actor.mailbox_depth, waits),
+        Cell::toned(actor.mailbox_depth, mailbox_tone),
         Cell::maybe(actor.wait_p50_us.map(Micros).as_ref()),
         Cell::maybe(actor.wait_p99_us.map(Micros).as_ref()),
         Cell::new(format!("{}/s", number(actor.handled_per_second))),
         Cell::toned(actor.restarts, if actor.restarts > 0 { Tone::Busy } else { Tone::Plain }),
         Cell::maybe(actor.last_error.as_ref()),
     ];
-    line(format!("actor/{}:{}", actor.member, actor.name), cells)
+    plain_line(format!("actor/{}:{}", actor.member, actor.name), cells)
 }
 
 fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
     let mut lines = Vec::new();
     for app in &data.apps {
-        let ready = app.replicas_ready >= app.replicas_wanted;
+        let all_ready = app.replicas_ready >= app.replicas_wanted;
         let clusters: Vec<&str> = app.clusters.iter().map(ClusterName::as_str).collect();
         let cells = vec![
             Cell::new(format!("{}/{}", app.namespace, app.name)),
-            Cell::toned(format!("{:?}", app.phase), if ready { Tone::Good } else { Tone::Busy }),
+            Cell::toned(format!("{:?}", app.phase), if all_ready { Tone::Good } else { Tone::Busy }),
             Cell::new(format!("{}/{}", app.replicas_ready, app.replicas_wanted)),
             Cell::new(clusters.join(",")),
             Cell::new(""),
             Cell::new(""),
             Cell::new(crate::render::numbers::since(app.created_at, now)),
         ];
-        lines.push(Line { is_heading: true, ..line(format!("app/{}/{}", app.namespace, app.name), cells) });
+        lines.push(Line {
+            is_heading: true,
+            ..plain_line(format!("app/{}/{}", app.namespace, app.name), cells)
+        });
         let replicas = data.replicas.iter().enumerate();
-        let own = replicas.filter(|(_, r)| r.app == app.name && r.namespace == app.namespace);
-        lines.extend(own.map(|(at, replica)| {
+        let app_replicas = replicas.filter(|(_, r)| r.app == app.name && r.namespace == app.namespace);
+        lines.extend(app_replicas.map(|(index, replica)| {
             let tone = if replica.ready { Tone::Good } else { Tone::Bad };
             let stale = if replica.stale { " (stale)" } else { "" };
             let cells = vec![
@@ -175,14 +180,14 @@ fn apps(data: &ViewData, now: WallTime) -> Vec<Line> {
                 Cell::new(replica.restarts),
                 Cell::new(crate::render::numbers::since(replica.since, now)),
             ];
-            line(format!("replica/{at}"), cells)
+            plain_line(format!("replica/{index}"), cells)
         }));
     }
     lines
 }
 
 fn decisions(data: &ViewData, now: WallTime) -> Vec<Line> {
-    let of = |decision: &codeco_protocol::api::DecisionView| {
+    let to_line = |decision: &codeco_protocol::api::DecisionView| {
         let cells = vec![
             Cell::new(crate::render::numbers::since(decision.at, now)),
             Cell::new(format!("{}/{}-{}", decision.app, decision.service, decision.index)),
@@ -192,21 +197,22 @@ fn decisions(data: &ViewData, now: WallTime) -> Vec<Line> {
             Cell::maybe(decision.runner_up.as_ref()),
             Cell::new(&decision.reason),
         ];
-        line(format!("decision/{}", decision.id), cells)
+        plain_line(format!("decision/{}", decision.id), cells)
     };
-    data.decisions.iter().map(of).collect()
+    data.decisions.iter().map(to_line).collect()
 }
 
 /// Returns the detail page for the object of a row, as lines of text.
 pub(super) fn detail(data: &ViewData, key: &str, now: WallTime) -> Vec<String> {
+    // A key has the form `KIND/ID`. A replica's id is its index in `data.replicas`.
     let text = match (data.view, key.split_once('/')) {
         (View::Decisions, Some((_, id))) => data
             .decisions
             .iter()
             .find(|decision| decision.id.to_string() == id)
             .map(|decision| explain::render(decision, now, false)),
-        (View::Apps, Some(("replica", at))) => {
-            at.parse::<usize>().ok().and_then(|at| data.replicas.get(at)).map(|row| fields(row, now))
+        (View::Apps, Some(("replica", index))) => {
+            index.parse::<usize>().ok().and_then(|index| data.replicas.get(index)).map(|row| fields(row, now))
         }
         (View::Apps, Some((_, name))) => data
             .apps
@@ -224,12 +230,10 @@ pub(super) fn detail(data: &ViewData, key: &str, now: WallTime) -> Vec<String> {
             .map(|actor| fields(actor, now)),
         (_, None) => None,
     };
-    text.unwrap_or_else(|| "there is nothing more to tell".to_owned())
-        .lines()
-        .map(ToOwned::to_owned)
-        .collect()
+    text.unwrap_or_else(|| "no details are available".to_owned()).lines().map(ToOwned::to_owned).collect()
 }
 
+/// Renders the detail page of a node: its columns, facts and links.
 fn node(data: &ViewData, name: &str, now: WallTime) -> Option<String> {
     let node = data.nodes.iter().find(|node| format!("{}/{}", node.cluster, node.name) == name)?;
     let mut text = fields(node, now);

@@ -30,7 +30,7 @@ impl View {
     /// All views, in the order of their keys.
     pub(super) const ALL: [Self; 4] = [Self::Fleet, Self::Actors, Self::Apps, Self::Decisions];
 
-    pub(super) fn of(number: u8) -> Self {
+    pub(super) fn from_index(number: u8) -> Self {
         Self::ALL.into_iter().find(|view| *view as u8 == number).unwrap_or_default()
     }
 
@@ -43,6 +43,7 @@ impl View {
         }
     }
 
+    /// Returns the view `by` places further on, wrapping around.
     fn next(self, by: usize) -> Self {
         Self::ALL[(self as usize + by) % Self::ALL.len()]
     }
@@ -63,6 +64,7 @@ pub(super) struct ViewData {
 }
 
 impl ViewData {
+    /// Creates empty data for `view`.
     pub(super) fn of(view: View) -> Self {
         Self { view, ..Self::default() }
     }
@@ -100,6 +102,7 @@ pub(super) struct State {
     selected: Option<String>,
     pub(super) detail: Option<Detail>,
     pub(super) filter: String,
+    // True while the user types the filter.
     pub(super) typing: bool,
     pub(super) paused: bool,
     pub(super) help: bool,
@@ -150,8 +153,8 @@ impl State {
         let mut lines = rows::lines(data, now);
         let wanted = self.filter.to_lowercase();
         lines.retain(|line| {
-            let text = line.cells.iter().any(|cell| cell.text.to_lowercase().contains(&wanted));
-            wanted.is_empty() || text
+            let is_match = line.cells.iter().any(|cell| cell.text.to_lowercase().contains(&wanted));
+            wanted.is_empty() || is_match
         });
         lines
     }
@@ -164,8 +167,8 @@ impl State {
 
     /// Handles a key press.
     pub(super) fn on_key(&mut self, key: KeyEvent) -> KeyOutcome {
-        let control = key.modifiers.contains(KeyModifiers::CONTROL);
-        if control && matches!(key.code, KeyCode::Char('c' | 'd')) {
+        let has_ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
+        if has_ctrl && matches!(key.code, KeyCode::Char('c' | 'd')) {
             return KeyOutcome::Quit;
         }
         if self.typing {
@@ -181,7 +184,7 @@ impl State {
                 self.help = true;
                 KeyOutcome::Draw
             }
-            KeyCode::Char(digit @ '1'..='4') => self.show(View::of(digit as u8 - b'1')),
+            KeyCode::Char(digit @ '1'..='4') => self.show(View::from_index(digit as u8 - b'1')),
             KeyCode::Tab => self.show(self.view.next(1)),
             KeyCode::BackTab => self.show(self.view.next(View::ALL.len() - 1)),
             KeyCode::Char('/') => {
@@ -195,6 +198,7 @@ impl State {
             }
             KeyCode::Char('r') => KeyOutcome::Refresh,
             KeyCode::Enter => self.open(),
+            // Close the detail page if one is open; otherwise clear the filter.
             KeyCode::Esc | KeyCode::Backspace => {
                 let closed = self.detail.take().is_some();
                 if !closed {
@@ -234,6 +238,7 @@ impl State {
         KeyOutcome::Refresh
     }
 
+    /// Opens the detail page of the selected row.
     fn open(&mut self) -> KeyOutcome {
         // Row keys do not depend on the time.
         let rows = self.rows(WallTime(0));
@@ -246,29 +251,31 @@ impl State {
         }
     }
 
+    /// Scrolls the detail page if one is open; otherwise moves the selection.
     fn move_cursor(&mut self, code: KeyCode) -> KeyOutcome {
-        let to = |at: usize, last: usize| match code {
-            KeyCode::Char('j') | KeyCode::Down => Some(at.saturating_add(1).min(last)),
-            KeyCode::Char('k') | KeyCode::Up => Some(at.saturating_sub(1)),
-            KeyCode::PageDown | KeyCode::Char(' ') => Some(at.saturating_add(PAGE).min(last)),
-            KeyCode::PageUp => Some(at.saturating_sub(PAGE)),
+        let target = |current: usize, last: usize| match code {
+            KeyCode::Char('j') | KeyCode::Down => Some(current.saturating_add(1).min(last)),
+            KeyCode::Char('k') | KeyCode::Up => Some(current.saturating_sub(1)),
+            KeyCode::PageDown | KeyCode::Char(' ') => Some(current.saturating_add(PAGE).min(last)),
+            KeyCode::PageUp => Some(current.saturating_sub(PAGE)),
             KeyCode::Home | KeyCode::Char('g') => Some(0),
             KeyCode::End | KeyCode::Char('G') => Some(last),
             _ => None,
         };
         if let Some(detail) = &mut self.detail {
-            let lines = self.data.as_ref().map(|data| rows::detail(data, &detail.key, WallTime(0)).len());
-            let Some(scroll) = to(detail.scroll, lines.unwrap_or(0).saturating_sub(1)) else {
+            let line_count =
+                self.data.as_ref().map(|data| rows::detail(data, &detail.key, WallTime(0)).len());
+            let Some(scroll) = target(detail.scroll, line_count.unwrap_or(0).saturating_sub(1)) else {
                 return KeyOutcome::Nothing;
             };
             detail.scroll = scroll;
             return KeyOutcome::Draw;
         }
         let rows = self.rows(WallTime(0));
-        let Some(at) = to(self.position(&rows), rows.len().saturating_sub(1)) else {
+        let Some(index) = target(self.position(&rows), rows.len().saturating_sub(1)) else {
             return KeyOutcome::Nothing;
         };
-        self.selected = rows.get(at).map(|line| line.key.clone());
+        self.selected = rows.get(index).map(|line| line.key.clone());
         KeyOutcome::Draw
     }
 }

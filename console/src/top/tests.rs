@@ -21,6 +21,7 @@ fn data(view: View) -> ViewData {
     }
 }
 
+/// Returns a state that shows `view` with sample data.
 fn showing(view: View) -> State {
     let mut state = State::new("https://hub:7443".into(), view);
     state.on_response(Ok(data(view)));
@@ -31,7 +32,7 @@ fn press(state: &mut State, code: KeyCode) -> KeyOutcome {
     state.on_key(KeyEvent::new(code, KeyModifiers::NONE))
 }
 
-fn keys(state: &mut State, keys: &str) {
+fn type_keys(state: &mut State, keys: &str) {
     for key in keys.chars() {
         press(state, KeyCode::Char(key));
     }
@@ -71,7 +72,7 @@ fn decision_is_explained_on_enter_and_scrolled() {
     press(&mut state, KeyCode::Enter);
     insta::assert_snapshot!("decision", screen(&state, 110, 24));
     let top = screen(&state, 110, 10);
-    keys(&mut state, "jj");
+    type_keys(&mut state, "jj");
     assert_ne!(screen(&state, 110, 10), top);
     assert!(!screen(&state, 110, 10).contains("which node, decided"));
     press(&mut state, KeyCode::Esc);
@@ -81,64 +82,60 @@ fn decision_is_explained_on_enter_and_scrolled() {
 #[test]
 fn help_lists_every_key_and_any_key_closes_it() {
     let mut state = showing(View::Fleet);
-    keys(&mut state, "?");
+    type_keys(&mut state, "?");
     insta::assert_snapshot!(screen(&state, 80, 14));
-    assert_eq!(
-        press(&mut state, KeyCode::Char('q')),
-        KeyOutcome::Draw,
-        "it closes the help, and nothing else"
-    );
+    assert_eq!(press(&mut state, KeyCode::Char('q')), KeyOutcome::Draw, "q only closes the help");
     assert!(!state.help);
     assert_eq!(press(&mut state, KeyCode::Char('q')), KeyOutcome::Quit);
     let interrupt = KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL);
-    keys(&mut state, "/");
-    assert_eq!(state.on_key(interrupt), KeyOutcome::Quit, "also while something is typed");
+    type_keys(&mut state, "/");
+    assert_eq!(state.on_key(interrupt), KeyOutcome::Quit, "also while typing a filter");
 }
 
 #[test]
 fn selection_stays_with_its_row_when_rows_come_and_go() {
     let mut state = showing(View::Fleet);
-    keys(&mut state, "jj");
-    let at = |state: &State| {
+    type_keys(&mut state, "jj");
+    let selected_key = |state: &State| {
         let rows = state.rows(NOW);
         rows[state.position(&rows)].key.clone()
     };
-    assert_eq!(at(&state), "node/edge-1/edge-1-b");
+    assert_eq!(selected_key(&state), "node/edge-1/edge-1-b");
     let mut fewer = data(View::Fleet);
     fewer.nodes.remove(0);
     state.on_response(Ok(fewer.clone()));
-    assert_eq!(at(&state), "node/edge-1/edge-1-b");
+    assert_eq!(selected_key(&state), "node/edge-1/edge-1-b");
     fewer.nodes.clear();
     state.on_response(Ok(fewer));
-    assert_eq!(at(&state), "cluster/edge-1", "it has gone: the first");
-    keys(&mut state, "kkkG");
-    assert_eq!(at(&state), "cluster/edge-1", "nothing before the first nor after the last");
+    assert_eq!(selected_key(&state), "cluster/edge-1", "falls back to the first row");
+    type_keys(&mut state, "kkkG");
+    assert_eq!(selected_key(&state), "cluster/edge-1", "the selection stops at both ends");
 }
 
 #[test]
-fn filter_shows_only_rows_with_its_text_until_it_is_forgotten() {
+fn filter_shows_only_matching_rows_until_cleared() {
     let mut state = showing(View::Actors);
-    keys(&mut state, "/LEDGER");
+    type_keys(&mut state, "/LEDGER");
     assert!(screen(&state, 110, 10).contains("/LEDGER_"));
     press(&mut state, KeyCode::Enter);
     assert_eq!(state.rows(NOW).len(), 1);
     assert!(screen(&state, 110, 10).contains("only: LEDGER"));
-    keys(&mut state, "/q");
-    assert_eq!(state.rows(NOW).len(), 0, "q is a letter here");
+    type_keys(&mut state, "/q");
+    assert_eq!(state.rows(NOW).len(), 0, "q is filter text here, not quit");
     assert!(screen(&state, 110, 10).contains("no row has this text"));
     press(&mut state, KeyCode::Esc);
     assert!(state.rows(NOW).len() > 1);
 }
 
 #[test]
-fn view_changes_by_digit_and_tab_and_asks_for_its_own_data_only() {
+fn switching_views_ignores_data_of_other_views() {
     let mut state = showing(View::Fleet);
-    assert_eq!(press(&mut state, KeyCode::Char('1')), KeyOutcome::Nothing, "it is in sight already");
+    assert_eq!(press(&mut state, KeyCode::Char('1')), KeyOutcome::Nothing, "the view is already shown");
     assert_eq!(press(&mut state, KeyCode::BackTab), KeyOutcome::Refresh);
     assert_eq!(state.view(), View::Decisions);
     assert!(screen(&state, 80, 5).contains("asking…"));
     state.on_response(Ok(data(View::Fleet)));
-    assert!(screen(&state, 80, 5).contains("asking…"), "an answer that comes too late is of another view");
+    assert!(screen(&state, 80, 5).contains("asking…"), "a late answer for another view is dropped");
     state.on_response(Ok(data(View::Decisions)));
     assert!(screen(&state, 80, 5).contains("media/origin-0"));
     press(&mut state, KeyCode::Tab);
@@ -146,9 +143,9 @@ fn view_changes_by_digit_and_tab_and_asks_for_its_own_data_only() {
 }
 
 #[test]
-fn picture_held_still_stays_and_errors_say_that_it_is_old() {
+fn paused_screen_keeps_its_data_and_errors_mark_it_stale() {
     let mut state = showing(View::Fleet);
-    keys(&mut state, "p");
+    type_keys(&mut state, "p");
     state.on_response(Ok(ViewData::of(View::Fleet)));
     let held = screen(&state, 110, 8);
     assert!(held.contains("edge-1-b") && held.contains("held still"), "{held}");
@@ -166,9 +163,9 @@ fn screen_of_any_size_is_drawn() {
         for (width, height) in [(1, 1), (3, 2), (20, 3), (300, 100)] {
             let mut state = showing(view);
             screen(&state, width, height);
-            keys(&mut state, "?");
+            type_keys(&mut state, "?");
             screen(&state, width, height);
-            keys(&mut state, "?");
+            type_keys(&mut state, "?");
             press(&mut state, KeyCode::Enter);
             screen(&state, width, height);
         }

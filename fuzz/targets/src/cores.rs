@@ -33,11 +33,12 @@ fn messages(input: &mut Input<'_>) -> Vec<ControlMessage> {
 /// Advances the clock, by milliseconds or by many hours.
 fn advance_clock(now: &mut BootTime, input: &mut Input<'_>) {
     let step = input.read_u16();
+    // Values above 60,000 are read as seconds, all others as milliseconds.
     let millis = if step > 60_000 { u64::from(step) * 1_000 } else { u64::from(step) };
     now.0 = now.0.saturating_add(millis * 1_000);
 }
 
-/// Reads records, one per input piece.
+/// Reads records, one per length-prefixed piece of the input. Pieces that do not decode are skipped.
 fn records<R: WireMessage + std::fmt::Debug>(data: &[u8]) -> Vec<R> {
     let mut input = Input::new(data);
     let mut records = Vec::new();
@@ -48,29 +49,34 @@ fn records<R: WireMessage + std::fmt::Debug>(data: &[u8]) -> Vec<R> {
 }
 
 /// Builds inputs that contain all the records, each time with one record set to extreme values.
-fn extreme_records<R: WireMessage>(all: &[R]) -> Vec<Vec<u8>> {
-    let whole = |records: &[R]| records.iter().fold(Seed::default(), Seed::message);
-    let each = |at: usize| {
-        extremes(&all[at]).into_iter().map(move |body| {
-            let seed = whole(&all[..at]).piece(&body);
-            all[at + 1..].iter().fold(seed, Seed::message).0
+fn extreme_records<R: WireMessage>(originals: &[R]) -> Vec<Vec<u8>> {
+    let seed_of = |records: &[R]| records.iter().fold(Seed::default(), Seed::message);
+    let variants_at = |index: usize| {
+        extremes(&originals[index]).into_iter().map(move |body| {
+            let seed = seed_of(&originals[..index]).piece(&body);
+            originals[index + 1..].iter().fold(seed, Seed::message).0
         })
     };
-    (0..all.len()).flat_map(each).collect()
+    (0..originals.len()).flat_map(variants_at).collect()
 }
 
-/// Builds inputs in which member 2 sends the messages in order, each time with one message set to extreme
-/// values. `then` appends steps after every message.
-fn extreme_sequences(before: &Seed, all: &[ControlMessage], then: &dyn Fn(Seed) -> Seed) -> Vec<Vec<u8>> {
+/// Builds inputs that start with `prefix`, and in which member 2 then sends the messages in order. In each
+/// input, one message is set to extreme values. `after_each` appends steps after every message.
+fn extreme_sequences(
+    prefix: &Seed,
+    originals: &[ControlMessage],
+    after_each: &dyn Fn(Seed) -> Seed,
+) -> Vec<Vec<u8>> {
+    // Byte 0 selects the step that receives a message, and byte 1 selects member 2 as the sender.
     let send = |seed: Seed, message: &ControlMessage| {
-        then(seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()])))
+        after_each(seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()])))
     };
-    let each = |at: usize| {
-        extremes(&samples::batch(vec![all[at].clone()])).into_iter().map(move |body| {
-            let seed = all[..at].iter().fold(before.clone(), send);
-            let seed = then(seed.byte(0).byte(1).piece(&body));
-            all[at + 1..].iter().fold(seed, send).0
+    let variants_at = |index: usize| {
+        extremes(&samples::batch(vec![originals[index].clone()])).into_iter().map(move |body| {
+            let seed = originals[..index].iter().fold(prefix.clone(), send);
+            let seed = after_each(seed.byte(0).byte(1).piece(&body));
+            originals[index + 1..].iter().fold(seed, send).0
         })
     };
-    (0..all.len()).flat_map(each).collect()
+    (0..originals.len()).flat_map(variants_at).collect()
 }

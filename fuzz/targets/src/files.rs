@@ -7,9 +7,9 @@ pub(crate) mod private_files {
     use codeco_transport::hostile::token_book;
 
     pub(crate) fn run(data: &[u8]) {
-        for read in [contexts, token_book, api_tokens] {
-            if let Err(problem) = read(data) {
-                assert!(!problem.is_empty(), "an error says what is wrong");
+        for parse in [contexts, token_book, api_tokens] {
+            if let Err(problem) = parse(data) {
+                assert!(!problem.is_empty(), "an error must have a message");
             }
         }
     }
@@ -52,8 +52,8 @@ pub(crate) mod journal {
 
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
-        // Use the input either as a raw file, or as batches with valid checksums, the last of which may be
-        // torn.
+        // `kind` selects the record type. From 128 on, the input is a raw file. Below, it is a list of
+        // batches that get valid checksums, and `torn` bytes are cut off the end.
         let (kind, torn) = (input.byte(), input.byte());
         let mut content = header();
         if kind >= 128 {
@@ -77,13 +77,15 @@ pub(crate) mod journal {
         }
     }
 
+    /// Checks that the valid prefix of a journal reads as the same records.
     fn check<R: WireMessage + Debug>(content: &[u8]) {
-        let Ok((records, good)) = journal::<R>(content) else { return };
-        let good = usize::try_from(good).unwrap_or(usize::MAX);
-        assert!(good <= content.len(), "no more checks than there is");
+        let Ok((records, valid_len)) = journal::<R>(content) else { return };
+        let valid_len = usize::try_from(valid_len).unwrap_or(usize::MAX);
+        assert!(valid_len <= content.len(), "the valid prefix lies within the file");
         // Reading the file again without its torn tail gives the same result.
-        let (again, whole) = journal::<R>(&content[..good]).expect("what checks is a journal");
-        assert_eq!((again.len(), usize::try_from(whole).ok()), (records.len(), Some(good)));
+        let (again, valid_len_again) =
+            journal::<R>(&content[..valid_len]).expect("the valid prefix is a journal");
+        assert_eq!((again.len(), usize::try_from(valid_len_again).ok()), (records.len(), Some(valid_len)));
     }
 
     fn frames<R: WireMessage>(records: &[R]) -> Vec<u8> {
@@ -96,6 +98,7 @@ pub(crate) mod journal {
             frames(&samples::home_records()),
             frames(&samples::elector_records()),
         ];
+        // For each record type: one batch, two batches, and one batch without its last five bytes.
         let mut seeds: Vec<Vec<u8>> = (0..)
             .zip(&payloads)
             .flat_map(|(kind, payload)| {
@@ -104,6 +107,7 @@ pub(crate) mod journal {
                 [seed().byte(0).piece(payload).0, two, seed().byte(5).piece(payload).0]
             })
             .collect();
+        // Raw files: only a header, and a header followed by zeros.
         seeds.push([&[128, 0][..], &header()].concat());
         seeds.push([&[128, 0][..], &header(), &[0; 40]].concat());
         seeds

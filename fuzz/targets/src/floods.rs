@@ -18,7 +18,7 @@ use codeco_protocol::wire;
 use crate::samples;
 
 #[test]
-fn ledger_flooded_with_orders_remembers_so_many_replicas_and_says_so() {
+fn ledger_caps_its_replicas_and_reports_the_overflow() {
     let config = LedgerConfig {
         id: samples::OWN,
         name: samples::node_name("n1"),
@@ -28,23 +28,26 @@ fn ledger_flooded_with_orders_remembers_so_many_replicas_and_says_so() {
         lease: LeaseConfig::default(),
         first_nonce: 0,
     };
-    let admitted =
-        [LedgerRecord::Opened { node: samples::OWN, incarnation: samples::LIFE }, LedgerRecord::Admitted];
-    let (mut ledger, mut out) = Ledger::recover(config, &admitted, samples::LIFE);
+    let admitted = [
+        LedgerRecord::Opened { node: samples::OWN, incarnation: samples::INCARNATION },
+        LedgerRecord::Admitted,
+    ];
+    let (mut ledger, mut out) = Ledger::recover(config, &admitted, samples::INCARNATION);
     let term = samples::term(1, samples::OTHER);
-    let most = u32::try_from(SLOTS_MAX).expect("a small number");
-    for index in 0..most + 500 {
+    let limit = u32::try_from(SLOTS_MAX).expect("a small number");
+    for index in 0..limit + 500 {
         let (replica, token) = (samples::replica(index), samples::token(1, term, 1));
         let message = ControlMessage::Close { term, replica, token };
         ledger.handle(BootTime(1_000), LedgerInput::Message { from: samples::OTHER, message }, &mut out);
     }
     assert_eq!(ledger.entries().count(), SLOTS_MAX);
-    let full = out.iter().filter(|output| **output == LedgerOutput::Note(LedgerNote::SlotsExhausted)).count();
-    assert_eq!(full, 500, "each order beyond is told");
+    let overflow_notes =
+        out.iter().filter(|output| **output == LedgerOutput::Note(LedgerNote::SlotsExhausted)).count();
+    assert_eq!(overflow_notes, 500, "each order above the limit is reported");
 }
 
 #[test]
-fn home_flooded_with_copies_keeps_so_many_bytes_and_answers_for_no_more() {
+fn home_caps_the_bytes_of_stored_backups() {
     const BYTES_MAX: usize = 64 << 20;
     let mut home = Home::recover(HomeConfig::new(samples::OWN, 1), &[]);
     let (mut out, mut sent) = (Vec::new(), 0);
@@ -57,35 +60,35 @@ fn home_flooded_with_copies_keeps_so_many_bytes_and_answers_for_no_more() {
         let record = HomeRecord::Applied { app, epoch, generation: 1, spec, created };
         let records = wire::encode(&AppRecords(vec![record])).expect("within its limit");
         sent += records.len();
-        let message = ControlMessage::Keep { app, epoch, revision: 1, records: records.into() };
+        let message = ControlMessage::StoreBackup { app, epoch, revision: 1, records: records.into() };
         home.handle(BootTime(1_000), HomeInput::Backup { from: samples::OTHER, message }, &mut out);
         out.clear();
     }
-    let kept: usize = home.backups().map(|(_, copy)| copy.records.len()).sum();
+    let kept: usize = home.backups().map(|(_, backup)| backup.records.len()).sum();
     assert!(sent > BYTES_MAX && kept <= BYTES_MAX, "{kept} of {sent} bytes are kept");
-    assert!(kept > BYTES_MAX / 2, "and not nothing: {kept}");
+    assert!(kept > BYTES_MAX / 2, "too few bytes are kept: {kept}");
 }
 
 #[test]
-fn membership_flooded_with_members_and_votes_knows_so_many() {
+fn membership_caps_its_members_under_a_flood_of_rumors() {
     let now = BootTime(1_000_000);
     let mut ring = Ring::new(RingConfig::lan(), samples::node(1), 5, 7, now);
     let mut out = Vec::new();
     ring.handle(now, MembershipInput::Connected(samples::node(2)), &mut out);
     let life = Life { started: 5, refutations: 0 };
-    let mut hear = |ring: &mut Ring, rumor: Rumor| {
+    let mut receive = |ring: &mut Ring, rumor: Rumor| {
         ring.handle(now, MembershipInput::Rumor { from: MemberId(2), rumor }, &mut out);
         out.clear();
     };
-    hear(&mut ring, Rumor::Alive { member: samples::node(2), life });
+    receive(&mut ring, Rumor::Alive { member: samples::node(2), life });
     for list in 0..9_u128 {
         let members = (0..2_000).map(|n| (samples::node(100 + list * 2_000 + n), life)).collect();
-        hear(&mut ring, Rumor::Living(members));
+        receive(&mut ring, Rumor::Living(members));
     }
     // Votes by unknown members about unknown members.
     for n in 0..20_000_u128 {
         let (observer, target) = (MemberId(1_000_000 + n), MemberId(2_000_000 + n));
-        hear(&mut ring, Rumor::Vote { observer, target, life, active: true, number: 1 });
+        receive(&mut ring, Rumor::Vote { observer, target, life, active: true, number: 1 });
     }
     let members = ring.members();
     assert_eq!(members.len(), MEMBERS_MAX);
@@ -95,7 +98,7 @@ fn membership_flooded_with_members_and_votes_knows_so_many() {
 }
 
 #[test]
-fn views_flooded_with_owners_and_facts_hold_so_many() {
+fn views_cap_their_owners_and_facts() {
     const OWNERS_MAX: usize = 16_384;
     const FACTS_MAX: usize = 8_192;
     let mut views = Views::default();
@@ -107,12 +110,13 @@ fn views_flooded_with_owners_and_facts_hold_so_many() {
     }
     assert_eq!((views.iter().count(), refused), (OWNERS_MAX, 100));
     let owner = samples::node(10);
+    // Flood one owner's view with 10,240 facts, in consecutive deltas.
     for piece in 0..40_u64 {
         let fact = |n| (format!("{piece}/{n}"), piece * 256 + n + 1, Some(Arc::new(Fact::Dialable(true))));
         let facts = (0..256).map(fact).collect();
         let delta = Delta { incarnation: 2, from: piece * 256, to: (piece + 1) * 256, facts };
-        views.apply(BootTime(1), &owner, delta).expect("it continues");
+        views.apply(BootTime(1), &owner, delta).expect("the delta follows the previous one");
     }
-    let held = views.get(owner.id).map(|view| view.facts().count());
-    assert_eq!(held, Some(FACTS_MAX));
+    let fact_count = views.get(owner.id).map(|view| view.facts().count());
+    assert_eq!(fact_count, Some(FACTS_MAX));
 }

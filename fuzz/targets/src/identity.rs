@@ -14,7 +14,7 @@ pub(crate) mod identity_texts {
     fn check_round_trip<T: FromStr + Display + Debug + PartialEq>(text: &str) {
         if let Ok(value) = text.parse::<T>() {
             let again = value.to_string().parse::<T>().ok();
-            assert_eq!(again, Some(value), "{text:?} reads as what it is written as");
+            assert_eq!(again, Some(value), "{text:?} does not survive a round trip");
         }
     }
 

@@ -5,9 +5,9 @@ use std::fmt::Debug;
 use codeco_protocol::wire::{self, ENVELOPE_LEN, WireMessage};
 
 /// First byte of a wire target's input if the rest is a whole frame.
-pub(crate) const WHOLE: u8 = 0;
+pub(crate) const WHOLE_FRAME: u8 = 0;
 /// First byte of a wire target's input if the rest is a message body, which then gets a valid envelope.
-pub(crate) const BODY: u8 = 1;
+pub(crate) const BODY_ONLY: u8 = 1;
 
 /// The unread part of a fuzz input.
 #[derive(Debug, Clone, Copy)]
@@ -64,8 +64,8 @@ impl Seed {
 
     /// Appends two bytes, little endian.
     #[must_use]
-    pub(crate) fn push_u16(mut self, word: u16) -> Self {
-        self.0.extend(word.to_le_bytes());
+    pub(crate) fn push_u16(mut self, value: u16) -> Self {
+        self.0.extend(value.to_le_bytes());
         self
     }
 
@@ -78,7 +78,7 @@ impl Seed {
         seed
     }
 
-    /// Appends a message without its envelope, as a piece.
+    /// Appends a message as a piece, without its envelope (the frame header with kind and length).
     #[must_use]
     pub(crate) fn message<M: WireMessage>(self, message: &M) -> Self {
         self.piece(&body(message))
@@ -95,7 +95,7 @@ pub(crate) fn body<M: WireMessage>(message: &M) -> Vec<u8> {
 #[must_use]
 pub(crate) fn seeds_of<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     let body = body(message);
-    vec![[&[WHOLE][..], &framed::<M>(&body)].concat(), [&[BODY][..], &body].concat()]
+    vec![[&[WHOLE_FRAME][..], &framed::<M>(&body)].concat(), [&[BODY_ONLY][..], &body].concat()]
 }
 
 /// Wraps a body in a valid envelope.
@@ -112,7 +112,7 @@ pub(crate) fn framed<M: WireMessage>(body: &[u8]) -> Vec<u8> {
 #[must_use]
 pub(crate) fn read<M: WireMessage + Debug>(data: &[u8]) -> Option<M> {
     let (form, rest) = data.split_first()?;
-    if *form == WHOLE { read_frame(rest) } else { read_body(rest) }
+    if *form == WHOLE_FRAME { read_frame(rest) } else { read_body(rest) }
 }
 
 /// Reads a message without its envelope; see [`read`].
@@ -128,18 +128,19 @@ pub(crate) fn read_body<M: WireMessage + Debug>(body: &[u8]) -> Option<M> {
 #[must_use]
 pub(crate) fn read_frame<M: WireMessage + Debug>(frame: &[u8]) -> Option<M> {
     let message: M = wire::decode(frame).ok()?;
-    let again = match wire::encode(&message) {
-        Ok(again) => again,
-        Err(error) => panic!("what was read cannot be written: {error}: {message:?}"),
+    let encoded = match wire::encode(&message) {
+        Ok(encoded) => encoded,
+        Err(error) => panic!("a decoded message cannot be encoded: {error}: {message:?}"),
     };
-    assert!(again.len() <= frame.len(), "{} bytes were read, {} are written", frame.len(), again.len());
-    let same = wire::decode::<M>(&again).and_then(|message| wire::encode(&message));
+    assert!(encoded.len() <= frame.len(), "{} bytes were read, {} are written", frame.len(), encoded.len());
+    let reencoded = wire::decode::<M>(&encoded).and_then(|message| wire::encode(&message));
     // Compare bytes rather than values, because some messages contain floats.
-    assert_eq!(same.as_deref(), Ok(&again[..]), "what was written reads otherwise: {message:?}");
+    assert_eq!(reencoded.as_deref(), Ok(&encoded[..]), "a round trip changes the message: {message:?}");
     Some(message)
 }
 
-/// Extreme integer values in bincode's variable-length encoding.
+/// Extreme integers in bincode's variable-length encoding: `u128::MAX`, `u64::MAX`, `u64::MAX - 1`,
+/// `u32::MAX` and `u16::MAX`.
 const EXTREME_INTEGERS: [&[u8]; 5] = [
     &[0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
     &[0xfd, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
@@ -164,27 +165,28 @@ fn number_len(first: u8) -> usize {
 #[must_use]
 pub(crate) fn extremes<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
     let body = body(message);
-    let mut found = std::collections::BTreeSet::new();
-    for at in 0..body.len() {
-        let end = (at + number_len(body[at])).min(body.len());
+    let mut variants = std::collections::BTreeSet::new();
+    // Treat every byte as the start of an integer, and put in the largest extreme that still decodes.
+    for offset in 0..body.len() {
+        let end = (offset + number_len(body[offset])).min(body.len());
         for number in EXTREME_INTEGERS {
-            let changed = [&body[..at], number, &body[end..]].concat();
+            let changed = [&body[..offset], number, &body[end..]].concat();
             if wire::decode::<M>(&framed::<M>(&changed)).is_ok() {
-                found.insert(changed);
+                variants.insert(changed);
                 break;
             }
         }
-        // Also try the maximum minus one, which survives the first increment.
-        let changed = [&body[..at], EXTREME_INTEGERS[2], &body[end..]].concat();
+        // Also try `u64::MAX - 1`, which overflows only at the second increment.
+        let changed = [&body[..offset], EXTREME_INTEGERS[2], &body[end..]].concat();
         if wire::decode::<M>(&framed::<M>(&changed)).is_ok() {
-            found.insert(changed);
+            variants.insert(changed);
         }
     }
-    found.into_iter().collect()
+    variants.into_iter().collect()
 }
 
 /// Like `extremes`, but as inputs of a wire target.
 #[must_use]
 pub(crate) fn extremes_of<M: WireMessage>(message: &M) -> Vec<Vec<u8>> {
-    extremes(message).into_iter().map(|body| [&[BODY][..], &body].concat()).collect()
+    extremes(message).into_iter().map(|body| [&[BODY_ONLY][..], &body].concat()).collect()
 }

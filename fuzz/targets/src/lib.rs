@@ -36,6 +36,7 @@ pub struct Target {
     pub mutations: u32,
 }
 
+// Builds `TARGETS` from lines of `name in module, mutations`, followed by `extremes` if the target has them.
 macro_rules! targets {
     (@extremes $target:ident::$name:ident) => { Vec::new };
     (@extremes $target:ident::$name:ident $extremes:ident) => { $target::$name::$extremes };

@@ -9,9 +9,9 @@ use codeco_fuzz::{TARGETS, target};
 const USAGE: &str = "usage: codeco-fuzz seeds FOLDER | codeco-fuzz run TARGET FILE… | codeco-fuzz list";
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let done = match words[..] {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let result = match arguments[..] {
         ["seeds", folder] => seeds(Path::new(folder)),
         ["run", name, ref files @ ..] => run(name, files),
         ["list"] => {
@@ -20,7 +20,7 @@ fn main() -> ExitCode {
         }
         _ => Err(USAGE.to_owned()),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
             eprintln!("{problem}");

@@ -15,6 +15,7 @@ pub(crate) mod ring {
     /// Maximum steps per input.
     const STEPS_MAX: usize = 256;
 
+    /// Maps a byte to one of eight nodes or, from 224 on, to a hub.
     fn member(byte: u8) -> codeco_protocol::ids::Identity {
         let id = u128::from(byte % 8) + 1;
         if byte >= 224 { samples::hub(id + 90) } else { samples::node(id) }
@@ -29,8 +30,8 @@ pub(crate) mod ring {
             ring.handle(now, MembershipInput::Connected(member(id)), &mut out);
         }
         for _ in 0..STEPS_MAX {
-            for fed in step(&mut input, &mut now) {
-                ring.handle(now, fed, &mut out);
+            for step_input in step(&mut input, &mut now) {
+                ring.handle(now, step_input, &mut out);
             }
             check(&ring, now, &mut out);
             if input.is_empty() {
@@ -45,14 +46,15 @@ pub(crate) mod ring {
         }
     }
 
+    /// Reads one step: its first byte selects the kind of input, and the following bytes are its arguments.
     fn step(input: &mut Input<'_>, now: &mut BootTime) -> Vec<MembershipInput> {
         match input.byte() % 10 {
             0 => vec![MembershipInput::Discovered(member(input.byte()))],
             1 => vec![MembershipInput::Connected(member(input.byte()))],
             2 => {
-                let parting = [DisconnectReason::Lost, DisconnectReason::Unneeded, DisconnectReason::Left]
+                let reason = [DisconnectReason::Lost, DisconnectReason::Unneeded, DisconnectReason::Left]
                     [usize::from(input.byte() % 3)];
-                vec![MembershipInput::Disconnected { member: member(input.byte()).id, reason: parting }]
+                vec![MembershipInput::Disconnected { member: member(input.byte()).id, reason }]
             }
             3 => vec![MembershipInput::DialFailed(member(input.byte()).id)],
             4 => {
@@ -75,11 +77,15 @@ pub(crate) mod ring {
         }
     }
 
+    /// Checks the invariants that hold after every step, and discards the outputs.
     fn check(ring: &Ring, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let members = ring.members();
         assert!(members.len() <= 2 * MEMBERS_MAX, "members are bounded");
-        assert!(members.iter().all(|(identity, _)| identity.id != MemberId(1)), "nobody watches itself");
-        assert!(ring.next_tick(now) >= now, "the next look is not in the past");
+        assert!(
+            members.iter().all(|(identity, _)| identity.id != MemberId(1)),
+            "a member does not list itself"
+        );
+        assert!(ring.next_tick(now) >= now, "the next tick is not in the past");
         assert!(ring.living_since().len() <= members.len());
         out.clear();
     }
@@ -88,22 +94,26 @@ pub(crate) mod ring {
         let life = Life { started: 5, refutations: 0 };
         let rumors = samples::rumors(life);
         let probe = Probe::Ping { sequence: 3, reverse_path_ok: true, view: 9 };
-        let each = rumors.iter().fold(Seed::default(), |seed, rumor| {
+        // The bytes are read by `step`: 5 delivers rumors, 8 advances the clock, 4 delivers a probe, 2
+        // disconnects, 3 fails a dial and 1 connects.
+        let one_by_one = rumors.iter().fold(Seed::default(), |seed, rumor| {
             let message = GossipMessage::Rumors(vec![rumor.clone()]);
             seed.byte(5).byte(1).message(&message).byte(8).push_u16(300).byte(4).byte(2).message(&probe)
         });
-        let all = Seed::default().byte(5).byte(1).message(&GossipMessage::Rumors(rumors));
-        let away = (0..8).fold(Seed::default(), |seed, n| {
+        let all_at_once = Seed::default().byte(5).byte(1).message(&GossipMessage::Rumors(rumors));
+        let disconnected = (0..8).fold(Seed::default(), |seed, n| {
             seed.byte(2).byte(0).byte(n).byte(3).byte(n).byte(8).push_u16(900)
         });
-        let late = (0..8).fold(all.clone(), |seed, n| seed.byte(8).push_u16(60_000).byte(1).byte(n));
-        [each, all, away, late].map(|seed| seed.0).to_vec()
+        let reconnected =
+            (0..8).fold(all_at_once.clone(), |seed, n| seed.byte(8).push_u16(60_000).byte(1).byte(n));
+        [one_by_one, all_at_once, disconnected, reconnected].map(|seed| seed.0).to_vec()
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {
         let rumors = samples::rumors(Life { started: 5, refutations: 0 });
         let messages = rumors.into_iter().map(|rumor| GossipMessage::Rumors(vec![rumor]));
         let send = |body: Vec<u8>| {
+            // Member 2 sends the rumor, 900 ms pass, and member 3 repeats it.
             Seed::default().byte(5).byte(1).piece(&body).byte(8).push_u16(900).byte(6).byte(2).piece(&body).0
         };
         messages.flat_map(|message| crate::input::extremes(&message)).map(send).collect()

@@ -46,10 +46,11 @@ pub(crate) const OWN: MemberId = MemberId(1);
 /// Its peer: the lead, the home, or another node.
 pub(crate) const OTHER: MemberId = MemberId(2);
 /// Incarnation of the journal of the member under test.
-pub(crate) const LIFE: Incarnation = Incarnation(7);
+pub(crate) const INCARNATION: Incarnation = Incarnation(7);
 /// The application in all samples.
 pub(crate) const APP: AppUid = AppUid(5);
 
+// Defines a constructor for each name type that panics on an invalid name.
 macro_rules! named {
     ($($function:ident: $type:ident;)*) => {
         $(pub(crate) fn $function(name: &str) -> $type {
@@ -171,10 +172,10 @@ pub(crate) fn rules() -> PlaceRules {
     }
 }
 
-pub(crate) fn node_facts(name: &str, life: Incarnation) -> NodeFacts {
+pub(crate) fn node_facts(name: &str, incarnation: Incarnation) -> NodeFacts {
     NodeFacts {
         name: node_name(name),
-        incarnation: life,
+        incarnation,
         capacity: resources(4_000),
         free: resources(3_000),
         labels: vec![("zone".to_owned(), "a".to_owned())],
@@ -232,7 +233,7 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
         facts: vec![("replica/0".to_owned(), 1, Some(Arc::new(replica_fact()))), ("x".to_owned(), 3, None)],
     };
     let life = Life { started: 5, refutations: 1 };
-    let mark = MapVersion { incarnation: 9, version: 3 };
+    let map_version = MapVersion { incarnation: 9, version: 3 };
     let mut messages = vec![
         GossipMessage::State(delta()),
         GossipMessage::Hints(vec![
@@ -240,10 +241,10 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
             Hint { identity: hub(4), address: ([192, 0, 2, 1], 7_400).into() },
         ]),
         GossipMessage::Rumors(rumors(life)),
-        GossipMessage::Have(vec![(OTHER, mark)]),
+        GossipMessage::Have(vec![(OTHER, map_version)]),
         GossipMessage::Relay { owner: node(2), delta: delta() },
         GossipMessage::Point(coordinate()),
-        GossipMessage::Offer(vec![(OTHER, mark), (OWN, MapVersion::default())]),
+        GossipMessage::Offer(vec![(OTHER, map_version), (OWN, MapVersion::default())]),
     ];
     let mut state = signed_state();
     let chain: Vec<Vec<u8>> = chain();
@@ -317,8 +318,8 @@ pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
 }
 
 pub(crate) fn app_pages(records: Vec<HomeRecord>) -> AppPages {
-    let heard = (service("front"), 0, 1, node_name("n1"), token(1, term(1, OTHER), 1), RunPhase::Ready);
-    let page = AppPage { uid: APP, records, reports: vec![heard], keepers: vec![OTHER, MemberId(3)] };
+    let report = (service("front"), 0, 1, node_name("n1"), token(1, term(1, OTHER), 1), RunPhase::Ready);
+    let page = AppPage { uid: APP, records, reports: vec![report], keepers: vec![OTHER, MemberId(3)] };
     AppPages { apps: vec![page], more: true }
 }
 

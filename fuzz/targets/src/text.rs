@@ -18,9 +18,9 @@ pub(crate) mod manifest {
             let Ok(resolved) = app.resolve(1) else { continue };
             drop(resolved);
             // A manifest that is printed must parse again to the same value.
-            let shown = serde_json::to_string(app).unwrap_or_default();
-            let again = load_manifests("app.json", &shown);
-            assert_eq!(again.as_deref().ok(), Some(std::slice::from_ref(app)), "{shown}");
+            let printed = serde_json::to_string(app).unwrap_or_default();
+            let again = load_manifests("app.json", &printed);
+            assert_eq!(again.as_deref().ok(), Some(std::slice::from_ref(app)), "{printed}");
         }
     }
 

@@ -18,6 +18,7 @@ pub(crate) mod wire_hello {
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        // Hand-written frames: the kind, two zero bytes, a four-byte length, and the body.
         let mut seeds = vec![
             vec![1, 0, 0, 0, 2, 0, 0, 0, 1, 1],
             vec![2, 0, 0, 0, 1, 0, 0, 0, 1],
@@ -62,7 +63,7 @@ pub(crate) mod wire_renew {
         }
         if let Some(RenewReply::Granted(grant)) = read::<RenewReply>(data) {
             let _ = grant.credentials(samples::key());
-            if grant.made_issuer.is_some()
+            if grant.granted_issuer.is_some()
                 && let Ok(key) = MemberKey::generate()
             {
                 let _ = LocalIssuer::granted(key, &grant);
@@ -89,14 +90,18 @@ pub(crate) mod wire_trust {
         let before = trust.version();
         match trust.adopt(&signed) {
             // An accepted list was signed by the CA, so it must be the sample itself.
-            Ok(true) => assert_eq!(Some(&signed), Some(samples::signed_trust()), "nobody else can sign"),
-            Ok(false) | Err(_) => assert_eq!(trust.version(), before, "what is not taken changes nothing"),
+            Ok(true) => assert_eq!(
+                Some(&signed),
+                Some(samples::signed_trust()),
+                "only the CA can sign for the CA a list"
+            ),
+            Ok(false) | Err(_) => assert_eq!(trust.version(), before, "a rejected list changes nothing"),
         }
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let mut seeds = seeds_of(samples::signed_trust());
-        seeds.extend(samples::signed_trust().read().iter().flat_map(seeds_of));
+        seeds.extend(samples::signed_trust().decode_unverified().iter().flat_map(seeds_of));
         seeds
     }
 }
@@ -111,8 +116,11 @@ pub(crate) mod wire_gossip {
                 let is_signed = |text: &[u8], signature: &[u8]| {
                     codeco_transport::identity::is_signed_by(samples::key().public_key(), text, signature)
                 };
-                let fits = codeco_membership::verify(&sealed, samples::DOMAIN, &is_signed).is_ok();
-                assert!(!fits || sealed.delta.facts.len() == sealed.seals.len(), "one seal for each fact");
+                let is_verified = codeco_membership::verify(&sealed, samples::DOMAIN, &is_signed).is_ok();
+                assert!(
+                    !is_verified || sealed.delta.facts.len() == sealed.seals.len(),
+                    "one seal for each fact"
+                );
             }
             Some(GossipMessage::Point(point)) => {
                 let other = Coordinate { position: [1, 2, 3], height: 4, error_permille: 5 };
@@ -168,8 +176,8 @@ pub(crate) mod wire_control {
             let _ = message.addressee();
             if let ControlMessage::Bid { lines, .. } = message {
                 // Filter reasons are shown to users unchanged, so formatting them must not panic.
-                lines.iter().flat_map(|line| &line.filter_reasons).for_each(|(_, obstacle)| {
-                    let _ = obstacle.to_string();
+                lines.iter().flat_map(|line| &line.filter_reasons).for_each(|(_, reason)| {
+                    let _ = reason.to_string();
                 });
             }
         }
@@ -196,7 +204,7 @@ pub(crate) mod wire_inspection {
         let pages = read::<AppPages>(data).unwrap_or_default();
         for page in &pages.apps {
             let Some(app) = page.app() else { continue };
-            assert!(app.keepers().count() <= page.keepers.len(), "no keepers beyond those told");
+            assert!(app.keepers().count() <= page.keepers.len(), "no more keepers than the page lists");
         }
     }
 
@@ -241,7 +249,7 @@ pub(crate) mod wire_learning {
     fn check_model(model: &ModelFact) {
         let _ = model.check();
         if let Ok(forecaster) = Forecaster::decode(model) {
-            assert!(forecaster.values().iter().all(|value| value.is_finite()), "weights are numbers");
+            assert!(forecaster.values().iter().all(|value| value.is_finite()), "weights are finite");
         }
     }
 

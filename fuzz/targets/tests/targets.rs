@@ -10,34 +10,37 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const MEMORY_MAX: u64 = 1 << 30;
 
 /// The first tier runs one in this many mutations.
-const FIRST_TIER_TRIES_ONE_OF: u32 = 4;
+const FIRST_TIER_DIVISOR: u32 = 4;
 
 /// Saves the current input to a file if the target panics.
-struct Input<'a> {
+struct SavedOnPanic<'a> {
     name: &'a str,
     bytes: Vec<u8>,
 }
 
-impl Drop for Input<'_> {
+impl Drop for SavedOnPanic<'_> {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;
         }
         let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}.input", self.name));
-        let kept = std::fs::write(&file, &self.bytes);
+        let write_result = std::fs::write(&file, &self.bytes);
         let (name, file) = (self.name, file.display());
-        eprintln!("{name}: cargo run -p codeco-fuzz -- run {name} {file} ({kept:?})");
+        eprintln!("{name}: cargo run -p codeco-fuzz -- run {name} {file} ({write_result:?})");
     }
 }
 
-/// Runs a target on its seeds, their extreme variants, and `changes` mutations.
-fn run(name: &str, changes: impl Fn(&Target) -> u32) {
-    let soft = getrlimit(Resource::Data);
-    let _ = setrlimit(Resource::Data, Rlimit { current: Some(MEMORY_MAX), maximum: soft.maximum });
+/// Runs a target on its seeds, their extreme variants, and `mutation_count` mutations.
+fn run(name: &str, mutation_count: impl Fn(&Target) -> u32) {
+    let old_limit = getrlimit(Resource::Data);
+    let _ = setrlimit(Resource::Data, Rlimit { current: Some(MEMORY_MAX), maximum: old_limit.maximum });
     let target = target(name).expect("a target of that name");
     let seeds = (target.seeds)();
-    assert!(!seeds.is_empty() && seeds.iter().any(|seed| seed.len() > 8), "seeds that mean something");
-    let mut input = Input { name, bytes: Vec::new() };
+    assert!(
+        !seeds.is_empty() && seeds.iter().any(|seed| seed.len() > 8),
+        "a target needs a seed of over 8 bytes"
+    );
+    let mut input = SavedOnPanic { name, bytes: Vec::new() };
     let extremes = (target.extremes)();
     for seed in [vec![]].iter().chain(&seeds).chain(&extremes) {
         input.bytes.clone_from(seed);
@@ -46,15 +49,16 @@ fn run(name: &str, changes: impl Fn(&Target) -> u32) {
     let mut random = fastrand::Rng::with_seed(0x00c0_dec0);
     // Mutating earlier mutations reaches further than mutating only the seeds.
     let mut pool = seeds.clone();
-    for _ in 0..changes(target) {
+    for _ in 0..mutation_count(target) {
         // Start from a seed most of the time, because most twice-mutated inputs no longer parse.
         let bases = if random.u8(..) < 64 { &pool } else { &seeds };
         let (base, other) = (random.usize(..bases.len()), random.usize(..seeds.len()));
         input.bytes = mutated(&mut random, &bases[base], &seeds[other]);
         (target.run)(&input.bytes);
+        // Keep one input in eight for further mutation. It may replace an earlier mutation, but never a seed.
         if random.u8(..) < 32 {
-            let place = random.usize(..256);
-            match pool.get_mut(place).filter(|_| place >= seeds.len()) {
+            let slot = random.usize(..256);
+            match pool.get_mut(slot).filter(|_| slot >= seeds.len()) {
                 Some(old) => old.clone_from(&input.bytes),
                 None => pool.push(input.bytes.clone()),
             }
@@ -62,11 +66,12 @@ fn run(name: &str, changes: impl Fn(&Target) -> u32) {
     }
 }
 
+// Defines two tests per target: a short one, and one for the full tier.
 macro_rules! tests {
     ($($test:ident: $name:literal;)*) => {
         $(#[test]
         fn $test() {
-            run($name, |target| target.mutations / FIRST_TIER_TRIES_ONE_OF);
+            run($name, |target| target.mutations / FIRST_TIER_DIVISOR);
         })*
 
         mod all_changes {
@@ -82,36 +87,36 @@ macro_rules! tests {
 }
 
 tests! {
-    first_messages_arbitrary_are_read_or_refused: "wire_hello";
-    joins_arbitrary_are_read_or_refused: "wire_join";
-    renewals_arbitrary_are_read_or_refused: "wire_renew";
-    trust_lists_arbitrary_are_read_or_refused: "wire_trust";
-    gossip_arbitrary_is_read_or_refused: "wire_gossip";
-    probes_arbitrary_are_read_or_refused: "wire_probe";
-    control_messages_arbitrary_are_read_or_refused: "wire_control";
-    inspections_arbitrary_are_read_or_refused: "wire_inspection";
-    models_arbitrary_are_read_or_refused: "wire_learning";
-    relayed_packets_arbitrary_are_passed_on_or_dropped: "relay_packets";
-    session_frames_arbitrary_are_read_or_refused: "session_frames";
-    guard_messages_arbitrary_are_read_or_refused: "guard_messages";
-    manifests_arbitrary_are_read_or_refused: "manifest";
-    texts_arbitrary_are_read_or_refused: "texts";
-    identities_arbitrary_are_read_or_refused: "identity_texts";
-    certificates_arbitrary_are_read_or_refused: "certificates";
-    private_files_arbitrary_are_read_or_refused: "private_files";
-    journals_arbitrary_are_read_or_refused: "journal";
-    ledger_restored_from_arbitrary_records_goes_on: "recover_ledger";
-    home_restored_from_arbitrary_records_goes_on: "recover_home";
-    elector_restored_from_arbitrary_records_goes_on: "recover_elector";
-    ledger_told_anything_keeps_its_promises: "play_ledger";
-    home_told_anything_keeps_its_word: "play_home";
-    elector_told_anything_keeps_its_word: "play_elector";
-    maps_told_in_any_order_end_up_the_same: "state_merge";
-    membership_told_anything_goes_on: "ring";
+    arbitrary_first_messages_are_read_or_refused: "wire_hello";
+    arbitrary_joins_are_read_or_refused: "wire_join";
+    arbitrary_renewals_are_read_or_refused: "wire_renew";
+    arbitrary_trust_lists_are_read_or_refused: "wire_trust";
+    arbitrary_gossip_is_read_or_refused: "wire_gossip";
+    arbitrary_probes_are_read_or_refused: "wire_probe";
+    arbitrary_control_messages_are_read_or_refused: "wire_control";
+    arbitrary_inspections_are_read_or_refused: "wire_inspection";
+    arbitrary_models_are_read_or_refused: "wire_learning";
+    arbitrary_relayed_packets_are_forwarded_or_dropped: "relay_packets";
+    arbitrary_session_frames_are_read_or_refused: "session_frames";
+    arbitrary_guard_messages_are_read_or_refused: "guard_messages";
+    arbitrary_manifests_are_read_or_refused: "manifest";
+    arbitrary_texts_are_read_or_refused: "texts";
+    arbitrary_identities_are_read_or_refused: "identity_texts";
+    arbitrary_certificates_are_read_or_refused: "certificates";
+    arbitrary_private_files_are_read_or_refused: "private_files";
+    arbitrary_journals_are_read_or_refused: "journal";
+    ledger_recovers_from_arbitrary_records: "recover_ledger";
+    home_recovers_from_arbitrary_records: "recover_home";
+    elector_recovers_from_arbitrary_records: "recover_elector";
+    ledger_persists_its_promises_under_arbitrary_input: "play_ledger";
+    home_persists_its_state_under_arbitrary_input: "play_home";
+    elector_persists_its_state_under_arbitrary_input: "play_elector";
+    maps_converge_in_any_delivery_order: "state_merge";
+    membership_survives_arbitrary_input: "ring";
 }
 
 #[test]
-fn target_without_a_test_or_without_a_program_of_its_own_is_found() {
+fn every_fuzz_target_has_a_test_and_a_program() {
     let names: Vec<&str> = TARGETS.iter().map(|target| target.name).collect();
     assert_eq!(names, TESTED, "each target has a test here");
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");

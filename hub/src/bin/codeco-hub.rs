@@ -18,8 +18,9 @@ struct Program {
 
 fn main() -> ExitCode {
     let Program { options, daemon } = Program::parse();
-    let started = options.layered().and_then(|layered| Ok((layered.resolve()?, layered)));
-    let result = match started {
+    // `layered` holds the merged options; resolving them gives the configuration.
+    let loaded = options.layered().and_then(|layered| Ok((layered.resolve()?, layered)));
+    let result = match loaded {
         Ok((_, layered)) if options.print_config => match toml::to_string_pretty(&layered) {
             Ok(text) => {
                 print!("{text}");

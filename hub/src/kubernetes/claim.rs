@@ -32,16 +32,16 @@ pub(super) enum ClaimAction {
 /// The facts about this hub that decide its action on an object.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ClaimContext<'a> {
-    pub(super) own: MemberId,
+    pub(super) hub_id: MemberId,
     /// True if this hub holds the Lease.
     pub(super) holds_lease: bool,
     /// Members that are alive.
     pub(super) alive: &'a BTreeSet<MemberId>,
 }
 
-/// Returns the value of the claim annotation for hub `own`.
-pub(super) fn claim_value(own: MemberId, object: &DynamicObject) -> String {
-    format!("{own}/{}", object.uid().unwrap_or_default())
+/// Returns the value of the claim annotation for the hub `hub_id`.
+pub(super) fn claim_value(hub_id: MemberId, object: &DynamicObject) -> String {
+    format!("{hub_id}/{}", object.uid().unwrap_or_default())
 }
 
 /// Returns the hub that has claimed an object, if any.
@@ -55,10 +55,10 @@ impl ClaimContext<'_> {
     pub(super) fn action(&self, object: &DynamicObject, app: Option<&AppView>) -> ClaimAction {
         let is_alive = |hub: &str| self.alive.iter().any(|member| member.to_string() == hub);
         match claimed_by(object) {
-            Some(hub) if hub == self.own.to_string() => ClaimAction::Serve,
+            Some(hub) if hub == self.hub_id.to_string() => ClaimAction::Serve,
             None if self.holds_lease => ClaimAction::Claim,
             Some(hub) if self.holds_lease && !is_alive(hub) => {
-                // No other member is named as the home, so this hub has adopted the application.
+                // `home` names only other members, so `None` means that this hub has adopted the application.
                 if app.is_some_and(|app| app.home.is_none()) {
                     ClaimAction::Claim
                 } else {
@@ -76,30 +76,30 @@ mod tests {
     use crate::kubernetes::objects::resource;
 
     #[test]
-    fn object_is_served_by_who_marked_it_and_only_the_holder_of_the_lease_looks_after_the_others() {
-        let (own, other) = (MemberId::random(), MemberId::random());
+    fn claiming_hub_serves_an_object_and_the_lease_holder_handles_the_rest() {
+        let (this_hub, other) = (MemberId::random(), MemberId::random());
         let mut object = DynamicObject::new("web", &resource());
         object.metadata.uid = Some("1".to_owned());
-        let part = |object: &DynamicObject, leads: bool, heard: &[MemberId]| {
-            let heard = heard.iter().copied().collect();
-            ClaimContext { own, holds_lease: leads, alive: &heard }.action(object, None)
+        let action = |object: &DynamicObject, holds_lease: bool, alive: &[MemberId]| {
+            let alive = alive.iter().copied().collect();
+            ClaimContext { hub_id: this_hub, holds_lease, alive: &alive }.action(object, None)
         };
-        assert_eq!(part(&object, true, &[]), ClaimAction::Claim);
-        assert_eq!(part(&object, false, &[]), ClaimAction::Ignore);
+        assert_eq!(action(&object, true, &[]), ClaimAction::Claim);
+        assert_eq!(action(&object, false, &[]), ClaimAction::Ignore);
 
-        let by = |hub: MemberId| {
+        let claimed_for = |hub: MemberId| {
             let mut object = object.clone();
-            let mark = claim_value(hub, &object);
-            object.annotations_mut().insert(ANNOTATION.to_owned(), mark);
+            let claim = claim_value(hub, &object);
+            object.annotations_mut().insert(ANNOTATION.to_owned(), claim);
             object
         };
-        assert_eq!(part(&by(own), false, &[]), ClaimAction::Serve, "whoever holds the Lease");
-        assert_eq!(part(&by(other), true, &[other]), ClaimAction::Ignore);
-        assert_eq!(part(&by(other), true, &[]), ClaimAction::WriteStatus);
-        assert_eq!(part(&by(other), false, &[]), ClaimAction::Ignore);
+        assert_eq!(action(&claimed_for(this_hub), false, &[]), ClaimAction::Serve, "even without the Lease");
+        assert_eq!(action(&claimed_for(other), true, &[other]), ClaimAction::Ignore);
+        assert_eq!(action(&claimed_for(other), true, &[]), ClaimAction::WriteStatus);
+        assert_eq!(action(&claimed_for(other), false, &[]), ClaimAction::Ignore);
 
-        let mut copy = by(other);
-        copy.metadata.uid = Some("2".to_owned());
-        assert_eq!(part(&copy, true, &[]), ClaimAction::Claim, "a mark that was copied is nobody's");
+        let mut restored = claimed_for(other);
+        restored.metadata.uid = Some("2".to_owned());
+        assert_eq!(action(&restored, true, &[]), ClaimAction::Claim, "a mark that was copied is nobody's");
     }
 }

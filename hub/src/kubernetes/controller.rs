@@ -36,7 +36,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum back-off between attempts to restart the watch.
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// Delay before the controller restarts after a failure.
-const RESTART: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of objects served.
 const OBJECTS_MAX: usize = 16_384;
 /// Delay before retrying an apply that was refused temporarily: an application of that name was still being
@@ -67,9 +67,9 @@ struct TrackedObject {
     object: DynamicObject,
     /// The generation last applied to the fleet, with the error message if it was refused.
     applied: Option<(i64, Result<(), String>)>,
-    /// Time of the next apply after a temporary refusal. `written_status` is the status last written to the
-    /// object.
+    /// Time of the next apply after a temporary refusal.
     retry_at: Option<BootTime>,
+    // The status last written to the object.
     written_status: Option<AppStatus>,
     /// Time of the last status write.
     written_at: BootTime,
@@ -78,7 +78,7 @@ struct TrackedObject {
 impl TrackedObject {
     /// Returns `true` if `generation` must be applied to the fleet now.
     fn is_due(&self, generation: i64, now: BootTime) -> bool {
-        self.applied.as_ref().is_none_or(|(taken, _)| *taken != generation)
+        self.applied.as_ref().is_none_or(|(applied, _)| *applied != generation)
             || self.retry_at.is_some_and(|at| at <= now)
     }
 }
@@ -90,6 +90,7 @@ const LEASE: &str = "codeco-hub";
 /// Duration of the Lease in seconds, as for Kubernetes' own controllers.
 const LEASE_SECONDS: i32 = 15;
 
+/// The namespace and name of an object.
 type Key = (String, String);
 
 /// Returns the members that are alive.
@@ -101,73 +102,76 @@ pub(crate) struct Server {
     pub(crate) client: Client,
     pub(crate) fleet: Arc<dyn Fleet>,
     /// This hub.
-    pub(crate) own: MemberId,
+    pub(crate) hub_id: MemberId,
     pub(crate) alive_members: Arc<AliveMembersFn>,
 }
 
 struct Controller {
     server: Server,
-    held: LeaseExpiry,
+    lease_expiry: LeaseExpiry,
     recorder: AppEventRecorder,
-    served: BTreeMap<Key, TrackedObject>,
+    objects: BTreeMap<Key, TrackedObject>,
     /// Keys received during a relist. Objects that are not among them at its end have been deleted.
-    listed: Option<Vec<Key>>,
+    relisted: Option<Vec<Key>>,
 }
 
 impl Server {
     /// Serves until `stopped` becomes true. The controller restarts after a failure, which is safe because
     /// all its state comes from the cluster and the fleet.
     pub(crate) async fn keep_serving(self, stopped: watch::Receiver<bool>) {
-        let (hold, held) = watch::channel(None);
-        let wants = Candidacy {
+        let (expiry_sender, lease_expiry) = watch::channel(None);
+        let candidacy = Candidacy {
             name: LEASE.to_owned(),
-            holder: self.own.to_string(),
+            holder: self.hub_id.to_string(),
             term: None,
             duration_seconds: LEASE_SECONDS,
-            impact: "new applications of Kubernetes wait",
+            impact: "new Kubernetes applications are not claimed",
         };
-        let lease = lease::keep(self.client.clone(), wants, hold, stopped.clone());
-        tokio::join!(lease, self.run_with_restarts(held, stopped));
+        let lease = lease::keep(self.client.clone(), candidacy, expiry_sender, stopped.clone());
+        tokio::join!(lease, self.run_with_restarts(lease_expiry, stopped));
     }
 
-    async fn run_with_restarts(self, held: LeaseExpiry, stopped: watch::Receiver<bool>) {
+    async fn run_with_restarts(self, lease_expiry: LeaseExpiry, stopped: watch::Receiver<bool>) {
         loop {
-            let mut until = stopped.clone();
-            let served = tokio::spawn(serve(self.clone(), held.clone(), async move {
+            let mut stop_signal = stopped.clone();
+            let task = tokio::spawn(serve(self.clone(), lease_expiry.clone(), async move {
                 // A dropped sender also stops the controller.
-                let _ = until.wait_for(|stop| *stop).await;
+                let _ = stop_signal.wait_for(|stop| *stop).await;
             }));
-            let ended = served.await;
+            let ended = task.await;
+            // `has_changed` fails if the sender was dropped.
             if *stopped.borrow() || stopped.has_changed().is_err() {
                 return;
             }
             tracing::error!(?ended, "serving the applications of Kubernetes ended; beginning anew");
-            tokio::time::sleep(RESTART).await;
+            tokio::time::sleep(RESTART_DELAY).await;
         }
     }
 }
 
-async fn serve(server: Server, held: LeaseExpiry, stopped: impl Future<Output = ()>) {
+async fn serve(server: Server, lease_expiry: LeaseExpiry, stopped: impl Future<Output = ()>) {
     let api: Api<DynamicObject> = Api::all_with(server.client.clone(), &resource());
     let events = watcher(api, watcher::Config::default()).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     let mut events = std::pin::pin!(events);
     let mut stopped = std::pin::pin!(stopped);
     let recorder = AppEventRecorder::new(server.client.clone());
-    let mut controller = Controller { server, held, recorder, served: BTreeMap::new(), listed: None };
+    let mut controller =
+        Controller { server, lease_expiry, recorder, objects: BTreeMap::new(), relisted: None };
     let mut ticks = tokio::time::interval(RECONCILE_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut away = false;
+    let mut is_watch_failing = false;
     loop {
         tokio::select! {
             () = &mut stopped => return,
             event = events.next() => match event {
                 Some(Ok(event)) => {
-                    away = false;
+                    is_watch_failing = false;
                     controller.on_watch_event(event);
                 }
                 Some(Err(error)) => {
-                    if !std::mem::replace(&mut away, true) {
-                        tracing::warn!(%error, "applications of Kubernetes cannot be watched; trying again, all others go on");
+                    // Warn only once per outage.
+                    if !std::mem::replace(&mut is_watch_failing, true) {
+                        tracing::warn!(%error, "cannot watch Kubernetes applications; retrying, other applications are unaffected");
                     }
                 }
                 None => return,
@@ -184,35 +188,41 @@ fn key(object: &DynamicObject) -> Key {
 impl Controller {
     fn on_watch_event(&mut self, event: Event<DynamicObject>) {
         match event {
-            Event::Init => self.listed = Some(Vec::new()),
+            Event::Init => self.relisted = Some(Vec::new()),
             Event::InitApply(object) => {
-                self.listed.get_or_insert_default().push(key(&object));
+                self.relisted.get_or_insert_default().push(key(&object));
                 self.upsert(object);
             }
             Event::InitDone => {
-                let listed = self.listed.take().unwrap_or_default();
-                self.served.retain(|key, _| listed.contains(key));
+                let listed = self.relisted.take().unwrap_or_default();
+                self.objects.retain(|key, _| listed.contains(key));
             }
             Event::Apply(object) => self.upsert(object),
             Event::Delete(object) => {
-                self.served.remove(&key(&object));
+                self.objects.remove(&key(&object));
             }
         }
     }
 
     fn upsert(&mut self, object: DynamicObject) {
         let key = key(&object);
-        if self.served.len() >= OBJECTS_MAX && !self.served.contains_key(&key) {
-            tracing::warn!(namespace = key.0, name = key.1, "not served: there are {OBJECTS_MAX} others");
+        if self.objects.len() >= OBJECTS_MAX && !self.objects.contains_key(&key) {
+            tracing::warn!(
+                namespace = key.0,
+                name = key.1,
+                "not served: the limit of {OBJECTS_MAX} objects is reached"
+            );
             return;
         }
-        let is_own = claimed_by(&object) == Some(self.server.own.to_string().as_str());
-        let known = self.served.remove(&key).filter(|known| is_own && known.object.uid() == object.uid());
+        let is_own = claimed_by(&object) == Some(self.server.hub_id.to_string().as_str());
+        // Keep the reconciliation state only if this hub serves the object and it was not recreated.
+        let previous =
+            self.objects.remove(&key).filter(|previous| is_own && previous.object.uid() == object.uid());
         // A status that another hub has written counts as already written.
         let status =
             || object.data.get("status").and_then(|status| serde_json::from_value(status.clone()).ok());
-        let served = match known {
-            Some(known) => TrackedObject { object, ..known },
+        let tracked = match previous {
+            Some(previous) => TrackedObject { object, ..previous },
             None => TrackedObject {
                 written_status: status(),
                 object,
@@ -221,11 +231,11 @@ impl Controller {
                 written_at: BootTime(0),
             },
         };
-        self.served.insert(key, served);
+        self.objects.insert(key, tracked);
     }
 
     async fn reconcile(&mut self) {
-        if self.served.is_empty() {
+        if self.objects.is_empty() {
             return;
         }
         let fleet = &self.server.fleet;
@@ -236,44 +246,46 @@ impl Controller {
         };
         // If a home is unreachable, an application that is not listed may still exist, so its absence proves
         // nothing.
-        let is_whole = apps.warnings.is_empty();
+        let is_list_complete = apps.warnings.is_empty();
         let (apps, replicas) = (apps.items, replicas.items);
-        let (own, alive) = (self.server.own, (self.server.alive_members)());
-        for ((namespace, name), served) in &mut self.served {
+        let (hub_id, alive) = (self.server.hub_id, (self.server.alive_members)());
+        for ((namespace, name), tracked) in &mut self.objects {
             // Check the Lease for each object, because reconciling one may take a while.
-            let leads = self.held.borrow().is_some_and(|until| boot_now() < until);
-            let context = ClaimContext { own, holds_lease: leads, alive: &alive };
+            let holds_lease = self.lease_expiry.borrow().is_some_and(|until| boot_now() < until);
+            let context = ClaimContext { hub_id, holds_lease, alive: &alive };
             let app =
                 apps.iter().find(|app| app.namespace.as_str() == namespace && app.name.as_str() == name);
-            let is_held = served.object.finalizers().iter().any(|name| name == FINALIZER);
-            let is_deleted = served.object.metadata.deletion_timestamp.is_some();
-            let is_taken = matches!(served.applied, Some((_, Ok(()))));
-            let part = context.action(&served.object, app);
-            let is_unsure = part == ClaimAction::Serve
+            let has_finalizer = tracked.object.finalizers().iter().any(|name| name == FINALIZER);
+            let is_deleted = tracked.object.metadata.deletion_timestamp.is_some();
+            let was_applied = matches!(tracked.applied, Some((_, Ok(()))));
+            let action = context.action(&tracked.object, app);
+            // For an unlisted application, `serve_one` would remove the finalizer or apply the spec again.
+            // Neither is right while the application may exist at an unreachable home.
+            let may_exist_unlisted = action == ClaimAction::Serve
                 && app.is_none()
-                && !is_whole
-                && (is_deleted || is_taken)
-                && may_have(fleet.as_ref(), namespace, name).await;
+                && !is_list_complete
+                && (is_deleted || was_applied)
+                && may_have_unlisted(fleet.as_ref(), namespace, name).await;
             let step = async {
-                match part {
+                match action {
                     ClaimAction::Ignore => Ok(()),
                     // Only other finalizers hold the object, and it was never applied to the fleet.
-                    _ if is_deleted && !is_held => Ok(()),
+                    _ if is_deleted && !has_finalizer => Ok(()),
                     // Add the finalizer before applying, or a deletion in between would leave the replicas
                     // running.
-                    ClaimAction::Claim => claim_object(&self.server.client, &served.object, own).await,
-                    ClaimAction::Serve if is_unsure => Ok(()),
+                    ClaimAction::Claim => claim_object(&self.server.client, &tracked.object, hub_id).await,
+                    ClaimAction::Serve if may_exist_unlisted => Ok(()),
                     ClaimAction::Serve => {
-                        serve_one(&self.server, &self.recorder, served, app, &replicas).await
+                        serve_one(&self.server, &self.recorder, tracked, app, &replicas).await
                     }
                     ClaimAction::WriteStatus => {
-                        write_status_for_absent_hub(&self.server, &self.recorder, served, app, &replicas)
+                        write_status_for_absent_hub(&self.server, &self.recorder, tracked, app, &replicas)
                             .await
                     }
                 }
             };
             if let Err(error) = step.await {
-                tracing::debug!(namespace, name, error, "not served now; trying again");
+                tracing::debug!(namespace, name, error, "reconciliation failed; will retry");
             }
         }
     }
@@ -281,7 +293,7 @@ impl Controller {
 
 /// Returns `true` if the fleet may have an application that it does not list, because the home is
 /// unreachable.
-async fn may_have(fleet: &dyn Fleet, namespace: &str, name: &str) -> bool {
+async fn may_have_unlisted(fleet: &dyn Fleet, namespace: &str, name: &str) -> bool {
     let (Ok(namespace), Ok(app)) = (Namespace::new(namespace), AppName::new(name)) else { return false };
     let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
     !fleet.apps(filter).await.is_ok_and(|found| found.items.is_empty() && found.warnings.is_empty())
@@ -291,12 +303,13 @@ async fn may_have(fleet: &dyn Fleet, namespace: &str, name: &str) -> bool {
 async fn serve_one(
     server: &Server,
     recorder: &AppEventRecorder,
-    served: &mut TrackedObject,
+    tracked: &mut TrackedObject,
     app: Option<&AppView>,
     replicas: &[ReplicaView],
 ) -> Result<(), String> {
-    let (object, fleet) = (&served.object, server.fleet.as_ref());
+    let (object, fleet) = (&tracked.object, server.fleet.as_ref());
     if object.metadata.deletion_timestamp.is_some() {
+        // Delete the application first, and release the object once the fleet no longer lists it.
         return match app {
             None => remove_finalizer(&server.client, object).await,
             Some(app) if app.phase != AppPhase::Deleting => delete(fleet, &app.namespace, &app.name).await,
@@ -304,41 +317,43 @@ async fn serve_one(
         };
     }
     if !object.finalizers().iter().any(|name| name == FINALIZER) {
-        return claim_object(&server.client, object, server.own).await;
+        return claim_object(&server.client, object, server.hub_id).await;
     }
     let generation = object.metadata.generation.unwrap_or_default();
-    if served.is_due(generation, boot_now()) {
-        let again = served.retry_at.take();
-        let taken = match manifest(object) {
+    if tracked.is_due(generation, boot_now()) {
+        let previous_retry = tracked.retry_at.take();
+        let outcome = match manifest(object) {
             Ok(app) => match fleet.apply(vec![app]).await {
                 Ok(_) => Ok(()),
+                // The spec was refused. Only a conflict is temporary and worth a retry.
                 Err(error) if (400..500).contains(&error.status) => {
-                    served.retry_at = (error.status == CONFLICT).then(|| boot_now() + CONFLICT_RETRY);
+                    tracked.retry_at = (error.status == CONFLICT).then(|| boot_now() + CONFLICT_RETRY);
                     Err(error.body.message)
                 }
+                // The fleet failed: restore the state, so that the apply is still due.
                 Err(error) => {
-                    served.retry_at = again;
+                    tracked.retry_at = previous_retry;
                     return Err(error.body.message);
                 }
             },
             Err(error) => Err(error),
         };
-        served.applied = Some((generation, taken));
+        tracked.applied = Some((generation, outcome));
         // The status is written at the next reconciliation.
         return Ok(());
     }
     let now = rfc3339(wall_now());
-    let own = replicas_of(app, replicas);
-    let status = match (&served.applied, app) {
+    let app_replicas = replicas_of(app, replicas);
+    let status = match (&tracked.applied, app) {
         (Some((_, Err(message))), _) => AppStatus::refused(generation, message, &now),
-        (_, Some(app)) => AppStatus::of(generation, app, &own, &now),
+        (_, Some(app)) => AppStatus::of(generation, app, &app_replicas, &now),
         // The application was deleted by other means, but the object still exists, so apply it again.
         (_, None) => {
-            served.applied = None;
+            tracked.applied = None;
             return Ok(());
         }
     };
-    write(server, recorder, served, status, &own).await
+    write(server, recorder, tracked, status, &app_replicas).await
 }
 
 /// Writes the status of an object whose hub is unreachable. Changes to its spec wait, because only that hub
@@ -346,55 +361,55 @@ async fn serve_one(
 async fn write_status_for_absent_hub(
     server: &Server,
     recorder: &AppEventRecorder,
-    served: &mut TrackedObject,
+    tracked: &mut TrackedObject,
     app: Option<&AppView>,
     replicas: &[ReplicaView],
 ) -> Result<(), String> {
-    let generation = served.object.metadata.generation.unwrap_or_default();
+    let generation = tracked.object.metadata.generation.unwrap_or_default();
     let now = rfc3339(wall_now());
-    let own = replicas_of(app, replicas);
-    let status = match (app, &served.written_status) {
-        (Some(app), Some(told)) if told.observed_generation == generation => {
-            AppStatus::of(generation, app, &own, &now)
+    let app_replicas = replicas_of(app, replicas);
+    let status = match (app, &tracked.written_status) {
+        // The spec has not changed since the last status, so the fleet's view is up to date.
+        (Some(app), Some(written)) if written.observed_generation == generation => {
+            AppStatus::of(generation, app, &app_replicas, &now)
         }
-        (_, told) => {
-            let hub = claimed_by(&served.object).unwrap_or_default();
+        (_, written) => {
+            let hub = claimed_by(&tracked.object).unwrap_or_default();
             let message =
-                format!("hub {hub} serves this and is not heard: what runs goes on, changes wait for it");
-            AppStatus::waiting(told.as_ref(), generation, &message, &now)
+                format!("hub {hub} serves this and is not heard: replicas keep running, changes wait for it");
+            AppStatus::waiting(written.as_ref(), generation, &message, &now)
         }
     };
-    write(server, recorder, served, status, &own).await
+    write(server, recorder, tracked, status, &app_replicas).await
 }
 
 fn replicas_of(app: Option<&AppView>, replicas: &[ReplicaView]) -> Vec<ReplicaView> {
-    let is_own = |replica: &&ReplicaView| {
+    let belongs_to_app = |replica: &&ReplicaView| {
         app.is_some_and(|app| replica.namespace == app.namespace && replica.app == app.name)
     };
-    replicas.iter().filter(is_own).cloned().collect()
+    replicas.iter().filter(belongs_to_app).cloned().collect()
 }
 
 /// Writes the status if it has changed, and records events for the changes.
 async fn write(
     server: &Server,
     recorder: &AppEventRecorder,
-    served: &mut TrackedObject,
+    tracked: &mut TrackedObject,
     status: AppStatus,
     replicas: &[ReplicaView],
 ) -> Result<(), String> {
-    let status = status.with_transition_times(served.written_status.as_ref());
+    let status = status.with_transition_times(tracked.written_status.as_ref());
     let now = boot_now();
-    let lately = now < served.written_at + NUMBERS_ONLY_INTERVAL;
-    if served
-        .written_status
-        .as_ref()
-        .is_some_and(|told| *told == status || (lately && told.without_numbers() == status.without_numbers()))
-    {
+    let is_written_recently = now < tracked.written_at + NUMBERS_ONLY_INTERVAL;
+    // Skip the write if nothing has changed, or if only numbers have and the last write was recent.
+    if tracked.written_status.as_ref().is_some_and(|written| {
+        *written == status || (is_written_recently && written.without_numbers() == status.without_numbers())
+    }) {
         return Ok(());
     }
-    write_status(&server.client, &served.object, &status).await?;
-    recorder.record(&served.object, events_since(served.written_status.as_ref(), &status, replicas));
-    (served.written_status, served.written_at) = (Some(status), now);
+    write_status(&server.client, &tracked.object, &status).await?;
+    recorder.record(&tracked.object, events_since(tracked.written_status.as_ref(), &status, replicas));
+    (tracked.written_status, tracked.written_at) = (Some(status), now);
     Ok(())
 }
 
@@ -411,11 +426,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn object_refused_for_how_things_stand_is_given_to_the_fleet_again_and_one_that_is_wrong_is_not() {
-        let refused = |again| TrackedObject {
+    fn only_a_temporary_refusal_is_retried() {
+        let refused = |retry_at| TrackedObject {
             object: DynamicObject::new("web", &resource()),
             applied: Some((1, Err("no".to_owned()))),
-            retry_at: again,
+            retry_at,
             written_status: None,
             written_at: BootTime(0),
         };

@@ -31,17 +31,17 @@ struct Names {
     singular: &'static str,
     short: &'static str,
     scope: &'static str,
-    about: &'static str,
+    description: &'static str,
 }
 
 /// A column that `kubectl get` prints.
-fn column(name: &str, kind: &str, path: &str, about: &str) -> Value {
-    json!({ "name": name, "type": kind, "jsonPath": path, "description": about })
+fn column(name: &str, kind: &str, path: &str, description: &str) -> Value {
+    json!({ "name": name, "type": kind, "jsonPath": path, "description": description })
 }
 
 fn definition(names: &Names, columns: &Value, spec: &Value, status: &Value) -> Value {
     let (group, version) = group_and_version();
-    let Names { kind, plural, singular, short, scope, about } = names;
+    let Names { kind, plural, singular, short, scope, description } = names;
     json!({
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -64,7 +64,7 @@ fn definition(names: &Names, columns: &Value, spec: &Value, status: &Value) -> V
                 "additionalPrinterColumns": columns,
                 "schema": { "openAPIV3Schema": {
                     "type": "object",
-                    "description": about,
+                    "description": description,
                     "required": ["spec"],
                     "properties": {
                         "apiVersion": { "type": "string" },
@@ -93,7 +93,7 @@ pub fn codeco_app() -> Value {
         singular: "codecoapp",
         short: "capp",
         scope: "Namespaced",
-        about: "An application: services and the channels between them, placed on many clusters.",
+        description: "An application: services and the channels between them, placed on many clusters.",
     };
     let columns = json!([
         column("Ready", "string", ".status.ready", "Replicas ready, of those wanted"),
@@ -113,7 +113,7 @@ pub fn edge_cluster() -> Value {
         singular: "edgecluster",
         short: "ec",
         scope: "Cluster",
-        about: "This cluster as a part of the fleet: what the fleet may do here, and how the cluster stands.",
+        description: "This cluster as a part of the fleet: what the fleet may do here, and how the cluster stands.",
     };
     let ready = r#".status.conditions[?(@.type=="Ready")].status"#;
     let columns = json!([
@@ -166,25 +166,26 @@ fn simplify(schema: &mut Value) {
     }
     // Manifests use an empty string for an unset class.
     if fields.get("type") == Some(&json!("string"))
-        && let Some(Value::Array(words)) = fields.get_mut("enum")
+        && let Some(Value::Array(variants)) = fields.get_mut("enum")
     {
-        words.push("".into());
+        variants.push("".into());
     }
     if fields.get("type") == Some(&json!("integer")) {
         fields.remove("format");
     }
-    if let Some(Value::String(about)) = fields.get_mut("description") {
-        *about = strip_doc_links(about);
+    if let Some(Value::String(description)) = fields.get_mut("description") {
+        *description = strip_doc_links(description);
     }
     fields.values_mut().for_each(simplify);
 }
 
 /// Returns a description without its rustdoc links.
-fn strip_doc_links(about: &str) -> String {
-    let mut text = about.replace('\n', " ").replace("[`", "`").replace("`]", "`");
-    while let Some(at) = text.find("`(") {
-        let end = text[at..].find(')').map_or(text.len(), |end| at + end + 1);
-        text.replace_range(at + 1..end, "");
+fn strip_doc_links(description: &str) -> String {
+    let mut text = description.replace('\n', " ").replace("[`", "`").replace("`]", "`");
+    // Remove the target in parentheses that follows a link's closing backtick.
+    while let Some(backtick) = text.find("`(") {
+        let end = text[backtick..].find(')').map_or(text.len(), |end| backtick + end + 1);
+        text.replace_range(backtick + 1..end, "");
     }
     text
 }
@@ -199,9 +200,9 @@ fn refine(spec: &mut Value) {
     let service = &mut services["items"]["properties"];
     service["serviceName"]["maxLength"] = 63.into();
     service["serviceChannels"]["maxItems"] = CHANNELS_PER_SERVICE_MAX.into();
-    let earlier = json!({ "type": "string", "description": "Of an earlier version. Nothing reads it." });
-    service["nwbandwidth"] = earlier.clone();
-    service["nwlatency"] = earlier;
+    let legacy_field = json!({ "type": "string", "description": "Of an earlier version. Nothing reads it." });
+    service["nwbandwidth"] = legacy_field.clone();
+    service["nwlatency"] = legacy_field;
     let channel = &mut service["serviceChannels"]["items"]["properties"];
     channel["chanelName"] =
         json!({ "type": "string", "description": "The same as channelName, as samples write it." });
@@ -240,26 +241,30 @@ mod tests {
     /// by hand, and a duplicate of each in the chart that installs it, because a chart must be
     /// self-contained.
     #[test]
-    fn definitions_among_the_files_to_deploy_are_those_made_from_the_types() {
+    fn deployed_definitions_match_the_types() {
         let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");
         for (name, chart, definition) in
             [("codecoapps", "hub", codeco_app()), ("edgeclusters", "node-agent", edge_cluster())]
         {
-            let head = "# Made from the types of protocol::api: CODECO_RENEW_CRDS=1 cargo test -p codeco-hub --lib definitions\n";
-            let wanted = head.to_owned() + &serde_yaml_ng::to_string(&definition).unwrap();
+            let header = "# Made from the types of protocol::api: CODECO_RENEW_CRDS=1 cargo test -p codeco-hub --lib definitions\n";
+            let expected = header.to_owned() + &serde_yaml_ng::to_string(&definition).unwrap();
             for folder in [deploy.join("crds"), deploy.join("helm").join(chart).join("files")] {
                 let path = folder.join(name).with_extension("yaml");
                 if std::env::var_os("CODECO_RENEW_CRDS").is_some() {
-                    std::fs::write(&path, &wanted).unwrap();
+                    std::fs::write(&path, &expected).unwrap();
                 }
                 let found = std::fs::read_to_string(&path).unwrap_or_default();
-                assert!(found == wanted, "{} differs: see above this test how it is renewed", path.display());
+                assert!(
+                    found == expected,
+                    "{} differs: see above this test how it is renewed",
+                    path.display()
+                );
             }
         }
     }
 
     #[test]
-    fn description_keeps_its_words_and_loses_its_links() {
+    fn doc_links_are_stripped_from_descriptions() {
         let about = "Unset depends on the volumes, see\n[`PodSpec::has_state`](super::PodSpec::has_state), or [`Other`].";
         assert_eq!(
             strip_doc_links(about),

@@ -20,7 +20,7 @@ use super::status::{AppStatus, Placed};
 const REPORTER: &str = "codeco";
 /// Maximum number of replicas of one application that get their own event per reconciliation. The status
 /// lists them all.
-const NAMED_MAX: usize = 32;
+const REPLICA_EVENTS_MAX: usize = 32;
 /// Capacity of the event queue. Further events are dropped; they are only informational.
 const QUEUE_LEN: usize = 1_024;
 /// Maximum length of an event's note in Kubernetes.
@@ -37,41 +37,42 @@ pub(super) struct AppEvent {
 /// Returns the events for the changes since `before`.
 pub(super) fn events_since(
     before: Option<&AppStatus>,
-    now: &AppStatus,
+    current: &AppStatus,
     replicas: &[ReplicaView],
 ) -> Vec<AppEvent> {
     let key = |placed: &Placed| (placed.service_name.clone(), placed.index, placed.node_name.clone());
-    let known: BTreeSet<_> = before.iter().flat_map(|before| &before.placements).map(key).collect();
-    let fresh: Vec<&Placed> = now
+    let old_placements: BTreeSet<_> = before.iter().flat_map(|before| &before.placements).map(key).collect();
+    let new_placements: Vec<&Placed> = current
         .placements
         .iter()
-        .filter(|placed| placed.node_name.is_some() && !known.contains(&key(placed)))
+        .filter(|placed| placed.node_name.is_some() && !old_placements.contains(&key(placed)))
         .collect();
     let scheduled = |note| AppEvent { is_warning: false, reason: "Scheduled", note };
-    let mut all: Vec<AppEvent> = fresh
+    let mut events: Vec<AppEvent> = new_placements
         .iter()
-        .take(NAMED_MAX)
+        .take(REPLICA_EVENTS_MAX)
         .map(|placed| {
             let node = placed.node_name.as_deref().unwrap_or_default();
             let (service, cluster) = (&placed.service_name, &placed.cluster_name);
             scheduled(format!("Successfully assigned {service}-{} to {cluster}/{node}", placed.index))
         })
         .collect();
-    if let Some(more) = fresh.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
-        all.push(scheduled(format!("Successfully assigned {more} more replicas: see status.placements")));
+    if let Some(more) = new_placements.len().checked_sub(REPLICA_EVENTS_MAX).filter(|more| *more > 0) {
+        events.push(scheduled(format!("Successfully assigned {more} more replicas: see status.placements")));
     }
-    let waits = |replica: &&ReplicaView| {
+    let is_unschedulable = |replica: &&ReplicaView| {
         replica.phase == ReplicaPhase::Pending
             && !replica.message.is_empty()
             && replica.message != ASKING_FOR_BIDS
     };
-    if before.is_none_or(|before| before.without_numbers().error_msg != now.without_numbers().error_msg)
-        && let Some(first) = replicas.iter().find(waits)
+    // Warn only when the error has changed in more than its numbers.
+    if before.is_none_or(|before| before.without_numbers().error_msg != current.without_numbers().error_msg)
+        && let Some(first) = replicas.iter().find(is_unschedulable)
     {
         let note = format!("{}-{}: {}", first.service, first.index, first.message);
-        all.push(AppEvent { is_warning: true, reason: "FailedScheduling", note });
+        events.push(AppEvent { is_warning: true, reason: "FailedScheduling", note });
     }
-    all
+    events
 }
 
 /// Writes events from a background task, so that they never delay reconciliation.
@@ -85,15 +86,15 @@ impl AppEventRecorder {
             while let Some((namespace, event)) = events.recv().await {
                 let api: Api<Event> = Api::namespaced(client.clone(), &namespace);
                 if let Err(error) = api.create(&PostParams::default(), &event).await {
-                    tracing::debug!(%error, "an event was not written down");
+                    tracing::debug!(%error, "could not record an event");
                 }
             }
         });
         Self(queue)
     }
 
-    /// Queues the events in `all` for an object.
-    pub(super) fn record(&self, object: &DynamicObject, all: Vec<AppEvent>) {
+    /// Queues events for an object.
+    pub(super) fn record(&self, object: &DynamicObject, events: Vec<AppEvent>) {
         let (namespace, name) = (object.namespace().unwrap_or_default(), object.name_any());
         let kind = resource();
         let regarding = ObjectReference {
@@ -105,7 +106,7 @@ impl AppEventRecorder {
             resource_version: object.resource_version(),
             ..ObjectReference::default()
         };
-        for (number, app_event) in all.into_iter().enumerate() {
+        for (number, app_event) in events.into_iter().enumerate() {
             let now = Timestamp::now();
             let mut event = Event {
                 event_time: Some(MicroTime(now)),
@@ -113,6 +114,7 @@ impl AppEventRecorder {
                 reason: Some(app_event.reason.to_owned()),
                 action: Some("Scheduling".to_owned()),
                 type_: Some(if app_event.is_warning { "Warning" } else { "Normal" }.to_owned()),
+                // `NOTE_LEN` counts bytes, and a character takes up to four.
                 note: Some(app_event.note.chars().take(NOTE_LEN / 4).collect()),
                 reporting_controller: Some(REPORTER.to_owned()),
                 reporting_instance: Some(REPORTER.to_owned()),
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn status_with_other_figures_in_its_words_says_the_same_and_one_with_other_words_does_not() {
+    fn status_comparison_ignores_only_numbers_in_messages() {
         let silent = |span: &str| {
             status(&["n1"], &format!("0/1 replicas are ready; front-0: not heard for {span}"))
                 .without_numbers()
@@ -163,14 +165,14 @@ mod tests {
         assert_ne!(
             status(&["n1"], "").without_numbers(),
             status(&["n2"], "").without_numbers(),
-            "names are no figures"
+            "digits in node names are kept"
         );
     }
 
     #[test]
-    fn each_replica_is_told_of_once_and_again_when_it_has_moved() {
+    fn replica_gets_one_event_per_placement() {
         let notes = |before: Option<&AppStatus>, now: &AppStatus| {
-            events_since(before, now, &[]).into_iter().map(|said| said.note).collect::<Vec<_>>()
+            events_since(before, now, &[]).into_iter().map(|event| event.note).collect::<Vec<_>>()
         };
         let one = status(&["n1"], "");
         assert_eq!(notes(None, &one), ["Successfully assigned front-0 to edge-1/n1"]);
@@ -178,7 +180,7 @@ mod tests {
         let moved = status(&["n2", "n1"], "");
         assert_eq!(notes(Some(&one), &moved).len(), 2);
         let many = notes(None, &status(&["n"; 40], ""));
-        assert_eq!(many.len(), NAMED_MAX + 1);
-        assert!(many[NAMED_MAX].contains("8 more replicas"), "{many:?}");
+        assert_eq!(many.len(), REPLICA_EVENTS_MAX + 1);
+        assert!(many[REPLICA_EVENTS_MAX].contains("8 more replicas"), "{many:?}");
     }
 }

@@ -19,7 +19,7 @@ pub(super) const FINALIZER: &str = "codeco.he-codeco.eu/replicas";
 /// Timeout of a patch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The resource.
+/// Returns the API resource of `CodecoApp`.
 pub(super) fn resource() -> ApiResource {
     let (group, version) = group_and_version();
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, KIND), PLURAL)
@@ -36,18 +36,24 @@ pub(super) fn manifest(object: &DynamicObject) -> Result<CodecoApp, String> {
     serde_json::from_value(value).map_err(|error| error.to_string())
 }
 
-async fn patch(client: &Client, object: &DynamicObject, change: &Value, status: bool) -> Result<(), String> {
+/// Sends a merge patch to the object, or to its status subresource if `is_status`.
+async fn patch(
+    client: &Client,
+    object: &DynamicObject,
+    change: &Value,
+    is_status: bool,
+) -> Result<(), String> {
     let namespace = object.namespace().unwrap_or_default();
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &resource());
     let (name, parameters, change) = (object.name_any(), PatchParams::default(), Patch::Merge(change));
-    let asked = async {
-        if status {
+    let request = async {
+        if is_status {
             api.patch_status(&name, &parameters, &change).await
         } else {
             api.patch(&name, &parameters, &change).await
         }
     };
-    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(Ok(_)) => Ok(()),
         // The object was deleted meanwhile.
         Ok(Err(kube::Error::Api(answer))) if answer.code == 404 => Ok(()),
@@ -56,20 +62,20 @@ async fn patch(client: &Client, object: &DynamicObject, change: &Value, status: 
     }
 }
 
-/// Annotates an object as served by hub `own` and adds the finalizer. Fails if the object has changed since
-/// it was read, in particular by another hub's claim.
+/// Annotates an object as served by the hub `hub_id` and adds the finalizer. Fails if the object has changed
+/// since it was read, in particular by another hub's claim.
 pub(super) async fn claim_object(
     client: &Client,
     object: &DynamicObject,
-    own: MemberId,
+    hub_id: MemberId,
 ) -> Result<(), String> {
-    let mut all: Vec<&str> = object.finalizers().iter().map(String::as_str).collect();
-    if !all.contains(&FINALIZER) {
-        all.push(FINALIZER);
+    let mut finalizers: Vec<&str> = object.finalizers().iter().map(String::as_str).collect();
+    if !finalizers.contains(&FINALIZER) {
+        finalizers.push(FINALIZER);
     }
     let change = json!({ "metadata": {
-        "annotations": { ANNOTATION: claim_value(own, object) },
-        "finalizers": all,
+        "annotations": { ANNOTATION: claim_value(hub_id, object) },
+        "finalizers": finalizers,
         "resourceVersion": object.resource_version(),
     } });
     patch(client, object, &change, false).await
@@ -94,6 +100,7 @@ pub(super) async fn write_status(
     // A merge patch removes a field only if it is null; an omitted field would keep its old value.
     for field in ["errorMsg", "energy"] {
         if status[field].is_null() {
+            // This is not a no-op: reading a missing field yields null, and assigning inserts it.
             status[field] = Value::Null;
         }
     }

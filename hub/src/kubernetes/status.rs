@@ -103,7 +103,7 @@ impl AppStatus {
             observed_generation: generation,
             ready,
             clusters: clusters.join(","),
-            energy: (!app.energy.used.is_empty()).then(|| coarse(&app.energy).to_string()),
+            energy: (!app.energy.used.is_empty()).then(|| round_energy(&app.energy).to_string()),
             conditions: vec![
                 condition("Accepted", true, "Applied", "the fleet has it", generation, now),
                 condition("Ready", is_ready, reason, &message, generation, now),
@@ -132,7 +132,7 @@ impl AppStatus {
         let accepted = condition("Accepted", false, "HubNotHeard", message, generation, now);
         let mut status = before.cloned().unwrap_or_else(|| Self::refused(0, message, now));
         (status.status, status.error_msg) = (AppHealth::Warning, message.to_owned());
-        status.conditions.retain(|known| known.kind != accepted.kind);
+        status.conditions.retain(|existing| existing.kind != accepted.kind);
         status.conditions.insert(0, accepted);
         status
     }
@@ -140,23 +140,23 @@ impl AppStatus {
     /// Returns this status without the digits in its messages, for comparison: ages and amounts change all
     /// the time.
     pub(super) fn without_numbers(&self) -> Self {
-        let mut gist = self.clone();
-        let conditions = gist.conditions.iter_mut().map(|condition| &mut condition.message);
-        for message in conditions.chain([&mut gist.error_msg]) {
+        let mut stripped = self.clone();
+        let conditions = stripped.conditions.iter_mut().map(|condition| &mut condition.message);
+        for message in conditions.chain([&mut stripped.error_msg]) {
             message.retain(|c| !c.is_ascii_digit());
         }
-        gist
+        stripped
     }
 
     /// Keeps the transition time of each condition that has not changed since `before`.
     pub(super) fn with_transition_times(mut self, before: Option<&Self>) -> Self {
         for condition in &mut self.conditions {
-            let known = before
+            let previous = before
                 .into_iter()
                 .flat_map(|before| &before.conditions)
-                .find(|known| known.kind == condition.kind);
-            if let Some(known) = known.filter(|known| known.status == condition.status) {
-                condition.last_transition_time.clone_from(&known.last_transition_time);
+                .find(|previous| previous.kind == condition.kind);
+            if let Some(previous) = previous.filter(|previous| previous.status == condition.status) {
+                condition.last_transition_time.clone_from(&previous.last_transition_time);
             }
         }
         self
@@ -164,23 +164,23 @@ impl AppStatus {
 }
 
 /// Rounds down to two significant digits, because every change causes a write to the API server.
-fn coarse(energy: &EnergyView) -> EnergyView {
-    let mut coarse = energy.clone();
-    for used in &mut coarse.used {
+fn round_energy(energy: &EnergyView) -> EnergyView {
+    let mut rounded = energy.clone();
+    for used in &mut rounded.used {
         let step = 10_u64.pow(used.microjoules.0.checked_ilog10().unwrap_or(0).saturating_sub(1));
         used.microjoules.0 -= used.microjoules.0 % step;
     }
-    coarse
+    rounded
 }
 
 /// Returns the serialized name of a phase.
 fn phase_name(phase: &impl Serialize) -> String {
-    serde_json::to_value(phase).ok().and_then(|word| Some(word.as_str()?.to_owned())).unwrap_or_default()
+    serde_json::to_value(phase).ok().and_then(|name| Some(name.as_str()?.to_owned())).unwrap_or_default()
 }
 
 fn condition(
     kind: &str,
-    holds: bool,
+    is_true: bool,
     reason: &str,
     message: &str,
     generation: i64,
@@ -188,7 +188,7 @@ fn condition(
 ) -> StatusCondition {
     StatusCondition {
         kind: kind.to_owned(),
-        status: if holds { "True" } else { "False" }.to_owned(),
+        status: if is_true { "True" } else { "False" }.to_owned(),
         reason: reason.to_owned(),
         message: message.to_owned(),
         last_transition_time: now.to_owned(),

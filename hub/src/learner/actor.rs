@@ -1,4 +1,4 @@
-//! The learner's actor: feeds the learner the load summaries of nodes, and publishes the resulting models.
+//! The learner's actor: feeds the nodes' load summaries to the learner, and publishes the resulting models.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,20 +37,20 @@ struct LearnerActor {
 
 impl Actor for LearnerActor {
     type Msg = Tracked<LearnerMessage>;
-    /// Empty only while a slice is under way, and after one that failed.
+    /// `None` only while a slice of work is running, and after one that failed.
     type State = Option<Box<Learner>>;
     type Arguments = ();
 
     async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<Self::State, ActorProcessingErr> {
-        let kept = load_model(&self.model_path).unwrap_or_else(|why| {
+        let saved = load_model(&self.model_path).unwrap_or_else(|error| {
             // Models are only advisory, so continue: a new one will be trained.
-            tracing::warn!(%why, "the model kept on disk is not used");
+            tracing::warn!(%error, "ignoring the saved model");
             None
         });
-        if let Some(fact) = &kept {
+        if let Some(fact) = &saved {
             self.publish(&FactKey::Model, fact.clone());
         }
-        Ok(Some(Box::new(Learner::new(self.config.clone(), kept))))
+        Ok(Some(Box::new(Learner::new(self.config.clone(), saved))))
     }
 
     async fn handle(
@@ -63,18 +63,18 @@ impl Actor for LearnerActor {
             panic!("a fault was injected");
         }
         let mut learner = state.take().ok_or("the last slice failed")?;
-        let (summaries, seen) = self.poll_fleet();
-        learner.dataset().retain_nodes(|node| summaries.iter().any(|(known, _)| *known == node));
+        let (summaries, highest_version) = self.poll_fleet();
+        learner.dataset().retain_nodes(|node| summaries.iter().any(|(id, _)| *id == node));
         for (node, fact) in &summaries {
             learner.dataset().add_summary(*node, fact);
         }
         // Training is CPU-bound, so run it on a blocking thread.
-        let (learner, news) = tokio::task::spawn_blocking(move || {
-            let news = learner.work(wall_now(), seen);
-            (learner, news)
+        let (learner, new_model) = tokio::task::spawn_blocking(move || {
+            let new_model = learner.work(wall_now(), highest_version);
+            (learner, new_model)
         })
         .await?;
-        if let Some(fact) = news {
+        if let Some(fact) = new_model {
             self.publish_and_save(fact).await;
         }
         self.publish(&FactKey::Learner, learner.status());
@@ -90,10 +90,11 @@ impl LearnerActor {
         self.member.shared_state.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
             let summaries = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
+            // A gate is a lead's report of the model versions that it uses and has on trial.
             let gates = views.iter().filter_map(|view| view.gate());
-            let seen = gates.map(|gate| gate.version.max(gate.trial.unwrap_or(0)));
+            let at_leads = gates.map(|gate| gate.version.max(gate.trial.unwrap_or(0)));
             let published = views.iter().filter_map(|view| view.model()).map(|model| model.version);
-            (summaries, seen.chain(published).max().unwrap_or(0))
+            (summaries, at_leads.chain(published).max().unwrap_or(0))
         })
     }
 
@@ -103,48 +104,57 @@ impl LearnerActor {
 
     async fn publish_and_save(&self, fact: ModelFact) {
         self.publish(&FactKey::Model, fact.clone());
-        let best = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);
-        let (ours, theirs) = (best(0).next().unwrap_or(0.0), best(1).fold(f64::INFINITY, f64::min));
+        // The first loss is the model's and the others are the baselines', all in millionths.
+        let losses_from = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);
+        let (model_loss, baseline_loss) =
+            (losses_from(0).next().unwrap_or(0.0), losses_from(1).fold(f64::INFINITY, f64::min));
         self.member.events.record(NewEvent {
             kind: EventType::Normal,
             reason: "ModelPublished",
             object_kind: "Model",
             object: format!("load-forecast/{}", fact.version),
             message: format!(
-                "trained on {} windows of {} nodes; loss {ours:.4} against {theirs:.4} of the best baseline on windows \
+                "trained on {} windows of {} nodes; loss {model_loss:.4} against {baseline_loss:.4} of the best baseline on windows \
                  it was not trained on",
                 fact.windows, fact.nodes
             ),
         });
         let path = self.model_path.clone();
-        let kept = tokio::task::spawn_blocking(move || save_model(&path, &fact)).await;
-        if let Ok(Err(error)) = kept {
-            tracing::warn!(%error, "the model is not kept on disk");
+        let saved = tokio::task::spawn_blocking(move || save_model(&path, &fact)).await;
+        if let Ok(Err(error)) = saved {
+            tracing::warn!(%error, "could not save the model");
         }
     }
 }
 
-/// Returns the learner as a supervised child. It saves its latest model at the path `kept`.
+/// Returns the learner as a supervised child. It saves its latest model at `model_path`.
 #[must_use]
 pub fn learner_child(
     config: LearnerConfig,
     member: &Arc<Member>,
-    kept: PathBuf,
+    model_path: PathBuf,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<LearnerMessage>) {
     let period = Duration::from_millis(u64::from(config.step_ms / POLLS_PER_STEP).clamp(20, 1_000));
     let member = Arc::clone(member);
     let (spec, child) = ChildSpec::tracked("learner", policy, 4, move || {
-        (LearnerActor { config: config.clone(), member: Arc::clone(&member), model_path: kept.clone() }, ())
+        (
+            LearnerActor {
+                config: config.clone(),
+                member: Arc::clone(&member),
+                model_path: model_path.clone(),
+            },
+            (),
+        )
     });
-    let ticked = child.clone();
+    let tick_target = child.clone();
     tokio::spawn(async move {
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;
             // If the learner is busy, this tick is dropped and the next one makes up for it.
-            let _ = ticked.try_send(LearnerMessage::Tick);
+            let _ = tick_target.try_send(LearnerMessage::Tick);
         }
     });
     (spec, child)

@@ -20,32 +20,35 @@ pub struct Example {
     pub actual: [f32; HORIZON],
 }
 
+/// The recent summaries of one node.
 #[derive(Debug, Default)]
-struct Node {
+struct NodeHistory {
+    // The last step of the newest summary.
     newest: u64,
-    pasts: VecDeque<(u64, [ForecastInput; 2])>,
+    // Windows of CPU and memory load, each with its last step, that wait for the load that follows them.
+    pending: VecDeque<(u64, [ForecastInput; 2])>,
 }
 
 /// A bounded set of training examples, built from the load summaries of nodes.
 #[derive(Debug)]
 pub struct Dataset {
     step_ms: u32,
-    nodes: BTreeMap<MemberId, Node>,
+    nodes: BTreeMap<MemberId, NodeHistory>,
     examples: VecDeque<Example>,
-    seen: u64,
+    total_added: u64,
 }
 
 impl Dataset {
     /// Creates an empty set that accepts only summaries with this step length.
     #[must_use]
     pub fn new(step_ms: u32) -> Self {
-        Self { step_ms, nodes: BTreeMap::new(), examples: VecDeque::new(), seen: 0 }
+        Self { step_ms, nodes: BTreeMap::new(), examples: VecDeque::new(), total_added: 0 }
     }
 
     /// Adds a summary. It is ignored if it is out of range, has another step length, or is not new.
     pub fn add_summary(&mut self, node: MemberId, fact: &LoadFact) {
-        let full = self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(&node);
-        if full || fact.check().is_err() || fact.step_ms != self.step_ms {
+        let is_full = self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(&node);
+        if is_full || fact.check().is_err() || fact.step_ms != self.step_ms {
             return;
         }
         let (Some(cpu), Some(memory)) =
@@ -53,27 +56,28 @@ impl Dataset {
         else {
             return;
         };
-        let known = self.nodes.entry(node).or_default();
-        if fact.newest <= known.newest {
+        let history = self.nodes.entry(node).or_default();
+        if fact.newest <= history.newest {
             return;
         }
-        known.newest = fact.newest;
-        let now = [cpu, memory];
-        while let Some((made, pasts)) = known.pasts.front().copied() {
-            if made + HORIZON as u64 > fact.newest {
+        history.newest = fact.newest;
+        let latest = [cpu, memory];
+        // A pending window becomes an example once the `HORIZON` steps after it have been reported.
+        while let Some((last_step, pasts)) = history.pending.front().copied() {
+            if last_step + HORIZON as u64 > fact.newest {
                 break;
             }
-            known.pasts.pop_front();
-            for (past, now) in pasts.into_iter().zip(&now) {
-                if let Some(actual) = actual_after(now, made, fact.newest) {
+            history.pending.pop_front();
+            for (past, latest) in pasts.into_iter().zip(&latest) {
+                if let Some(actual) = actual_after(latest, last_step, fact.newest) {
                     self.examples.push_back(Example { past, actual });
-                    self.seen += 1;
+                    self.total_added += 1;
                 }
             }
         }
-        known.pasts.push_back((fact.newest, now));
-        if known.pasts.len() > HORIZON + 1 {
-            known.pasts.pop_front();
+        history.pending.push_back((fact.newest, latest));
+        if history.pending.len() > HORIZON + 1 {
+            history.pending.pop_front();
         }
         while self.examples.len() > EXAMPLES_MAX {
             self.examples.pop_front();
@@ -81,8 +85,8 @@ impl Dataset {
     }
 
     /// Drops the histories of nodes that are gone. Their examples stay.
-    pub fn retain_nodes(&mut self, is_there: impl Fn(MemberId) -> bool) {
-        self.nodes.retain(|node, _| is_there(*node));
+    pub fn retain_nodes(&mut self, is_present: impl Fn(MemberId) -> bool) {
+        self.nodes.retain(|node, _| is_present(*node));
     }
 
     /// Returns the number of stored examples.
@@ -100,10 +104,10 @@ impl Dataset {
     /// Returns the total number of examples ever added.
     #[must_use]
     pub fn total_added(&self) -> u64 {
-        self.seen
+        self.total_added
     }
 
-    /// Nodes that are known.
+    /// Returns the number of nodes that have a history.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.nodes.len()
@@ -113,15 +117,16 @@ impl Dataset {
     /// them, so it follows the training set in time.
     #[must_use]
     pub fn split(&self, one_in: usize) -> (Vec<Example>, Vec<Example>) {
-        let first = self.examples.len() - self.examples.len() / one_in.max(1);
+        let boundary = self.examples.len() - self.examples.len() / one_in.max(1);
         let all: Vec<Example> = self.examples.iter().copied().collect();
-        (all[..first].to_vec(), all[first..].to_vec())
+        (all[..boundary].to_vec(), all[boundary..].to_vec())
     }
 }
 
-/// Returns the load in the steps after `made`, taken from a window that ends at step `newest`.
-fn actual_after(now: &ForecastInput, made: u64, newest: u64) -> Option<[f32; HORIZON]> {
-    let back = usize::try_from(newest.checked_sub(made + 1)?).ok()?;
-    let first = (WINDOW - 1).checked_sub(back)?;
-    now.window.get(first..first + HORIZON)?.try_into().ok()
+/// Returns the load in the steps after `last_step`, taken from the window `latest`, which ends at step
+/// `newest`. `None` if that window does not cover them.
+fn actual_after(latest: &ForecastInput, last_step: u64, newest: u64) -> Option<[f32; HORIZON]> {
+    let steps_before_newest = usize::try_from(newest.checked_sub(last_step + 1)?).ok()?;
+    let first = (WINDOW - 1).checked_sub(steps_before_newest)?;
+    latest.window.get(first..first + HORIZON)?.try_into().ok()
 }

@@ -1,7 +1,8 @@
-//! The PDLC learner: trains a load forecaster from the summaries of nodes, and publishes it.
+//! The learner (PDLC in CODECO's architecture): trains a load forecaster from the summaries of nodes, and
+//! publishes it.
 //!
-//! [`Dataset`] turns summaries into examples, [`Training`] is a hand-written loop over tensors of burn,
-//! [`Learner`] owns both and does a slice of work at a time, [`learner_child`] is its actor.
+//! [`Dataset`] turns summaries into examples, and [`Training`] is a hand-written loop over `burn` tensors.
+//! [`Learner`] owns both and does one slice of work at a time; [`learner_child`] is its actor.
 
 mod actor;
 mod dataset;
@@ -25,7 +26,7 @@ pub const EXAMPLES_MIN: usize = 300;
 /// The newest examples, one in this many, are held out for validation.
 const VALIDATION_ONE_IN: usize = 5;
 /// Training steps between two checks of the mailbox.
-const SLICE: u32 = 10;
+const STEPS_PER_SLICE: u32 = 10;
 
 /// Configuration of a learner.
 #[derive(Debug, Clone)]
@@ -44,15 +45,16 @@ pub struct Learner {
     current_run: Option<TrainingRun>,
     published: Option<ModelFact>,
     /// Total number of examples ever added when the last training began.
-    trained_at: u64,
+    added_at_last_run: u64,
     runs: u64,
-    doing: String,
+    activity: String,
 }
 
 #[derive(Debug)]
 struct TrainingRun {
     training: Training,
     validation: Arc<[Example]>,
+    // Number of training examples.
     windows: usize,
     nodes: usize,
 }
@@ -63,8 +65,8 @@ impl Learner {
     #[must_use]
     pub fn new(config: LearnerConfig, published: Option<ModelFact>) -> Self {
         let dataset = Dataset::new(config.step_ms);
-        let doing = String::from("waits for the first summaries");
-        Self { config, dataset, current_run: None, published, trained_at: 0, runs: 0, doing }
+        let activity = String::from("waits for the first summaries");
+        Self { config, dataset, current_run: None, published, added_at_last_run: 0, runs: 0, activity }
     }
 
     /// Returns the examples collected from the nodes.
@@ -72,38 +74,41 @@ impl Learner {
         &mut self.dataset
     }
 
-    /// Does a slice of work. Returns a model that is worth publishing under a version above `versions_seen`.
+    /// Does a slice of work. Returns a new model if one is worth publishing; its version is above
+    /// `versions_seen`.
     pub fn work(&mut self, now: WallTime, versions_seen: u64) -> Option<ModelFact> {
         if self.current_run.is_none() {
             self.begin();
         }
         let TrainingRun { training, .. } = self.current_run.as_mut()?;
-        if !training.run(SLICE) {
+        if !training.run(STEPS_PER_SLICE) {
             return None;
         }
-        let done = self.current_run.take()?;
+        let finished_run = self.current_run.take()?;
         let version = self.published.as_ref().map_or(0, |fact| fact.version).max(versions_seen) + 1;
-        let fact = self.conclude(now, version, done)?;
+        let fact = self.conclude(now, version, finished_run)?;
         self.published = Some(fact.clone());
         Some(fact)
     }
 
+    /// Starts a training run if there are enough new examples.
     fn begin(&mut self) {
-        let (have, seen) = (self.dataset.len(), self.dataset.total_added());
-        if have < EXAMPLES_MIN {
+        let (stored, total_added) = (self.dataset.len(), self.dataset.total_added());
+        if stored < EXAMPLES_MIN {
             // Round the count, so that the status is not gossiped again for every example.
-            let rounded = have / 50 * 50;
-            self.doing = format!("collects: more than {rounded} of {EXAMPLES_MIN} examples");
+            let rounded = stored / 50 * 50;
+            self.activity = format!("collects: more than {rounded} of {EXAMPLES_MIN} examples");
             return;
         }
-        let news = seen - self.trained_at;
-        if self.trained_at > 0 && news < (have as u64 / 2).max(EXAMPLES_MIN as u64) {
+        let new_examples = total_added - self.added_at_last_run;
+        // Train again only when half of the stored examples, and at least `EXAMPLES_MIN`, are new.
+        if self.added_at_last_run > 0 && new_examples < (stored as u64 / 2).max(EXAMPLES_MIN as u64) {
             return;
         }
-        self.trained_at = seen;
+        self.added_at_last_run = total_added;
         self.runs += 1;
         let (train, validation) = self.dataset.split(VALIDATION_ONE_IN);
-        self.doing = format!("trains on {} examples of {} nodes", train.len(), self.dataset.nodes());
+        self.activity = format!("trains on {} examples of {} nodes", train.len(), self.dataset.nodes());
         let mut config = self.config.training.clone();
         config.seed = config.seed.wrapping_add(self.runs);
         let validation: Arc<[Example]> = validation.into();
@@ -113,25 +118,26 @@ impl Learner {
     }
 
     /// Finishes a training run. Returns its model only if that beats the published one on the same examples.
-    fn conclude(&mut self, now: WallTime, version: u64, done: TrainingRun) -> Option<ModelFact> {
-        let TrainingRun { training, validation, windows, nodes } = done;
+    fn conclude(&mut self, now: WallTime, version: u64, run: TrainingRun) -> Option<ModelFact> {
+        let TrainingRun { training, validation, windows, nodes } = run;
         let Some(model) = training.finish() else {
-            self.doing = "the last training ended in no sound weights; waits for more examples".into();
+            self.activity = "the last training gave no valid weights; waits for more examples".into();
             return None;
         };
-        let (ours, theirs) = mean_losses(&model, &validation);
-        let before = self.published.as_ref().and_then(|fact| Forecaster::decode(fact).ok());
-        if let Some(before) =
-            before.filter(|_| self.published.as_ref().is_some_and(|f| f.step_ms == self.config.step_ms))
+        let (model_loss, baseline_losses) = mean_losses(&model, &validation);
+        let previous = self.published.as_ref().and_then(|fact| Forecaster::decode(fact).ok());
+        // A model for another step length is not comparable.
+        if let Some(previous) =
+            previous.filter(|_| self.published.as_ref().is_some_and(|f| f.step_ms == self.config.step_ms))
         {
-            let (old, _) = mean_losses(&before, &validation);
-            if old <= ours {
-                self.doing = "the last training gave nothing better; waits for more examples".into();
+            let (previous_loss, _) = mean_losses(&previous, &validation);
+            if previous_loss <= model_loss {
+                self.activity = "the last training gave nothing better; waits for more examples".into();
                 return None;
             }
         }
         let (artefact, checksum) = model.encode().ok()?;
-        self.doing = "waits for more examples".into();
+        self.activity = "waits for more examples".into();
         Some(ModelFact {
             version,
             artefact,
@@ -140,7 +146,7 @@ impl Learner {
             windows: u32::try_from(windows).unwrap_or(u32::MAX),
             nodes: u32::try_from(nodes).unwrap_or(u32::MAX),
             step_ms: self.config.step_ms,
-            losses: losses(ours, &theirs),
+            losses: losses(model_loss, &baseline_losses),
             activity: String::new(),
         })
     }
@@ -160,7 +166,7 @@ impl Learner {
             activity: String::new(),
         };
         let last = self.published.clone().unwrap_or(empty);
-        ModelFact { artefact: Vec::new(), checksum: 0, activity: self.doing.clone(), ..last }
+        ModelFact { artefact: Vec::new(), checksum: 0, activity: self.activity.clone(), ..last }
     }
 }
 
@@ -169,18 +175,18 @@ impl Learner {
 pub fn mean_losses(model: &Forecaster, examples: &[Example]) -> (f64, [Option<f64>; BASELINES.len()]) {
     #[allow(clippy::cast_precision_loss)]
     let count = examples.len().max(1) as f64;
-    let ours: f64 = examples
+    let total_loss: f64 = examples
         .iter()
         .map(|example| model.forecast(&example.past).map_or(f64::NAN, |f| loss(&f, &example.actual).0))
         .sum();
-    let theirs = std::array::from_fn(|at| {
+    let baseline_losses = std::array::from_fn(|baseline| {
         let losses = examples.iter().map(|example| {
-            let forecast = baselines(&example.past)[at]?;
+            let forecast = baselines(&example.past)[baseline]?;
             Some(loss(&forecast, &example.actual).0)
         });
         losses.sum::<Option<f64>>().map(|sum| sum / count)
     });
-    (ours / count, theirs)
+    (total_loss / count, baseline_losses)
 }
 
 #[cfg(test)]

@@ -27,14 +27,14 @@ fn learner(seed: u64) -> Learner {
     Learner::new(LearnerConfig { step_ms: STEP_MS, training }, None)
 }
 
-/// Feeds steps until something is published.
-fn train_until_published(learner: &mut Learner, from: u64, seen: u64) -> ModelFact {
+/// Feeds load from step `from` on, until the learner publishes a model.
+fn train_until_published(learner: &mut Learner, from: u64, versions_seen: u64) -> ModelFact {
     for newest in from..from + 400 {
         for node in 0..3 {
             learner.dataset().add_summary(MemberId(node.into()), &fact(node, newest));
         }
         for _ in 0..40 {
-            if let Some(fact) = learner.work(WallTime(newest), seen) {
+            if let Some(fact) = learner.work(WallTime(newest), versions_seen) {
                 return fact;
             }
         }
@@ -43,14 +43,14 @@ fn train_until_published(learner: &mut Learner, from: u64, seen: u64) -> ModelFa
 }
 
 #[test]
-fn learner_taught_a_wave_beats_every_baseline_and_the_same_seed_gives_the_same_weights() {
+fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     let mut first = learner(7);
     let fact = train_until_published(&mut first, 1_000, 4);
-    assert_eq!(fact.version, 5, "above what leads have seen");
+    assert_eq!(fact.version, 5, "one above the highest version seen");
     let loss = |name: &str| fact.losses.iter().find(|(n, _)| n == name).map(|(_, loss)| *loss);
-    let ours = loss("model").unwrap();
+    let model_loss = loss("model").unwrap();
     for baseline in ["last", "mean", "ewma"] {
-        assert!(ours * 2 < loss(baseline).unwrap(), "{:?}", fact.losses);
+        assert!(model_loss * 2 < loss(baseline).unwrap(), "{:?}", fact.losses);
     }
     assert_eq!(loss("seasonal"), None, "no season is known");
     assert!(Forecaster::decode(&fact).is_ok());
@@ -59,16 +59,17 @@ fn learner_taught_a_wave_beats_every_baseline_and_the_same_seed_gives_the_same_w
 }
 
 #[test]
-fn dataset_takes_only_what_is_news_and_sound_and_stays_bounded() {
+fn dataset_ignores_repeated_and_invalid_summaries_and_stays_bounded() {
     let mut dataset = Dataset::new(STEP_MS);
     for newest in 1_000..1_030 {
         dataset.add_summary(MemberId(1), &fact(1, newest));
         dataset.add_summary(MemberId(1), &fact(1, newest));
         dataset.add_summary(MemberId(2), &LoadFact { step_ms: 7, ..fact(2, newest) });
-        let mut lying = fact(3, newest);
-        lying.cpu.window[0] = 1_001;
-        dataset.add_summary(MemberId(3), &lying);
+        let mut out_of_range = fact(3, newest);
+        out_of_range.cpu.window[0] = 1_001;
+        dataset.add_summary(MemberId(3), &out_of_range);
     }
+    // Only node 1 counts. Each of its windows but the last `HORIZON` gives two examples: CPU and memory.
     assert_eq!((dataset.len(), dataset.nodes()), (2 * (30 - HORIZON), 1));
     // A gap longer than the window produces no examples.
     let before = dataset.len();

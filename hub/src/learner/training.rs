@@ -1,5 +1,5 @@
-//! The training loop: pinball loss of two quantiles, gradients by burn, steps by Adam with decoupled weight
-//! decay (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
+//! The training loop: pinball loss of two quantiles, gradients from `burn`, and the Adam optimiser with
+//! decoupled weight decay (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
 //!
 //! Weights are stored in plain vectors between steps. No part of a step's graph outlives it, so memory does
 //! not grow during long training.
@@ -20,7 +20,7 @@ use super::mean_losses;
 const SHAPES: [[usize; 2]; 5] =
     [[INPUTS, OUTPUTS], [1, OUTPUTS], [INPUTS, HIDDEN], [1, HIDDEN], [HIDDEN, OUTPUTS]];
 /// Maximum number of examples on which progress is measured.
-const PROBE_MAX: usize = 600;
+const VALIDATION_SAMPLE_MAX: usize = 600;
 /// Number of validations during one training run.
 const VALIDATIONS: u32 = 12;
 
@@ -45,7 +45,7 @@ impl Default for TrainingConfig {
     }
 }
 
-/// A training under way.
+/// A training run in progress.
 #[derive(Debug)]
 pub struct Training {
     config: TrainingConfig,
@@ -53,9 +53,12 @@ pub struct Training {
     inputs: Vec<[f32; INPUTS]>,
     targets: Vec<[f32; HORIZON]>,
     validation: Arc<[Example]>,
+    // The weights: linear layer, its bias, hidden layer, its bias, output layer.
     parts: [Vec<f32>; 5],
+    // Adam's first and second moments for each part.
     moments: [(Vec<f32>, Vec<f32>); 5],
-    done: u32,
+    steps_done: u32,
+    // The lowest validation loss so far, with its weights.
     best: Option<(f64, [Vec<f32>; 5])>,
 }
 
@@ -66,11 +69,12 @@ impl Training {
         let mut rng = fastrand::Rng::with_seed(config.seed);
         let lens: [usize; 5] = std::array::from_fn(|part| PARTS[part]);
         let mut parts = lens.map(|len| vec![0.0; len]);
-        // All other weights start at zero: the untrained model is the moving average.
+        // Only the hidden layer starts with random weights. All others are zero, so the untrained model is
+        // the moving average.
         #[allow(clippy::cast_precision_loss)]
-        let reach = (6.0 / (INPUTS + HIDDEN) as f32).sqrt();
+        let limit = (6.0 / (INPUTS + HIDDEN) as f32).sqrt();
         for weight in &mut parts[2] {
-            *weight = (rng.f32() * 2.0 - 1.0) * reach;
+            *weight = (rng.f32() * 2.0 - 1.0) * limit;
         }
         Self {
             inputs: train.iter().map(|example| example.past.inputs()).collect(),
@@ -78,7 +82,7 @@ impl Training {
             validation,
             parts,
             moments: lens.map(|len| (vec![0.0; len], vec![0.0; len])),
-            done: 0,
+            steps_done: 0,
             best: None,
             rng,
             config,
@@ -93,8 +97,8 @@ impl Training {
                 break;
             }
             self.step();
-            self.done += 1;
-            if self.done.is_multiple_of(validate_every) || self.is_done() {
+            self.steps_done += 1;
+            if self.steps_done.is_multiple_of(validate_every) || self.is_done() {
                 self.validate();
             }
         }
@@ -102,17 +106,18 @@ impl Training {
     }
 
     fn is_done(&self) -> bool {
-        self.done >= self.config.steps || self.inputs.is_empty()
+        self.steps_done >= self.config.steps || self.inputs.is_empty()
     }
 
     fn step(&mut self) {
         let device = Device::flex().autodiff();
         let batch = self.config.batch;
         let picked: Vec<usize> = (0..batch).map(|_| self.rng.usize(..self.inputs.len())).collect();
-        let gather =
-            |read: &dyn Fn(usize) -> Vec<f32>| picked.iter().flat_map(|at| read(*at)).collect::<Vec<f32>>();
-        let x = tensor(gather(&|at| self.inputs[at].to_vec()), [batch, INPUTS], &device);
-        let y = tensor(gather(&|at| self.targets[at].to_vec()), [batch, HORIZON], &device);
+        let gather = |read: &dyn Fn(usize) -> Vec<f32>| {
+            picked.iter().flat_map(|index| read(*index)).collect::<Vec<f32>>()
+        };
+        let x = tensor(gather(&|index| self.inputs[index].to_vec()), [batch, INPUTS], &device);
+        let y = tensor(gather(&|index| self.targets[index].to_vec()), [batch, HORIZON], &device);
         let parts: [Tensor<2>; 5] = std::array::from_fn(|part| {
             tensor(self.parts[part].clone(), SHAPES[part], &device).require_grad()
         });
@@ -120,6 +125,7 @@ impl Training {
         let units = relu(x.clone().matmul(hidden) + hidden_bias);
         let out = x.matmul(linear) + bias + units.matmul(output);
         let p50 = out.clone().slice([0..batch, 0..HORIZON]);
+        // The second half of the outputs is a positive margin, so the P95 is never below the median.
         let p95 = p50.clone() + softplus(out.slice([0..batch, HORIZON..OUTPUTS]), 1.0);
         let loss = pinball(0.5, y.clone(), p50) + pinball(0.95, y, p95);
         let gradients = loss.backward();
@@ -134,23 +140,23 @@ impl Training {
 
     fn rate(&self) -> f32 {
         #[allow(clippy::cast_precision_loss)]
-        let way = self.done as f32 / self.config.steps.max(1) as f32;
-        self.config.rate * (0.1 + 0.9 * 0.5 * (1.0 + (std::f32::consts::PI * way).cos()))
+        let progress = self.steps_done as f32 / self.config.steps.max(1) as f32;
+        self.config.rate * (0.1 + 0.9 * 0.5 * (1.0 + (std::f32::consts::PI * progress).cos()))
     }
 
     fn adam(&mut self, part: usize, gradient: &[f32], rate: f32) {
-        const FIRST: f32 = 0.9;
-        const SECOND: f32 = 0.999;
-        let taken = i32::try_from(self.done + 1).unwrap_or(i32::MAX);
-        let (unbias_first, unbias_second) = (1.0 - FIRST.powi(taken), 1.0 - SECOND.powi(taken));
+        const BETA_1: f32 = 0.9;
+        const BETA_2: f32 = 0.999;
+        let step_number = i32::try_from(self.steps_done + 1).unwrap_or(i32::MAX);
+        let (unbias_first, unbias_second) = (1.0 - BETA_1.powi(step_number), 1.0 - BETA_2.powi(step_number));
         // Biases do not decay.
         let decay = if SHAPES[part][0] > 1 { rate * self.config.decay } else { 0.0 };
         let (first, second) = &mut self.moments[part];
         for (((weight, slope), first), second) in
             self.parts[part].iter_mut().zip(gradient).zip(first).zip(second)
         {
-            *first = FIRST * *first + (1.0 - FIRST) * slope;
-            *second = SECOND * *second + (1.0 - SECOND) * slope * slope;
+            *first = BETA_1 * *first + (1.0 - BETA_1) * slope;
+            *second = BETA_2 * *second + (1.0 - BETA_2) * slope * slope;
             *weight -=
                 decay * *weight + rate * (*first / unbias_first) / ((*second / unbias_second).sqrt() + 1e-8);
         }
@@ -159,9 +165,9 @@ impl Training {
     /// Evaluates the current weights on the validation set, and keeps them if they are the best so far.
     fn validate(&mut self) {
         let Some(model) = model(&self.parts, &[0.0; HORIZON]) else { return };
-        let stride = self.validation.len().div_ceil(PROBE_MAX).max(1);
-        let probe: Vec<Example> = self.validation.iter().step_by(stride).copied().collect();
-        let (loss, _) = mean_losses(&model, &probe);
+        let stride = self.validation.len().div_ceil(VALIDATION_SAMPLE_MAX).max(1);
+        let sample: Vec<Example> = self.validation.iter().step_by(stride).copied().collect();
+        let (loss, _) = mean_losses(&model, &sample);
         if loss.is_finite() && self.best.as_ref().is_none_or(|(best, _)| loss < *best) {
             self.best = Some((loss, self.parts.clone()));
         }
@@ -173,19 +179,20 @@ impl Training {
     pub fn finish(self) -> Option<Forecaster> {
         let (_, parts) = self.best?;
         let raw = model(&parts, &[0.0; HORIZON])?;
-        let mut above: [Vec<f32>; HORIZON] =
+        // For each forecast step: how far the actual load exceeded the uncalibrated P95, per example.
+        let mut residuals: [Vec<f32>; HORIZON] =
             std::array::from_fn(|_| Vec::with_capacity(self.validation.len()));
         for example in self.validation.iter() {
             let (forecast, scale) = (raw.forecast(&example.past)?, example.past.scale());
-            for (h, list) in above.iter_mut().enumerate() {
-                list.push((example.actual[h] - forecast.p95[h]) / scale);
+            for (step, list) in residuals.iter_mut().enumerate() {
+                list.push((example.actual[step] - forecast.p95[step]) / scale);
             }
         }
         // Use one rank above the sample quantile, so that a small sample does not make the P95 too
         // optimistic.
         #[allow(clippy::cast_precision_loss)]
         let rank = |list: &Vec<f32>| 0.95 * (1.0 + 1.0 / list.len().max(1) as f32);
-        model(&parts, &above.map(|list| quantile(&list, rank(&list))))
+        model(&parts, &residuals.map(|list| quantile(&list, rank(&list))))
     }
 }
 
@@ -204,6 +211,7 @@ fn target(example: &Example) -> [f32; HORIZON] {
     example.actual.map(|value| (value - level) / scale)
 }
 
+/// Builds a forecaster from weights and the P95's offset per step. `None` if they are invalid.
 fn model(parts: &[Vec<f32>; 5], calibration: &[f32; HORIZON]) -> Option<Forecaster> {
     let values: Vec<f32> = parts.iter().flatten().chain(calibration).copied().collect();
     debug_assert_eq!(values.len(), forecaster::WEIGHTS);

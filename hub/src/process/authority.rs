@@ -30,20 +30,23 @@ const CA_FILE: &str = "ca.pem";
 const NEXT_FILE: &str = "next.pem";
 const FORMER_FILE: &str = "former.pem";
 const TRUST_FILE: &str = "trust.bin";
-const BOOK_FILE: &str = "members.json";
+const MEMBERS_FILE: &str = "members.json";
 /// Maximum size of the file of certified members.
-const BOOK_LEN_MAX: u64 = 16 << 20;
+const MEMBERS_FILE_LEN_MAX: u64 = 16 << 20;
 /// Maximum number of certified members on record. Further members are certified but not recorded.
-const BOOK_MAX: usize = 20_000;
+const MEMBERS_MAX: usize = 20_000;
 
 /// Returns `true` if a member may receive an issuer certificate for its cluster.
 pub(super) type IssuerPolicy = Arc<dyn Fn(&Identity) -> bool + Send + Sync>;
 
 struct Inner {
+    // The authority that issues certificates now.
     ca: Arc<Ca>,
+    // Its predecessor, which also signs trust lists until it is dropped.
     former: Option<Ca>,
+    // Its successor, which is announced but does not issue yet.
     next: Option<Ca>,
-    book: BTreeMap<MemberId, CertifiedMember>,
+    members: BTreeMap<MemberId, CertifiedMember>,
 }
 
 /// The hub's certificate authority, with its trust list and its record of certified members.
@@ -51,11 +54,11 @@ pub(super) struct Authority {
     folder: PathBuf,
     registrar: Registrar,
     clock: TrustClock,
-    life: Duration,
+    certificate_life: Duration,
     issuer_life: Duration,
     trust: Trust,
     inner: Mutex<Inner>,
-    pub(super) entitled: OnceLock<IssuerPolicy>,
+    pub(super) issuer_policy: OnceLock<IssuerPolicy>,
 }
 
 impl fmt::Debug for Authority {
@@ -84,40 +87,41 @@ impl Authority {
         clock: &TrustClock,
     ) -> Result<Arc<Self>, HubError> {
         let folder = config.ca.clone();
-        let state = |path: &Path, detail: String| HubError::State { path: path.to_owned(), detail };
-        let trust = Trust::in_authority(ca.trust_domain(), ca.certificate(), ca.key_hash())
+        let state_error = |path: &Path, detail: String| HubError::State { path: path.to_owned(), detail };
+        let trust = Trust::with_authority(ca.trust_domain(), ca.certificate(), ca.key_hash())
             .map_err(|e| HubError::Tls(e.to_string()))?;
         let trust_path = folder.join(TRUST_FILE);
         let former = load(&folder.join(FORMER_FILE))?;
         // `ca.pem` is replaced before any list that only the successor signs is written, so the loaded
         // authority can verify the list.
-        trust.load(&trust_path).map_err(|e| state(&trust_path, e.to_string()))?;
+        trust.load(&trust_path).map_err(|e| state_error(&trust_path, e.to_string()))?;
         let (mut ca, mut next) = (ca, load(&folder.join(NEXT_FILE))?);
+        // The list already names the successor as active: a crash came before the key files were swapped.
         if let Some(successor) = next.take_if(|next| next.key_hash() == trust.active()) {
             successor.save(&folder.join(CA_FILE))?;
-            remove(&folder.join(NEXT_FILE)).map_err(|e| state(&folder, e))?;
+            remove(&folder.join(NEXT_FILE)).map_err(|e| state_error(&folder, e))?;
             ca = Arc::new(successor);
             registrar.set_ca(Arc::clone(&ca));
         }
-        let book_path = folder.join(BOOK_FILE);
-        let book = match read_private(&book_path, BOOK_LEN_MAX) {
+        let members_path = folder.join(MEMBERS_FILE);
+        let members = match read_private(&members_path, MEMBERS_FILE_LEN_MAX) {
             Ok(content) => {
-                let known: Vec<CertifiedMember> =
-                    serde_json::from_slice(&content).map_err(|e| state(&book_path, e.to_string()))?;
-                known.into_iter().map(|certified| (certified.identity.id, certified)).collect()
+                let records: Vec<CertifiedMember> = serde_json::from_slice(&content)
+                    .map_err(|e| state_error(&members_path, e.to_string()))?;
+                records.into_iter().map(|certified| (certified.identity.id, certified)).collect()
             }
             Err(error) if error.is_not_found() => BTreeMap::new(),
-            Err(error) => return Err(state(&book_path, error.to_string())),
+            Err(error) => return Err(state_error(&members_path, error.to_string())),
         };
         Ok(Arc::new(Self {
             folder,
             registrar,
             clock: clock.clone(),
-            life: config.certificate_life,
+            certificate_life: config.certificate_life,
             issuer_life: config.issuer_life,
             trust,
-            inner: Mutex::new(Inner { ca, former, next, book }),
-            entitled: OnceLock::new(),
+            inner: Mutex::new(Inner { ca, former, next, members }),
+            issuer_policy: OnceLock::new(),
         }))
     }
 
@@ -145,51 +149,54 @@ impl Authority {
     /// Records a certified member and persists the record.
     fn record_member(&self, identity: &Identity, not_after: WallTime) -> Result<(), String> {
         let mut inner = self.inner();
-        if inner.book.len() >= BOOK_MAX && !inner.book.contains_key(&identity.id) {
+        if inner.members.len() >= MEMBERS_MAX && !inner.members.contains_key(&identity.id) {
             return Ok(());
         }
-        inner.book.insert(identity.id, CertifiedMember { identity: identity.clone(), not_after });
-        self.write_book(&inner)
+        inner.members.insert(identity.id, CertifiedMember { identity: identity.clone(), not_after });
+        self.write_members(&inner)
     }
 
-    fn write_book(&self, inner: &Inner) -> Result<(), String> {
-        let all: Vec<&CertifiedMember> = inner.book.values().collect();
+    fn write_members(&self, inner: &Inner) -> Result<(), String> {
+        let all: Vec<&CertifiedMember> = inner.members.values().collect();
         let text = serde_json::to_vec(&all).map_err(|e| e.to_string())?;
-        write_private(&self.folder.join(BOOK_FILE), &text).map_err(|e| e.to_string())
+        write_private(&self.folder.join(MEMBERS_FILE), &text).map_err(|e| e.to_string())
     }
 
-    fn certify(&self, asker: &Identity, request: &RenewRequest) -> Result<RenewGrant, String> {
-        if self.trust.is_member_revoked(asker.id) {
+    /// Issues a member's new certificate, and an issuer certificate if it asks for one and the policy allows
+    /// it.
+    fn certify(&self, requester: &Identity, request: &RenewRequest) -> Result<RenewGrant, String> {
+        if self.trust.is_member_revoked(requester.id) {
             return Err("this member was revoked".to_owned());
         }
         let (ca, now) = (self.ca(), self.clock.now());
-        let validity = Validity::starting(now, self.life);
-        let issued = ca.issue(&request.signing_request, asker, validity).map_err(|e| e.to_string())?;
-        let entitled = || self.entitled.get().is_some_and(|entitled| entitled(asker));
-        let made_issuer = match (&request.issuer_request, asker.cluster()) {
-            (Some(request), Some(cluster)) if entitled() => {
+        let validity = Validity::starting(now, self.certificate_life);
+        let issued = ca.issue(&request.signing_request, requester, validity).map_err(|e| e.to_string())?;
+        let may_be_issuer = || self.issuer_policy.get().is_some_and(|entitled| entitled(requester));
+        let made_issuer = match (&request.issuer_request, requester.cluster()) {
+            (Some(request), Some(cluster)) if may_be_issuer() => {
                 let validity = Validity::starting(now, self.issuer_life);
-                let made = ca.issue_for_cluster(request, cluster, asker.id, validity);
-                Some(made.map_err(|e| e.to_string())?)
+                let certificate = ca.issue_for_cluster(request, cluster, requester.id, validity);
+                Some(certificate.map_err(|e| e.to_string())?)
             }
             _ => None,
         };
-        self.record_member(asker, validity.not_after)?;
+        self.record_member(requester, validity.not_after)?;
         Ok(RenewGrant {
             certificate: issued.der,
             issuer: None,
             ca: ca.certificate().to_vec(),
-            made_issuer,
-            life_ms: u64::try_from(self.life.as_millis()).unwrap_or(u64::MAX),
+            granted_issuer: made_issuer,
+            lifetime_ms: u64::try_from(self.certificate_life.as_millis()).unwrap_or(u64::MAX),
             trust: self.trust.signed(),
         })
     }
 
     /// Applies `change` to the trust list, then signs, persists and adopts the new list.
-    fn announce(&self, inner: &Inner, change: impl FnOnce(&mut TrustList)) -> Result<(), String> {
+    fn publish_list(&self, inner: &Inner, change: impl FnOnce(&mut TrustList)) -> Result<(), String> {
         let mut list = self.trust.list();
         list.version += 1;
         change(&mut list);
+        // The current and the former authority sign the list; the successor only once it is active.
         let mut authorities: Vec<&Ca> = vec![&inner.ca];
         authorities.extend(inner.former.as_ref());
         authorities.extend(inner.next.as_ref().filter(|next| next.key_hash() == list.active));
@@ -219,7 +226,7 @@ impl Authority {
                     );
                 };
                 inner.ca.save(&self.folder.join(FORMER_FILE)).map_err(|e| e.to_string())?;
-                self.announce(&inner, |list| list.active = next)?;
+                self.publish_list(&inner, |list| list.active = next)?;
                 let Some(next) = inner.next.take() else { return Ok(None) };
                 next.save(&self.folder.join(CA_FILE)).map_err(|e| e.to_string())?;
                 remove(&self.folder.join(NEXT_FILE))?;
@@ -234,10 +241,10 @@ impl Authority {
                 let root = inner.ca.certificate().to_vec();
                 let trust = &self.trust;
                 let revoked: Vec<MemberId> =
-                    inner.book.keys().copied().filter(|id| trust.is_member_revoked(*id)).collect();
-                inner.book.retain(|id, _| !revoked.contains(id));
-                self.write_book(&inner)?;
-                self.announce(&inner, |list| {
+                    inner.members.keys().copied().filter(|id| trust.is_member_revoked(*id)).collect();
+                inner.members.retain(|id, _| !revoked.contains(id));
+                self.write_members(&inner)?;
+                self.publish_list(&inner, |list| {
                     list.roots = vec![root];
                     // The successor has issued no certificates to revoked members, so their revocations are
                     // obsolete.
@@ -255,13 +262,13 @@ impl Authority {
 
 impl CertAuthority for Authority {
     fn members(&self) -> Vec<CertifiedMember> {
-        self.inner().book.values().cloned().collect()
+        self.inner().members.values().cloned().collect()
     }
 
-    fn revoke(&self, what: RevocationTarget) -> Result<bool, String> {
+    fn revoke(&self, target: RevocationTarget) -> Result<bool, String> {
         let inner = self.inner();
         let list = self.trust.list();
-        if list.revoked.iter().any(|known| known.target == what) {
+        if list.revoked.iter().any(|revocation| revocation.target == target) {
             return Ok(false);
         }
         if list.revoked.len() >= REVOCATIONS_MAX {
@@ -269,10 +276,11 @@ impl CertAuthority for Authority {
                 "{REVOCATIONS_MAX} revocations are listed, which is the limit: `codeco ca rotate` begins a new list"
             ));
         }
-        // Otherwise the revoked member could rejoin with its original join token.
+        // Close the join tokens that have been used, or the revoked member could rejoin with its original
+        // one.
         let at = self.clock.now();
         self.registrar.with_book(|book| book.forget_bearers(at)).map_err(|e| e.to_string())?;
-        self.announce(&inner, |list| list.revoked.push(Revocation { target: what, at }))?;
+        self.publish_list(&inner, |list| list.revoked.push(Revocation { target, at }))?;
         Ok(true)
     }
 
@@ -287,7 +295,7 @@ impl CertAuthority for Authority {
             inner.next = Some(next);
         }
         let root = inner.next.as_ref().map(|next| next.certificate().to_vec());
-        self.announce(&inner, |list| list.roots.extend(root))?;
+        self.publish_list(&inner, |list| list.roots.extend(root))?;
         Ok(true)
     }
 
@@ -295,6 +303,7 @@ impl CertAuthority for Authority {
         let list = self.trust.list();
         match list.roots.as_slice() {
             [_] => Handover::None,
+            // During a hand-over the old authority is listed first.
             [old, ..] if KeyHash::of_certificate(old) == Ok(list.active) => Handover::Announced,
             _ => Handover::Reissuing,
         }
@@ -302,25 +311,26 @@ impl CertAuthority for Authority {
 
     fn awaited(&self, statuses: &BTreeMap<MemberId, TrustStatus>) -> Vec<Identity> {
         let (list, handover) = (self.trust.list(), self.handover());
-        let followed = |status: &TrustStatus| match handover {
+        let has_followed = |status: &TrustStatus| match handover {
             Handover::None => true,
             Handover::Announced => status.trust >= list.version,
             Handover::Reissuing => status.authority == list.active,
         };
-        let book = self.inner().book.clone();
-        book.into_values()
-            .filter(|known| !self.trust.is_member_revoked(known.identity.id))
-            .filter(|known| !statuses.get(&known.identity.id).is_some_and(followed))
-            .map(|known| known.identity)
+        let members = self.inner().members.clone();
+        members
+            .into_values()
+            .filter(|member| !self.trust.is_member_revoked(member.identity.id))
+            .filter(|member| !statuses.get(&member.identity.id).is_some_and(has_followed))
+            .map(|member| member.identity)
             .collect()
     }
 }
 
 #[async_trait]
 impl RenewHandler for Authority {
-    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
+    async fn renew(&self, requester: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
         // Blocking is acceptable: the files are small, and a member renews only every sixteen hours.
-        tokio::task::block_in_place(|| self.certify(asker.identity(), &request))
+        tokio::task::block_in_place(|| self.certify(requester.identity(), &request))
     }
 }
 
@@ -330,9 +340,9 @@ impl JoinHandler for Authority {
         let grant = self.registrar.join(peer, request).await?;
         if let Ok(id) = SpiffeId::of_certificate(&grant.certificate) {
             let chain = [grant.certificate.clone().into()];
-            let ends = ChainSummary::of(&chain).map_or(WallTime(0), |chain| chain.validity.not_after);
-            if let Err(error) = tokio::task::block_in_place(|| self.record_member(&id.identity, ends)) {
-                tracing::warn!(%error, "a new member is not remembered by the authority yet");
+            let not_after = ChainSummary::of(&chain).map_or(WallTime(0), |chain| chain.validity.not_after);
+            if let Err(error) = tokio::task::block_in_place(|| self.record_member(&id.identity, not_after)) {
+                tracing::warn!(%error, "the authority could not record a new member");
             }
         }
         Ok(grant)
@@ -376,12 +386,12 @@ mod tests {
         RenewRequest { signing_request: request(), issuer_request: issuer.then(request) }
     }
 
-    fn trust_status(trust: u64, authority: KeyHash) -> TrustStatus {
-        TrustStatus { trust, authority }
+    fn trust_status(list_version: u64, authority: KeyHash) -> TrustStatus {
+        TrustStatus { trust: list_version, authority }
     }
 
     #[test]
-    fn handover_waits_for_every_member_at_every_step_also_over_restarts() {
+    fn handover_waits_for_every_member_at_each_step_and_survives_restarts() {
         let folder = tempfile::tempdir().unwrap();
         let authority = open(folder.path());
         let old = authority.ca().key_hash();
@@ -390,10 +400,10 @@ mod tests {
         }
         assert!(authority.rotate().unwrap() && !authority.rotate().unwrap(), "one at a time");
         assert_eq!((authority.handover(), authority.trust().version()), (Handover::Announced, 1));
-        let mut standings =
+        let mut statuses =
             BTreeMap::from([(MemberId(1), trust_status(1, old)), (MemberId(2), trust_status(0, old))]);
-        assert_eq!(authority.step(&standings).unwrap(), None);
-        assert_eq!(authority.awaited(&standings), [node(2)]);
+        assert_eq!(authority.step(&statuses).unwrap(), None);
+        assert_eq!(authority.awaited(&statuses), [node(2)]);
         assert_eq!(
             authority.step(&BTreeMap::new()).unwrap(),
             None,
@@ -402,20 +412,20 @@ mod tests {
 
         let authority = open(folder.path());
         assert_eq!(authority.awaited(&BTreeMap::new()).len(), 2, "known after a restart");
-        standings.insert(MemberId(2), trust_status(1, old));
-        assert!(authority.step(&standings).unwrap().is_some());
+        statuses.insert(MemberId(2), trust_status(1, old));
+        assert!(authority.step(&statuses).unwrap().is_some());
         let new = authority.ca().key_hash();
         assert_ne!(new, old);
         assert_eq!(authority.handover(), Handover::Reissuing);
-        assert_eq!(authority.step(&standings).unwrap(), None, "all still have old certificates");
+        assert_eq!(authority.step(&statuses).unwrap(), None, "all still have old certificates");
 
         let authority = open(folder.path());
         assert_eq!((authority.handover(), authority.ca().key_hash()), (Handover::Reissuing, new));
-        standings.insert(MemberId(1), trust_status(2, new));
+        statuses.insert(MemberId(1), trust_status(2, new));
         // The second member is not coming back.
         assert!(authority.revoke(RevocationTarget::Member(MemberId(2))).unwrap());
         assert!(authority.certify(&node(2), &request(false)).unwrap_err().contains("revoked"));
-        assert!(authority.step(&standings).unwrap().is_some());
+        assert!(authority.step(&statuses).unwrap().is_some());
         assert_eq!(authority.handover(), Handover::None);
         let authority = open(folder.path());
         assert_eq!((authority.handover(), authority.ca().key_hash()), (Handover::None, new));
@@ -424,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn member_that_was_revoked_does_not_join_again_with_the_token_that_made_it_one() {
+    fn revoked_member_cannot_rejoin_with_its_join_token() {
         let folder = tempfile::tempdir().unwrap();
         let authority = open(folder.path());
         let registrar = &authority.registrar;
@@ -440,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn crash_between_the_list_and_the_keys_of_a_handover_is_finished_at_the_next_start() {
+    fn handover_interrupted_by_a_crash_is_finished_at_the_next_start() {
         let folder = tempfile::tempdir().unwrap();
         let authority = open(folder.path());
         let old = authority.ca();
@@ -458,14 +468,14 @@ mod tests {
     }
 
     #[test]
-    fn issuer_is_granted_to_the_entitled_alone() {
+    fn issuer_certificate_is_granted_only_if_the_policy_allows_it() {
         let folder = tempfile::tempdir().unwrap();
         let authority = open(folder.path());
-        let nobody_said = authority.certify(&node(1), &request(true)).unwrap();
-        assert!(nobody_said.made_issuer.is_none());
-        assert!(authority.entitled.set(Arc::new(|who: &Identity| who.id == MemberId(1))).is_ok());
-        assert!(authority.certify(&node(1), &request(true)).unwrap().made_issuer.is_some());
-        assert!(authority.certify(&node(2), &request(true)).unwrap().made_issuer.is_none());
-        assert!(authority.certify(&node(1), &request(false)).unwrap().made_issuer.is_none());
+        let without_policy = authority.certify(&node(1), &request(true)).unwrap();
+        assert!(without_policy.granted_issuer.is_none());
+        assert!(authority.issuer_policy.set(Arc::new(|member: &Identity| member.id == MemberId(1))).is_ok());
+        assert!(authority.certify(&node(1), &request(true)).unwrap().granted_issuer.is_some());
+        assert!(authority.certify(&node(2), &request(true)).unwrap().granted_issuer.is_none());
+        assert!(authority.certify(&node(1), &request(false)).unwrap().granted_issuer.is_none());
     }
 }

@@ -15,7 +15,7 @@ use super::authority::Authority;
 use super::options::HubConfig;
 
 /// Name of the token made at the first start.
-const ADMIN: &str = "bootstrap-admin";
+const ADMIN_TOKEN_NAME: &str = "bootstrap-admin";
 
 /// API credentials of the first administrator, in the format that `codeco context import FILE` reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +52,9 @@ pub(super) struct HubIdentity {
 /// Loads or creates the authority and the hub's identity. The hub's own certificate is reissued at each
 /// start.
 pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIdentity, HubError> {
-    let state = |path: &Path, e: std::io::Error| HubError::State { path: path.into(), detail: e.to_string() };
-    std::fs::create_dir_all(&config.ca).map_err(|e| state(&config.ca, e))?;
+    let state_error =
+        |path: &Path, e: std::io::Error| HubError::State { path: path.into(), detail: e.to_string() };
+    std::fs::create_dir_all(&config.ca).map_err(|e| state_error(&config.ca, e))?;
     let ca_path = config.ca.join("ca.pem");
     let ca = if ca_path.exists() {
         Ca::load(&ca_path)?
@@ -69,10 +70,10 @@ pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIde
     let ca = authority.ca();
     let key_path = config.state.join("member.key");
     let certificate_path = config.state.join("member.pem");
-    let known =
+    let saved =
         if certificate_path.exists() { Some(Credentials::load(&key_path, &certificate_path)?) } else { None };
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { new_key(&key_path)? };
-    let id = known.map_or_else(MemberId::random, |credentials| credentials.identity().id);
+    let id = saved.map_or_else(MemberId::random, |credentials| credentials.identity().id);
     let identity = Identity { role: Role::Hub, id };
     let credentials = issue(config, &ca, &key, &identity, clock)?;
     credentials.save_certificates(&certificate_path)?;
@@ -101,11 +102,11 @@ fn issue(
 pub(super) fn renew_own(
     config: &HubConfig,
     authority: &Authority,
-    own: &Identity,
+    identity: &Identity,
     clock: &TrustClock,
 ) -> Result<Credentials, HubError> {
     let key = MemberKey::load(&config.state.join("member.key"))?;
-    let credentials = issue(config, &authority.ca(), &key, own, clock)?;
+    let credentials = issue(config, &authority.ca(), &key, identity, clock)?;
     credentials.save_certificates(&config.state.join("member.pem"))?;
     Ok(credentials)
 }
@@ -119,15 +120,16 @@ pub(super) fn admin_access(
 ) -> Result<PathBuf, HubError> {
     let path = config.state.join(ADMIN_FILE);
     let server = format!("https://{api}");
-    let known =
+    let saved =
         std::fs::read(&path).ok().and_then(|bytes| serde_json::from_slice::<AdminAccess>(&bytes).ok());
-    let known = known.filter(|access| tokens.check(&access.token).is_some());
-    if known.as_ref().is_some_and(|access| access.server == server && access.ca == ca_pem) {
+    // Reuse the saved token only if it is still valid.
+    let saved = saved.filter(|access| tokens.check(&access.token).is_some());
+    if saved.as_ref().is_some_and(|access| access.server == server && access.ca == ca_pem) {
         return Ok(path);
     }
-    let token = match known {
+    let token = match saved {
         Some(access) => access.token,
-        None => tokens.replace(ADMIN, ApiRole::Admin)?,
+        None => tokens.replace(ADMIN_TOKEN_NAME, ApiRole::Admin)?,
     };
     let access = AdminAccess { server, ca: ca_pem, token };
     let text = serde_json::to_vec_pretty(&access)
@@ -141,12 +143,12 @@ pub(super) fn admin_access(
 pub(super) fn refresh_access(config: &HubConfig, ca_pem: &str) -> Result<(), String> {
     let path = config.state.join(ADMIN_FILE);
     let bytes = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-    let known: AdminAccess =
+    let saved: AdminAccess =
         serde_json::from_slice(&bytes).map_err(|e| format!("{}: {e}", path.display()))?;
-    if known.ca == ca_pem {
+    if saved.ca == ca_pem {
         return Ok(());
     }
-    let access = AdminAccess { ca: ca_pem.to_owned(), ..known };
+    let access = AdminAccess { ca: ca_pem.to_owned(), ..saved };
     let text = serde_json::to_vec_pretty(&access).map_err(|e| e.to_string())?;
     codeco_transport::identity::write_private(&path, &text).map_err(|e| e.to_string())
 }

@@ -14,9 +14,9 @@ use codeco_transport::identity::{Registrar, TrustClock, Validity};
 pub(super) struct HubInspector {
     pub(super) registrar: Registrar,
     pub(super) clock: TrustClock,
-    pub(super) life: Duration,
+    pub(super) certificate_life: Duration,
     pub(super) home: HomeRef,
-    pub(super) own: Identity,
+    pub(super) identity: Identity,
     pub(super) links: ChildRef<LinksMessage>,
 }
 
@@ -26,22 +26,23 @@ impl Inspector for HubInspector {
         match request {
             // Role and cluster come from the certificate of the connection, never from the request.
             InspectRequest::Renew { signing_request } => {
-                let validity = Validity::starting(self.clock.now(), self.life);
+                let validity = Validity::starting(self.clock.now(), self.certificate_life);
                 let ca = self.registrar.ca();
                 let issued = ca.issue(&signing_request, from, validity).map_err(|e| e.to_string())?;
                 Ok(issued.der)
             }
             InspectRequest::Apps(after) => {
-                let asked = ask(&self.home, move |home, _, _| page(home, after)).await;
-                let pages = asked.map_err(|e| e.to_string())?;
+                let reply = ask(&self.home, move |home, _, _| page(home, after)).await;
+                let pages = reply.map_err(|e| e.to_string())?;
                 codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
-            InspectRequest::Forget(member) if *from == self.own => self
+            // Only the hub itself may have a member forgotten.
+            InspectRequest::Forget(member) if *from == self.identity => self
                 .links
                 .send(LinksMessage::Forget(member))
                 .map(|()| Vec::new())
                 .map_err(|e| format!("{e:?}")),
-            _ => Err("hubs answer questions of people through their API".into()),
+            _ => Err("a hub answers this request only through its API".into()),
         }
     }
 }

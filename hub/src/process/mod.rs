@@ -144,14 +144,14 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         let member = Arc::clone(&member);
         // Cannot fail: this is the only place that sets the value.
         let _ = authority
-            .entitled
-            .set(Arc::new(move |who| observer::leads_its_cluster(&member.shared_state, who)));
+            .issuer_policy
+            .set(Arc::new(move |identity| observer::leads_its_cluster(&member.shared_state, identity)));
     }
     let keys = Keys {
         authority: Arc::clone(&authority),
         slot: Arc::clone(&slot),
         clock,
-        time,
+        clock_file: time,
         admin_file_version: AtomicU64::new(0),
     };
     let tree = build_supervision_tree(&config, &member, &registrar, &Arc::new(keys), &tokens);
@@ -168,18 +168,19 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         faults: tree.faults,
     });
     let (stop, stopped) = tokio::sync::watch::channel(false);
-    let serving = kubernetes.map(|client| {
+    let controller = kubernetes.map(|client| {
         let fleet = Arc::clone(&fleet) as Arc<dyn codeco_actors::acm::fleet::Fleet>;
         let shared_state = Arc::clone(&member.shared_state);
         let alive_members = Arc::new(move || codeco_actors::acm::clusters::others(&shared_state).alive);
         let server =
-            crate::kubernetes::Server { client, fleet, own: member.shared_state.own.id, alive_members };
+            crate::kubernetes::Server { client, fleet, hub_id: member.shared_state.own.id, alive_members };
         tokio::spawn(server.keep_serving(stopped.clone()))
     });
     let (api_server, refusals) = serve_api(&member, api, slot, fleet, tokens, stopped.clone())
         .map_err(|e| HubError::Tls(e.to_string()))?;
     let samples = samples(Arc::clone(&member), home, refusals);
-    let health = tokio::spawn(serve_health(http, member.readiness.clone(), samples, until(stopped).boxed()));
+    let health =
+        tokio::spawn(serve_health(http, member.readiness.clone(), samples, wait_for_stop(stopped).boxed()));
     tracing::info!(name = %config.name, address = ?member.shared_state.address(), api = %api_address,
         admin = %admin.display(), "hub runs");
     shutdown.await;
@@ -188,9 +189,9 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     // Finish the requests in flight first, then stop the actors that serve them.
     let _ = stop.send(true);
     let _ = tokio::time::timeout(Duration::from_secs(2), api_server).await;
-    if let Some(serving) = serving {
+    if let Some(controller) = controller {
         // Let the controller release its Lease, or the next hub would have to wait for it to expire.
-        let _ = tokio::time::timeout(Duration::from_secs(1), serving).await;
+        let _ = tokio::time::timeout(Duration::from_secs(1), controller).await;
     }
     root.stop().await;
     member.leave().await;
@@ -198,22 +199,23 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     Ok(())
 }
 
-async fn until(mut stopped: tokio::sync::watch::Receiver<bool>) {
+async fn wait_for_stop(mut stopped: tokio::sync::watch::Receiver<bool>) {
     // A dropped sender also means stop.
     let _ = stopped.wait_for(|stop| *stop).await;
 }
 
-async fn listen(address: std::net::SocketAddr, what: &'static str) -> Result<TcpListener, HubError> {
-    TcpListener::bind(address).await.map_err(|source| HubError::Listen { address, what, source })
+async fn listen(address: std::net::SocketAddr, purpose: &'static str) -> Result<TcpListener, HubError> {
+    TcpListener::bind(address).await.map_err(|source| HubError::Listen { address, what: purpose, source })
 }
 
 /// Locks the state folder so that only one hub uses it. The lock is released when the process ends.
 fn lock_state(path: &Path) -> Result<File, HubError> {
-    let state = |detail: String| HubError::State { path: path.to_owned(), detail };
-    std::fs::create_dir_all(path).map_err(|e| state(e.to_string()))?;
-    let lock = File::create(path.join("lock")).map_err(|e| state(e.to_string()))?;
-    rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| state("another hub uses it; stop that one first, or name another folder".into()))?;
+    let state_error = |detail: String| HubError::State { path: path.to_owned(), detail };
+    std::fs::create_dir_all(path).map_err(|e| state_error(e.to_string()))?;
+    let lock = File::create(path.join("lock")).map_err(|e| state_error(e.to_string()))?;
+    rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+        state_error("another hub uses it; stop that one first, or name another folder".into())
+    })?;
     Ok(lock)
 }
 
@@ -224,8 +226,8 @@ struct Tree {
     faults: Faults,
 }
 
-/// Builds the supervision tree: links, identity, and ACM with the home of applications and its view of
-/// clusters.
+/// Builds the supervision tree: links, identity, network measurement (`netma`), the learner (`pdlc`), and
+/// application management (`acm`) with the home and its view of clusters.
 fn build_supervision_tree(
     config: &HubConfig,
     member: &Arc<Member>,
@@ -235,6 +237,7 @@ fn build_supervision_tree(
 ) -> Tree {
     let policy = Policy::default();
     let (events, supervision) = mpsc::channel(1_024);
+    // The seed is the upper half of the member's random id.
     let seed = u64::try_from(member.shared_state.own.id.0 >> 64).unwrap_or(0);
     let supervisor = |name: &str, children| SupervisorSpec {
         name: name.to_owned(),
@@ -243,22 +246,23 @@ fn build_supervision_tree(
         events: events.clone(),
         seed,
     };
-    let watcher: Arc<dyn LinksObserver> = Arc::new(observer::HubObserver { member: Arc::clone(member) });
+    let links_observer: Arc<dyn LinksObserver> =
+        Arc::new(observer::HubObserver { member: Arc::clone(member) });
     let (hubs, peers, relays) = (Vec::new(), Vec::new(), Vec::new());
     let links_config =
-        LinksConfig { hubs, peers, relays, observer: watcher, membership: config.membership, seed };
+        LinksConfig { hubs, peers, relays, observer: links_observer, membership: config.membership, seed };
     let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, policy);
 
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
     member.shared_state.router.set_cores(Cores { ledger: None, elector: None, home: Some(home_ref.clone()) });
     let (clusters, clusters_ref) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
-        let pace = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
-        let follows = vec![
+        let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
+        let triggers = vec![
             member.shared_state.subscribe_fleet_changes(),
             member.shared_state.sessions.subscribe_changes(),
         ];
-        change_driven_child("clusters", policy, pace, follows, move || {
+        change_driven_child("clusters", policy, interval, triggers, move || {
             update_home(&member.shared_state, &home);
             async { Ok(()) }.boxed()
         })
@@ -267,13 +271,13 @@ fn build_supervision_tree(
     let (identity, _) = {
         let (config, member, keys) = (config.clone(), Arc::clone(member), Arc::clone(keys));
         let trust = keys.authority.trust();
-        let keeper = Arc::new(TrustUpdater::new(&keys.authority.trust_path(), trust.version()));
+        let updater = Arc::new(TrustUpdater::new(&keys.authority.trust_path(), trust.version()));
         periodic_child("identity", policy, Duration::from_secs(1), move || {
             let (config, member, keys) = (config.clone(), Arc::clone(&member), Arc::clone(&keys));
-            let keeper = Arc::clone(&keeper);
+            let updater = Arc::clone(&updater);
             async move {
                 keys.tick(&config, &member)?;
-                keeper.tick(&member, IdentityState::default()).await
+                updater.tick(&member, IdentityState::default()).await
             }
             .boxed()
         })
@@ -295,9 +299,9 @@ fn build_supervision_tree(
     let inspector = inspector::HubInspector {
         registrar: registrar.clone(),
         clock: keys.clock.clone(),
-        life: config.certificate_life,
+        certificate_life: config.certificate_life,
         home: home_ref.clone(),
-        own: member.shared_state.own.clone(),
+        identity: member.shared_state.own.clone(),
         links: links_ref,
     };
     // Cannot fail: this process builds only one tree.
@@ -310,37 +314,39 @@ fn build_supervision_tree(
     Tree { root, supervision, home: home_ref, faults }
 }
 
-/// The hub's authority, and its own certificate.
+/// The hub's authority and its own certificate, with the state needed to keep them up to date.
 struct Keys {
     authority: Arc<Authority>,
     slot: Arc<CredentialsSlot>,
     clock: TrustClock,
-    time: ClockFile,
+    clock_file: ClockFile,
     /// Version of the trust list last written to the administrator's file.
     admin_file_version: AtomicU64,
 }
 
 impl Keys {
+    /// Updates the administrator's file, advances a hand-over, and renews the hub's certificate when it is
+    /// due.
     fn tick(&self, config: &HubConfig, member: &Member) -> Result<(), String> {
         let version = self.authority.trust().version();
         if self.admin_file_version.load(Ordering::Relaxed) != version {
             identity::refresh_access(config, &self.authority.pem())?;
             self.admin_file_version.store(version, Ordering::Relaxed);
         }
-        self.time.persist_if_due().map_err(|e| e.to_string())?;
+        self.clock_file.persist_if_due().map_err(|e| e.to_string())?;
         let statuses = trust_statuses(&member.shared_state);
-        if let Some(done) = self.authority.step(&statuses)? {
+        if let Some(description) = self.authority.step(&statuses)? {
             member.events.record(NewEvent {
                 kind: EventType::Normal,
                 reason: "AuthorityHandover",
                 object_kind: "Member",
                 object: member.name.clone(),
-                message: done.to_owned(),
+                message: description.to_owned(),
             });
         }
-        let present = self.slot.get();
-        let active = present.ca_key_hash() == self.authority.trust().active();
-        if active && self.clock.now() < present.renew_at() {
+        let current = self.slot.get();
+        let is_from_active_ca = current.ca_key_hash() == self.authority.trust().active();
+        if is_from_active_ca && self.clock.now() < current.renew_at() {
             return Ok(());
         }
         let own = &member.shared_state.own;
@@ -353,6 +359,7 @@ impl Keys {
     }
 }
 
+/// Returns the function that collects the hub's metrics.
 fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Samples {
     let runtime = tokio::runtime::Handle::current();
     Arc::new(move || {

@@ -49,19 +49,20 @@ impl LinksObserver for HubObserver {
 
     fn on_peer_addresses(&self, _: Vec<SocketAddr>) {}
 }
-/// Returns `true` if the hub's views show a member as the lead of its cluster: it describes the cluster under
-/// its own term, and no other member does so under a higher one.
+/// Returns `true` if the hub's views show a member as the lead of its cluster: it publishes the cluster's
+/// summary under its own term, and no other member does so under a higher one.
 pub(super) fn leads_its_cluster(
     shared_state: &codeco_actors::fabric::SharedState,
     member: &Identity,
 ) -> bool {
     let Some(cluster) = member.cluster() else { return false };
     shared_state.with_views(|views| {
-        let speak = views.iter().filter(|view| view.identity.cluster() == Some(cluster)).filter_map(|view| {
-            let fact = view.cluster()?;
-            (fact.cluster == *cluster && fact.term.owner == view.identity.id)
-                .then_some((fact.term, view.identity.id))
-        });
-        speak.max().is_some_and(|(_, lead)| lead == member.id)
+        let claimants =
+            views.iter().filter(|view| view.identity.cluster() == Some(cluster)).filter_map(|view| {
+                let fact = view.cluster()?;
+                (fact.cluster == *cluster && fact.term.owner == view.identity.id)
+                    .then_some((fact.term, view.identity.id))
+            });
+        claimants.max().is_some_and(|(_, lead)| lead == member.id)
     })
 }

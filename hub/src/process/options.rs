@@ -139,29 +139,29 @@ impl HubOptions {
     /// # Errors
     /// [`ConfigError`] names the option, the value found and the values expected.
     pub fn resolve(&self) -> Result<HubConfig, ConfigError> {
-        let hostname = || rustix_hostname().unwrap_or_else(|| "hub".into());
+        let hostname = || system_hostname().unwrap_or_else(|| "hub".into());
         let name = self.name.clone().unwrap_or_else(hostname);
-        let name = HubName::new(name).map_err(|e| value("name", &e.found, "an RFC 1123 label"))?;
+        let name = HubName::new(name).map_err(|e| invalid_value("name", &e.found, "an RFC 1123 label"))?;
         let domain = self.trust_domain.as_deref().unwrap_or("codeco.local");
         let trust_domain =
-            TrustDomain::new(domain).map_err(|e| value("trust-domain", domain, &e.to_string()))?;
+            TrustDomain::new(domain).map_err(|e| invalid_value("trust-domain", domain, &e.to_string()))?;
         let hours = self.certificate_hours.unwrap_or(24);
         if !(1..=24 * 366).contains(&hours) {
-            return Err(value("certificate-hours", &hours.to_string(), "1 to 8784"));
+            return Err(invalid_value("certificate-hours", &hours.to_string(), "1 to 8784"));
         }
         let seconds = self.certificate_seconds.unwrap_or(hours * 3_600);
         if !(20..=24 * 366 * 3_600).contains(&seconds) {
-            return Err(value("certificate-seconds", &seconds.to_string(), "20 to 31622400"));
+            return Err(invalid_value("certificate-seconds", &seconds.to_string(), "20 to 31622400"));
         }
         let days = self.issuer_days.unwrap_or(365);
         if !(1..=3_650).contains(&days) {
-            return Err(value("issuer-days", &days.to_string(), "1 to 3650"));
+            return Err(invalid_value("issuer-days", &days.to_string(), "1 to 3650"));
         }
         let load_step = self.load_step_ms.unwrap_or(LOAD_STEP_MS_DEFAULT);
         if !is_load_step(load_step) {
             let expected =
                 format!("a multiple of 60 from {} to {}", LOAD_STEP_MS.start(), LOAD_STEP_MS.end());
-            return Err(value("load-step-ms", &load_step.to_string(), &expected));
+            return Err(invalid_value("load-step-ms", &load_step.to_string(), &expected));
         }
         let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/hub".into());
         Ok(HubConfig {
@@ -183,11 +183,11 @@ impl HubOptions {
     }
 }
 
-fn value(field: &'static str, found: &str, expected: &str) -> ConfigError {
+fn invalid_value(field: &'static str, found: &str, expected: &str) -> ConfigError {
     ConfigError::Value { field, found: format!("{found:?}"), expected: expected.to_owned() }
 }
 
-fn rustix_hostname() -> Option<String> {
+fn system_hostname() -> Option<String> {
     let text = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     Some(text.trim().to_lowercase())
 }

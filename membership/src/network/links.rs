@@ -15,7 +15,7 @@ use crate::Liveness;
 /// Half of the window over which the minimum round trip is taken.
 const WINDOW: Micros = Micros::from_secs(30);
 /// Inverse of the weight of a new difference in the moving average of the jitter.
-const JITTER_PART: f64 = 8.0;
+const JITTER_DIVISOR: f64 = 8.0;
 /// Weight of the old value in QUIC's smoothed round trip (RFC 9002 §5.3).
 const SMOOTHING: f64 = 7.0 / 8.0;
 /// Acknowledgements between two readings beyond which more add no information.
@@ -42,14 +42,14 @@ pub enum LinkState {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Link {
     state: LinkState,
-    measured: Option<BootTime>,
-    last: Option<PathSample>,
+    measured_at: Option<BootTime>,
+    last_path: Option<PathSample>,
     smoothed_ns: u64,
     sample: Option<Sample>,
     jitter_ns: Option<f64>,
-    least: WindowedMin,
-    sent: f64,
-    lost: f64,
+    min_round_trip_ns: WindowedMin,
+    packets_sent: f64,
+    packets_lost: f64,
     probes: u32,
     last_probe: Option<BootTime>,
 }
@@ -63,16 +63,18 @@ struct Sample {
 }
 
 impl Sample {
-    /// Recovers the mean sample that moved the smoothed round trip from `before` to `after` in `answers`
+    /// Recovers the mean sample that moved the smoothed round trip from `before` to `after` in `acks`
     /// acknowledgements.
     #[allow(clippy::cast_precision_loss)]
-    fn of(before: u64, after: u64, answers: u64) -> Self {
-        let answers = i32::try_from(answers.min(ACKS_MAX)).unwrap_or(1);
+    fn of(before: u64, after: u64, acks: u64) -> Self {
+        let acks = i32::try_from(acks.min(ACKS_MAX)).unwrap_or(1);
         // The newest sample has weight 1/8, and each older one 7/8 of the weight of its successor.
-        let kept = SMOOTHING.powi(answers);
-        let mean_ns = ((after as f64 - before as f64 * kept) / (1.0 - kept)).max(0.0);
-        let worth = (1.0 - kept).powi(2) * (1.0 + SMOOTHING) / ((1.0 - SMOOTHING) * (1.0 - kept * kept));
-        Self { mean_ns, effective_count: worth }
+        let old_weight = SMOOTHING.powi(acks);
+        let mean_ns = ((after as f64 - before as f64 * old_weight) / (1.0 - old_weight)).max(0.0);
+        // Kish's effective sample size, (Σw)² / Σw², for these geometric weights.
+        let effective_count = (1.0 - old_weight).powi(2) * (1.0 + SMOOTHING)
+            / ((1.0 - SMOOTHING) * (1.0 - old_weight * old_weight));
+        Self { mean_ns, effective_count }
     }
 
     /// Returns the difference of two means, scaled to the difference expected of single samples.
@@ -90,23 +92,23 @@ impl Sample {
 /// The minimum over the current half minute and the previous one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct WindowedMin {
-    now: Option<u64>,
-    before: Option<u64>,
+    current: Option<u64>,
+    previous: Option<u64>,
     since: BootTime,
 }
 
 impl WindowedMin {
     fn record(&mut self, now: BootTime, value: u64) {
         if now.since(self.since) >= WINDOW {
-            let both = now.since(self.since).0 >= 2 * WINDOW.0;
-            self.before = if both { None } else { self.now };
-            (self.now, self.since) = (None, now);
+            let is_all_stale = now.since(self.since).0 >= 2 * WINDOW.0;
+            self.previous = if is_all_stale { None } else { self.current };
+            (self.current, self.since) = (None, now);
         }
-        self.now = Some(self.now.map_or(value, |least| least.min(value)));
+        self.current = Some(self.current.map_or(value, |least| least.min(value)));
     }
 
     fn get(&self) -> Option<u64> {
-        [self.now, self.before].into_iter().flatten().min()
+        [self.current, self.previous].into_iter().flatten().min()
     }
 }
 
@@ -114,14 +116,14 @@ impl Link {
     pub(super) fn new(now: BootTime) -> Self {
         Self {
             state: LinkState::Idle,
-            measured: None,
-            last: None,
+            measured_at: None,
+            last_path: None,
             smoothed_ns: 0,
             sample: None,
             jitter_ns: None,
-            least: WindowedMin { now: None, before: None, since: now },
-            sent: 0.0,
-            lost: 0.0,
+            min_round_trip_ns: WindowedMin { current: None, previous: None, since: now },
+            packets_sent: 0.0,
+            packets_lost: 0.0,
             probes: 0,
             last_probe: None,
         }
@@ -136,7 +138,7 @@ impl Link {
     /// Returns the time of the last measurement.
     #[must_use]
     pub fn measured(&self) -> Option<BootTime> {
-        self.measured
+        self.measured_at
     }
 
     /// Returns the smoothed round trip; `None` if the link is unmeasured or down, since a failed probe is not
@@ -149,7 +151,7 @@ impl Link {
     /// Returns the minimum round trip of the last 30 to 60 seconds.
     #[must_use]
     pub fn min_round_trip(&self) -> Option<Micros> {
-        self.least.get().filter(|_| self.has_measurement()).map(|ns| Micros(ns / 1_000))
+        self.min_round_trip_ns.get().filter(|_| self.has_measurement()).map(|ns| Micros(ns / 1_000))
     }
 
     /// Mean difference of consecutive round trips.
@@ -163,13 +165,14 @@ impl Link {
     /// sent.
     #[must_use]
     pub fn loss(&self) -> Option<f64> {
-        (self.sent >= LOSS_PACKETS_MIN).then(|| (self.lost / self.sent).clamp(0.0, 1.0))
+        (self.packets_sent >= LOSS_PACKETS_MIN)
+            .then(|| (self.packets_lost / self.packets_sent).clamp(0.0, 1.0))
     }
 
-    /// Largest UDP payload its path carries.
+    /// Returns the largest UDP payload that the path carries.
     #[must_use]
     pub fn mtu(&self) -> Option<u16> {
-        self.last.filter(|_| self.has_measurement()).map(|sample| sample.mtu)
+        self.last_path.filter(|_| self.has_measurement()).map(|sample| sample.mtu)
     }
 
     /// Returns the number of own probes sent over the current connection.
@@ -189,7 +192,7 @@ impl Link {
     }
 
     fn has_measurement(&self) -> bool {
-        self.measured.is_some() && self.state != LinkState::Down
+        self.measured_at.is_some() && self.state != LinkState::Down
     }
 
     /// Updates the link from one reading. `echo` is the round trip that an own probe measured since the
@@ -210,10 +213,11 @@ impl Link {
         match path {
             Some(path) => {
                 let answered = self.record_path(now, path);
+                // `|` instead of `||`: the echo must be recorded in any case.
                 answered | self.record_echo(now, echo)
             }
             None => {
-                self.last = None;
+                self.last_path = None;
                 false
             }
         }
@@ -223,36 +227,37 @@ impl Link {
     /// hides.
     fn record_echo(&mut self, now: BootTime, echo: Option<Micros>) -> bool {
         let Some(echo) = echo else { return false };
-        self.least.record(now, echo.0.saturating_mul(1_000));
-        self.measured = Some(now);
+        self.min_round_trip_ns.record(now, echo.0.saturating_mul(1_000));
+        self.measured_at = Some(now);
         true
     }
 
+    /// Updates the statistics from QUIC's counters. Returns `true` if they contain a new measurement.
     #[allow(clippy::cast_precision_loss)]
     fn record_path(&mut self, now: BootTime, path: PathSample) -> bool {
         let smoothed = u64::try_from(path.smoothed.as_nanos()).unwrap_or(u64::MAX);
-        let before = self.last.replace(path).filter(|last| last.connection == path.connection);
+        let before = self.last_path.replace(path).filter(|last| last.connection == path.connection);
         let Some(before) = before else {
             // A new connection has only one value, measured during its handshake.
             (self.smoothed_ns, self.sample) = (smoothed, None);
             (self.probes, self.last_probe) = (0, None);
-            self.least.record(now, smoothed);
-            self.measured = Some(now);
+            self.min_round_trip_ns.record(now, smoothed);
+            self.measured_at = Some(now);
             return true;
         };
-        self.sent = self.sent * LOSS_MEMORY + path.sent.saturating_sub(before.sent) as f64;
-        self.lost = self.lost * LOSS_MEMORY + path.lost.saturating_sub(before.lost) as f64;
-        let answers = path.acks.saturating_sub(before.acks);
-        if answers == 0 {
+        self.packets_sent = self.packets_sent * LOSS_MEMORY + path.sent.saturating_sub(before.sent) as f64;
+        self.packets_lost = self.packets_lost * LOSS_MEMORY + path.lost.saturating_sub(before.lost) as f64;
+        let acks = path.acks.saturating_sub(before.acks);
+        if acks == 0 {
             return false;
         }
-        self.measured = Some(now);
-        let sample = Sample::of(self.smoothed_ns, smoothed, answers);
-        self.least.record(now, sample.whole_ns());
+        self.measured_at = Some(now);
+        let sample = Sample::of(self.smoothed_ns, smoothed, acks);
+        self.min_round_trip_ns.record(now, sample.whole_ns());
         if let Some(last) = self.sample {
             let difference = last.scaled_difference(sample);
             let jitter = self.jitter_ns.unwrap_or(difference);
-            self.jitter_ns = Some(jitter + (difference - jitter) / JITTER_PART);
+            self.jitter_ns = Some(jitter + (difference - jitter) / JITTER_DIVISOR);
         }
         self.sample = Some(sample);
         self.smoothed_ns = smoothed;
@@ -291,11 +296,11 @@ mod tests {
     }
 
     #[test]
-    fn link_tells_jitter_that_smoothing_would_hide() {
+    fn link_reports_jitter_that_smoothing_would_hide() {
         let mut path = Path::new(Duration::from_millis(20));
-        for look in 0..200 {
-            let swing = if look % 2 == 0 { 15 } else { 25 };
-            assert!(path.step(Some(Duration::from_millis(swing))));
+        for reading in 0..200 {
+            let millis = if reading % 2 == 0 { 15 } else { 25 };
+            assert!(path.step(Some(Duration::from_millis(millis))));
         }
         let jitter = path.link.jitter().unwrap();
         assert!((9_900..10_100).contains(&jitter.0), "10 ms from sample to sample: {jitter}");
@@ -306,12 +311,12 @@ mod tests {
     }
 
     #[test]
-    fn link_with_many_answers_a_look_tells_about_the_same_jitter_as_one_with_a_single_one() {
-        let jitter = |answers: u64| {
+    fn jitter_does_not_depend_on_acks_per_reading() {
+        let jitter = |acks: u64| {
             let mut rng = fastrand::Rng::with_seed(7);
             let mut path = Path::new(Duration::from_millis(20));
             for _ in 0..2_000 {
-                for _ in 1..answers {
+                for _ in 1..acks {
                     let sample = Duration::from_micros(rng.u64(15_000..25_000));
                     path.sample.smoothed = (path.sample.smoothed * 7 + sample) / 8;
                     path.sample.acks += 1;
@@ -322,13 +327,13 @@ mod tests {
         };
         // Two values drawn uniformly from 10 ms differ by a third of that on average; the jitter is a moving
         // average.
-        for answers in [1, 3, 8] {
-            assert!((1_800..5_500).contains(&jitter(answers)), "{answers}: {} µs", jitter(answers));
+        for acks in [1, 3, 8] {
+            assert!((1_800..5_500).contains(&jitter(acks)), "{acks}: {} µs", jitter(acks));
         }
     }
 
     #[test]
-    fn link_that_became_longer_forgets_how_short_it_was() {
+    fn minimum_round_trip_expires() {
         let mut path = Path::new(Duration::from_millis(1));
         for _ in 0..10 {
             path.step(Some(Duration::from_millis(1)));
@@ -340,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn link_without_answers_is_not_measured_again_and_one_that_is_down_tells_no_round_trip() {
+    fn silent_link_keeps_its_measurement_until_it_is_down() {
         let mut path = Path::new(Duration::from_millis(1));
         path.step(Some(Duration::from_millis(1)));
         let measured = path.link.measured();
@@ -358,11 +363,11 @@ mod tests {
     }
 
     #[test]
-    fn link_loses_what_its_path_has_lost_lately() {
+    fn loss_reflects_recent_packets_only() {
         let mut path = Path::new(Duration::from_millis(1));
         assert_eq!(path.link.loss(), None);
-        for look in 0..50 {
-            path.sample.lost += look % 2;
+        for reading in 0..50 {
+            path.sample.lost += reading % 2;
             path.step(Some(Duration::from_millis(1)));
         }
         let loss = path.link.loss().unwrap();
@@ -374,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn link_that_carries_much_tells_by_a_probe_of_its_own_how_short_it_is() {
+    fn probe_reveals_the_minimum_round_trip_of_a_busy_link() {
         let mut path = Path::new(Duration::from_millis(9));
         for _ in 0..5 {
             path.step(Some(Duration::from_millis(9)));
@@ -387,7 +392,7 @@ mod tests {
         let echo = Some(Micros::from_millis(2));
         assert!(
             path.link.update(path.now, Some(path.sample), Some(Liveness::Alive), echo),
-            "it is an answer"
+            "an echo counts as a reply"
         );
         assert_eq!(path.link.min_round_trip(), echo);
         assert_eq!(path.link.measured(), Some(path.now));
@@ -395,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn link_of_a_new_connection_counts_from_its_beginning() {
+    fn new_connection_resets_the_link_counters() {
         let mut path = Path::new(Duration::from_millis(1));
         path.step(Some(Duration::from_millis(1)));
         path.sample = PathSample { connection: 2, acks: 0, sent: 1, lost: 0, ..path.sample };

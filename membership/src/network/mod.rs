@@ -44,8 +44,8 @@ const ROUND_TRIPS_EVERY_SMALL: Micros = Micros::from_secs(20);
 const ROUND_TRIPS_EVERY_NEW: Micros = Micros::from_millis(250);
 /// A change is large if it exceeds both this value and the smaller of the two round trips.
 const CHANGE_MUCH: Micros = Micros(5_000);
-/// Maximum interval between reports of the own coordinate. The interval starts at one pace per link and
-/// doubles with each report.
+/// Maximum interval between reports of the own coordinate. The interval starts at one pace (the probe period)
+/// per link and doubles with each report.
 const POINT_EVERY_MAX: Micros = Micros::from_secs(240);
 
 /// One reading of the link to one member.
@@ -87,7 +87,7 @@ pub struct Netma {
 }
 
 impl Netma {
-    /// Nothing measured yet.
+    /// Creates a core without measurements.
     #[must_use]
     pub fn new(seed: u64, now: BootTime) -> Self {
         Self {
@@ -108,31 +108,32 @@ impl Netma {
         self.pace = pace;
     }
 
-    /// Updates all links from one reading. A member missing from `seen` is neither connected nor known any
+    /// Updates all links from one reading. A member missing from `samples` is neither connected nor known any
     /// more.
-    pub fn update(&mut self, now: BootTime, seen: &BTreeMap<MemberId, PeerSample>) -> NetmaOutput {
-        self.remove_stale_links(now, seen);
-        let (mut placed, mut fresh) = (Vec::new(), Vec::new());
-        for (member, seen) in seen {
-            if !self.links.contains_key(member) && (seen.path.is_none() || self.links.len() >= LINKS_MAX) {
+    pub fn update(&mut self, now: BootTime, samples: &BTreeMap<MemberId, PeerSample>) -> NetmaOutput {
+        self.remove_stale_links(now, samples);
+        let (mut measurements, mut fresh) = (Vec::new(), Vec::new());
+        for (member, sample) in samples {
+            if !self.links.contains_key(member) && (sample.path.is_none() || self.links.len() >= LINKS_MAX) {
                 continue;
             }
             let link = self.links.entry(*member).or_insert_with(|| Link::new(now));
-            let is_fresh = link.update(now, seen.path, seen.liveness, seen.echo);
-            if let (LinkState::Up, Some(point), Some(least)) =
-                (link.state(), seen.point, link.min_round_trip())
+            let is_fresh = link.update(now, sample.path, sample.liveness, sample.echo);
+            if let (LinkState::Up, Some(point), Some(min_round_trip)) =
+                (link.state(), sample.point, link.min_round_trip())
             {
-                placed.push((point, least));
+                measurements.push((point, min_round_trip));
                 fresh.push(is_fresh);
             }
         }
-        let fitting = self.point.fitting(&placed);
-        for ((point, least), _) in placed
+        // Outliers are judged among all measurements, but only fresh ones move the point.
+        let fitting = self.point.fitting(&measurements);
+        for ((point, min_round_trip), _) in measurements
             .into_iter()
             .zip(fitting.into_iter().zip(fresh))
             .filter(|(_, (fits, fresh))| *fits && *fresh)
         {
-            self.point.observe(point, least);
+            self.point.observe(point, min_round_trip);
         }
         self.point.settle();
         let error = self.point.coordinate().error_permille;
@@ -144,25 +145,27 @@ impl Netma {
         }
     }
 
-    fn remove_stale_links(&mut self, now: BootTime, seen: &BTreeMap<MemberId, PeerSample>) {
-        self.links.retain(|member, link| match seen.get(member) {
+    fn remove_stale_links(&mut self, now: BootTime, samples: &BTreeMap<MemberId, PeerSample>) {
+        self.links.retain(|member, link| match samples.get(member) {
             None => false,
             // The member left cleanly: there is nothing to measure and no failure to show.
             Some(PeerSample { path: None, liveness: Some(Liveness::Left), .. }) => false,
             Some(_) => {
-                let past = link.measured().is_none_or(|measured| now.since(measured) > IDLE_LINK_TTL);
-                link.state() != LinkState::Idle || !past
+                let is_expired = link.measured().is_none_or(|measured| now.since(measured) > IDLE_LINK_TTL);
+                link.state() != LinkState::Idle || !is_expired
             }
         });
     }
 
+    /// Returns the round trips of the links that are up, if a report is due. New members are reported
+    /// soonest, then large changes and lost members, then small changes.
     fn round_trips_to_report(&mut self, now: BootTime) -> Option<Vec<(MemberId, Micros)>> {
         let since = self.last_round_trips.map(|last| now.since(last));
         if since.is_some_and(|since| since < ROUND_TRIPS_EVERY_NEW) {
             return None;
         }
-        let seldom = since.is_some_and(|since| since < ROUND_TRIPS_EVERY_SMALL);
-        let present: Vec<(MemberId, Micros)> = self
+        let ignores_small_changes = since.is_some_and(|since| since < ROUND_TRIPS_EVERY_SMALL);
+        let round_trips: Vec<(MemberId, Micros)> = self
             .links
             .iter()
             .filter(|(_, link)| link.state() == LinkState::Up)
@@ -170,42 +173,45 @@ impl Netma {
             .take(ROUND_TRIPS_REPORTED_MAX)
             .collect();
         let members = |list: &[(MemberId, Micros)]| list.iter().map(|(m, _)| *m).collect::<BTreeSet<_>>();
-        let (now_there, reported) = (members(&present), members(&self.reported_round_trips));
-        if since.is_some_and(|since| since < ROUND_TRIPS_EVERY) && now_there.is_subset(&reported) {
+        let (current, reported) = (members(&round_trips), members(&self.reported_round_trips));
+        if since.is_some_and(|since| since < ROUND_TRIPS_EVERY) && current.is_subset(&reported) {
             return None;
         }
-        let same = now_there == reported
-            && present
+        let is_unchanged = current == reported
+            && round_trips
                 .iter()
                 .zip(&self.reported_round_trips)
-                .all(|((_, a), (_, b))| !differs(*a, *b) || (seldom && !differs_much(*a, *b)));
-        if same {
+                .all(|((_, a), (_, b))| !differs(*a, *b) || (ignores_small_changes && !differs_much(*a, *b)));
+        if is_unchanged {
             return None;
         }
         self.last_round_trips = Some(now);
-        self.reported_round_trips.clone_from(&present);
-        Some(present)
+        self.reported_round_trips.clone_from(&round_trips);
+        Some(round_trips)
     }
 
+    /// Returns the own coordinate, if it has changed enough and the back-off has elapsed.
     fn point_to_report(&mut self, now: BootTime) -> Option<Coordinate> {
         let point = self.point.coordinate();
-        let news = match self.reported_point {
+        let has_changed = match self.reported_point {
             // The first coordinate is not accurate yet, but peers that measure this member need one to start
             // from.
             None => !self.links.is_empty(),
             Some(reported) => {
                 let usable = |c: Coordinate| c.error_permille <= ERROR_USABLE_PERMILLE;
-                let surer =
+                let has_halved_error =
                     reported.error_permille > 250 && point.error_permille * 2 < reported.error_permille;
-                usable(reported) != usable(point) || surer || moved(reported, point) > self.report_threshold()
+                usable(reported) != usable(point)
+                    || has_halved_error
+                    || displacement(reported, point) > self.report_threshold()
             }
         };
-        if !news || now < self.next_point {
+        if !has_changed || now < self.next_point {
             return None;
         }
         let links = self.links.values().filter(|link| link.state() == LinkState::Up).count();
-        let first = self.pace.0.saturating_mul(links.clamp(2, 16) as u64);
-        self.next_point = now + Micros(first << self.point_reports.min(16)).min(POINT_EVERY_MAX);
+        let first_interval = self.pace.0.saturating_mul(links.clamp(2, 16) as u64);
+        self.next_point = now + Micros(first_interval << self.point_reports.min(16)).min(POINT_EVERY_MAX);
         self.point_reports += 1;
         self.reported_point = Some(point);
         Some(point)
@@ -238,6 +244,7 @@ impl Netma {
     }
 }
 
+/// Returns `true` if `a` differs enough from the reported round trip `b` to be reported.
 fn differs(a: Micros, b: Micros) -> bool {
     let change = a.0.abs_diff(b.0);
     change > CHANGE_MIN.0 && Micros(change).as_f64() > b.as_f64() * CHANGE_SHARE
@@ -249,7 +256,7 @@ fn differs_much(a: Micros, b: Micros) -> bool {
 }
 
 /// Returns the distance between two coordinates of one member.
-fn moved(a: Coordinate, b: Coordinate) -> f64 {
+fn displacement(a: Coordinate, b: Coordinate) -> f64 {
     let plane = a.position.iter().zip(b.position).map(|(a, b)| (f64::from(*a) - f64::from(b)).powi(2));
     plane.sum::<f64>().sqrt() + (f64::from(a.height) - f64::from(b.height)).abs()
 }

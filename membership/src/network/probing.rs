@@ -30,16 +30,16 @@ pub(super) const ERROR_SURE_PERMILLE: u16 = 250;
 /// Chooses the links to probe next.
 #[derive(Debug, Clone)]
 pub(super) struct Prober {
-    next: BootTime,
-    unsure: u32,
+    next_established_probe: BootTime,
+    unsure_probes: u32,
 }
 
 impl Prober {
     pub(super) fn new(now: BootTime) -> Self {
-        Self { next: now, unsure: 0 }
+        Self { next_established_probe: now, unsure_probes: 0 }
     }
 
-    /// The members to be probed now.
+    /// Returns the members to probe now, and records the probes.
     pub(super) fn due(
         &mut self,
         now: BootTime,
@@ -48,27 +48,29 @@ impl Prober {
         links: &mut BTreeMap<MemberId, Link>,
     ) -> Vec<MemberId> {
         let up = links.iter_mut().filter(|(_, link)| link.state() == LinkState::Up);
-        let mut turns: Vec<(u32, Option<BootTime>, MemberId, &mut Link)> =
+        let mut candidates: Vec<(u32, Option<BootTime>, MemberId, &mut Link)> =
             up.map(|(member, link)| (link.probes(), link.last_probe(), *member, link)).collect();
         // Links with the fewest initial probes come first, then those that have waited longest.
-        turns.sort_by_key(|(probes, last, member, _)| ((*probes).min(PROBES_FIRST), *last, *member));
+        candidates.sort_by_key(|(probes, last, member, _)| ((*probes).min(PROBES_FIRST), *last, *member));
         let mut due = Vec::new();
-        for (probes, last, member, link) in turns {
+        for (probes, last, member, link) in candidates {
             if due.len() >= PROBES_PER_UPDATE_MAX {
                 break;
             }
+            // Each new link has its own timer, and renews the budget of faster probes. Established links
+            // share one timer.
             if probes < PROBES_FIRST {
                 if last.is_some_and(|last| now.since(last) < pace) {
                     continue;
                 }
-                self.unsure = 0;
-            } else if now < self.next {
+                self.unsure_probes = 0;
+            } else if now < self.next_established_probe {
                 break;
             } else {
-                let unsure = error_permille > ERROR_SURE_PERMILLE && self.unsure < PROBES_UNSURE;
-                self.unsure = if unsure { self.unsure + 1 } else { self.unsure };
-                let paces = if unsure { PACES_UNSURE } else { PACES_SURE };
-                self.next = now + Micros(pace.0.saturating_mul(paces));
+                let is_unsure = error_permille > ERROR_SURE_PERMILLE && self.unsure_probes < PROBES_UNSURE;
+                self.unsure_probes = if is_unsure { self.unsure_probes + 1 } else { self.unsure_probes };
+                let paces = if is_unsure { PACES_UNSURE } else { PACES_SURE };
+                self.next_established_probe = now + Micros(pace.0.saturating_mul(paces));
             }
             link.record_probe(now);
             due.push(member);

@@ -15,7 +15,8 @@
 use codeco_protocol::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX_PERMILLE, EXTENT_MAX_US, RESOLUTION};
 use codeco_protocol::units::Micros;
 
-/// Size of a step, as a share of the misfit (c_c of the paper).
+/// Size of a step, as a share of the misfit: the difference between distance and round trip (c_c of the
+/// paper).
 const STEP: f64 = 0.25;
 /// Adaptation rate of the error estimate (c_e of the paper).
 const ERROR_STEP: f64 = 0.25;
@@ -62,9 +63,9 @@ struct Mean {
 impl Mean {
     fn record(&mut self, values: [f64; DIMENSIONS + 2]) {
         self.rounds = (self.rounds + 1.0).min(2.0 * MEAN_ROUNDS);
-        let over = (self.rounds / 2.0).max(1.0);
+        let window = (self.rounds / 2.0).max(1.0);
         for (mean, value) in self.values.iter_mut().zip(values) {
-            *mean += (value - *mean) / over;
+            *mean += (value - *mean) / window;
         }
     }
 }
@@ -98,26 +99,26 @@ impl Vivaldi {
     /// Returns, for each peer's point and measured round trip, `true` if it fits about as well as most do.
     /// With only a few peers, all fit.
     #[must_use]
-    pub fn fitting(&self, all: &[(Coordinate, Micros)]) -> Vec<bool> {
-        let misfits: Vec<f64> = all
+    pub fn fitting(&self, measurements: &[(Coordinate, Micros)]) -> Vec<bool> {
+        let misfits: Vec<f64> = measurements
             .iter()
             .map(|(other, round_trip)| (self.distance(*other) - round_trip.as_f64()).abs())
             .collect();
         let mut sorted = misfits.clone();
         sorted.sort_by(f64::total_cmp);
-        let most = match sorted.get(sorted.len().saturating_sub(1) / 2) {
-            Some(median) if all.len() >= OUTLIER_PEERS_MIN => FIT_FACTOR * median + FIT_SLACK_US,
+        let misfit_max = match sorted.get(sorted.len().saturating_sub(1) / 2) {
+            Some(median) if measurements.len() >= OUTLIER_PEERS_MIN => FIT_FACTOR * median + FIT_SLACK_US,
             _ => f64::INFINITY,
         };
-        misfits.iter().map(|misfit| *misfit <= most).collect()
+        misfits.iter().map(|misfit| *misfit <= misfit_max).collect()
     }
 
     fn distance(&self, other: Coordinate) -> f64 {
-        let mut apart = [0.0; DIMENSIONS];
-        for ((apart, own), theirs) in apart.iter_mut().zip(self.position).zip(other.position) {
-            *apart = own - f64::from(theirs);
+        let mut offset = [0.0; DIMENSIONS];
+        for ((offset, own), theirs) in offset.iter_mut().zip(self.position).zip(other.position) {
+            *offset = own - f64::from(theirs);
         }
-        norm(&apart) + self.height + f64::from(other.height)
+        norm(&offset) + self.height + f64::from(other.height)
     }
 
     /// Ends a round of measurements and updates the mean.
@@ -136,19 +137,20 @@ impl Vivaldi {
         let measured = round_trip.as_f64().max(ROUND_TRIP_MIN_US);
         let their_error = (f64::from(other.error_permille) / 1_000.0).max(ERROR_TRUSTED);
         let their_height = f64::from(other.height).max(HEIGHT_MIN_US);
-        let mut apart = [0.0; DIMENSIONS];
-        for ((apart, own), theirs) in apart.iter_mut().zip(self.position).zip(other.position) {
-            *apart = own - f64::from(theirs);
+        let mut offset = [0.0; DIMENSIONS];
+        for ((offset, own), theirs) in offset.iter_mut().zip(self.position).zip(other.position) {
+            *offset = own - f64::from(theirs);
         }
-        let mut plane = norm(&apart);
-        let distance = plane + self.height + their_height;
-        if plane < 1.0 {
+        let mut offset_length = norm(&offset);
+        let distance = offset_length + self.height + their_height;
+        if offset_length < 1.0 {
             // The points coincide, so pick a random direction.
-            for axis in &mut apart {
+            for axis in &mut offset {
                 *axis = self.rng.f64() - 0.5;
             }
-            plane = norm(&apart).max(f64::MIN_POSITIVE);
+            offset_length = norm(&offset).max(f64::MIN_POSITIVE);
         }
+        // The point moves further the less certain it is, relative to the peer.
         let weight = self.error / (self.error + their_error);
         // The other point may be stale by up to the resolution. Relative to a shorter round trip, that error
         // alone would keep this coordinate unusable forever.
@@ -156,8 +158,8 @@ impl Vivaldi {
         let share = ERROR_STEP * weight;
         self.error = (misfit * share + self.error * (1.0 - share)).clamp(0.001, ERROR_FIRST);
         let force = STEP * weight * (measured - distance).clamp(-FORCE_MAX_US, FORCE_MAX_US);
-        for (axis, apart) in self.position.iter_mut().zip(apart) {
-            *axis += force * apart / plane;
+        for (axis, offset) in self.position.iter_mut().zip(offset) {
+            *axis += force * offset / offset_length;
         }
         self.height = (self.height + force * (self.height + their_height) / distance).max(HEIGHT_MIN_US);
         self.apply_gravity();
@@ -166,12 +168,12 @@ impl Vivaldi {
 
     /// Moves the point slightly towards the origin, and clamps it to the bounds.
     fn apply_gravity(&mut self) {
-        let out = norm(&self.position);
-        let pull = (out / GRAVITY_US).powi(2).min(out);
+        let radius = norm(&self.position);
+        let pull = (radius / GRAVITY_US).powi(2).min(radius);
         let extent = f64::from(EXTENT_MAX_US);
         for axis in &mut self.position {
-            if out > 0.0 {
-                *axis -= pull * *axis / out;
+            if radius > 0.0 {
+                *axis -= pull * *axis / radius;
             }
             *axis = axis.clamp(-extent, extent);
         }
@@ -191,6 +193,7 @@ mod tests {
 
     /// Members in a plane of 80 × 80 ms with access links of 1 to 10 ms, each of which measures eight others.
     struct World {
+        // Each member's true x, y and height, in µs.
         places: Vec<(f64, f64, f64)>,
         points: Vec<Vivaldi>,
         neighbours: Vec<Vec<usize>>,
@@ -202,36 +205,38 @@ mod tests {
             let places = (0..members)
                 .map(|_| (rng.f64() * 80_000.0, rng.f64() * 80_000.0, 500.0 + rng.f64() * 4_500.0))
                 .collect();
-            let points = (0..members).map(|at| Vivaldi::new(seed ^ at as u64)).collect();
+            let points = (0..members).map(|index| Vivaldi::new(seed ^ index as u64)).collect();
             let neighbours = (0..members)
-                .map(|at| {
-                    let others = std::iter::repeat_with(|| rng.usize(..members)).filter(|other| *other != at);
+                .map(|index| {
+                    let others =
+                        std::iter::repeat_with(|| rng.usize(..members)).filter(|other| *other != index);
                     others.take(8).collect()
                 })
                 .collect();
             Self { places, points, neighbours }
         }
 
-        fn truth(&self, a: usize, b: usize) -> f64 {
+        fn true_round_trip(&self, a: usize, b: usize) -> f64 {
             let (a, b) = (self.places[a], self.places[b]);
             ((a.0 - b.0).powi(2) + (a.1 - b.1).powi(2)).sqrt() + a.2 + b.2
         }
 
+        /// Lets each member measure its neighbours once. `published` gives the point that a member claims.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
         fn round(&mut self, published: &dyn Fn(usize, &Vivaldi) -> Coordinate) {
-            for at in 0..self.points.len() {
-                let samples: Vec<(Coordinate, Micros)> = self.neighbours[at]
+            for index in 0..self.points.len() {
+                let samples: Vec<(Coordinate, Micros)> = self.neighbours[index]
                     .iter()
                     .map(|other| {
-                        let round_trip = Micros(self.truth(at, *other).round() as u64);
+                        let round_trip = Micros(self.true_round_trip(index, *other).round() as u64);
                         (published(*other, &self.points[*other]), round_trip)
                     })
                     .collect();
-                let fitting = self.points[at].fitting(&samples);
+                let fitting = self.points[index].fitting(&samples);
                 for ((point, round_trip), _) in samples.into_iter().zip(fitting).filter(|(_, fits)| *fits) {
-                    self.points[at].observe(point, round_trip);
+                    self.points[index].observe(point, round_trip);
                 }
-                self.points[at].settle();
+                self.points[index].settle();
             }
         }
 
@@ -245,7 +250,7 @@ mod tests {
                     }
                     let estimate = self.points[a].coordinate().estimate(&self.points[b].coordinate());
                     let estimate = estimate.map_or(0.0, |estimate| estimate.round_trip.as_f64());
-                    errors.push((estimate - self.truth(a, b)).abs() / self.truth(a, b));
+                    errors.push((estimate - self.true_round_trip(a, b)).abs() / self.true_round_trip(a, b));
                 }
             }
             errors.sort_by(f64::total_cmp);
@@ -254,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn points_of_a_fleet_come_to_estimate_pairs_that_were_never_measured() {
+    fn points_estimate_unmeasured_pairs() {
         for seed in 0..5 {
             let mut world = World::new(40, seed);
             for _ in 0..300 {
@@ -267,10 +272,10 @@ mod tests {
     }
 
     #[test]
-    fn points_of_the_honest_stay_of_use_when_some_lie_about_theirs() {
+    fn points_stay_accurate_when_some_members_lie() {
         for seed in 0..5 {
             let mut world = World::new(40, seed);
-            // Four of forty members claim, with high confidence, a distant position that changes each round.
+            // Four of forty members claim a distant position with high confidence.
             let far = |other: usize, point: &Vivaldi| {
                 if other < 36 {
                     return point.coordinate();
@@ -293,23 +298,23 @@ mod tests {
         assert!(point.observe(far, Micros(1_000)));
         assert!(norm(&point.position) <= STEP * FORCE_MAX_US + 1.0, "{point:?}");
         assert!(!point.observe(far, Micros(0)), "a failed probe is no round trip of nothing");
-        let nowhere = Coordinate { height: u32::MAX, ..far };
+        let invalid = Coordinate { height: u32::MAX, ..far };
         let before = point.clone();
-        assert!(!point.observe(nowhere, Micros(1_000)));
+        assert!(!point.observe(invalid, Micros(1_000)));
         assert_eq!(point, before);
     }
 
     proptest! {
         #[test]
-        fn point_stays_within_its_bounds_whatever_is_said(
-            said in proptest::collection::vec(any::<([i32; DIMENSIONS], u32, u16, u64)>(), 0..200),
+        fn point_stays_in_bounds_for_any_input(
+            inputs in proptest::collection::vec(any::<([i32; DIMENSIONS], u32, u16, u64)>(), 0..200),
         ) {
             let mut point = Vivaldi::new(3);
-            for (position, height, error_permille, round_trip) in said {
+            for (position, height, error_permille, round_trip) in inputs {
                 point.observe(Coordinate { position, height, error_permille }, Micros(round_trip));
                 point.settle();
-                let told = point.coordinate();
-                prop_assert!(told.checked().is_some());
+                let published = point.coordinate();
+                prop_assert!(published.checked().is_some());
                 prop_assert!(point.position.iter().all(|axis| axis.is_finite()) && point.error.is_finite());
             }
         }

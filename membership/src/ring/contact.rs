@@ -32,14 +32,14 @@ impl Ring {
 
     /// Removes all state about a member, on an operator's request or after its certificate was revoked.
     pub(super) fn forget(&mut self, member: MemberId) {
-        if let Some(at) = self.members.find(member) {
-            self.members.remove(at);
-            self.votes.forget(at, |target| self.members.life(target));
-            self.own_votes.remove(&at);
-            self.accusing.remove(&at);
-            self.edges.remove(at);
-            for since in [&mut self.refuted, &mut self.accused, &mut self.unreachable] {
-                since.remove(&at);
+        if let Some(index) = self.members.find(member) {
+            self.members.remove(index);
+            self.votes.forget(index, |target| self.members.life(target));
+            self.own_votes.remove(&index);
+            self.accusing.remove(&index);
+            self.edges.remove(index);
+            for timestamps in [&mut self.refuted, &mut self.accused, &mut self.unreachable] {
+                timestamps.remove(&index);
             }
             self.settle_view();
         }
@@ -70,25 +70,26 @@ impl Ring {
         let dead = self.dead_lists();
         // Randomise the first ping. A starting member opens all its connections at once; if its eight
         // observers probed in step, they would detect its failure up to a period later.
-        let first = now + Micros(self.fast_path.rng.u64(0..=self.period().0));
-        let Some(at) = self.members.find(member) else { return };
-        self.edges.connect(at, member, now);
+        let first_ping = now + Micros(self.fast_path.rng.u64(0..=self.period().0));
+        let Some(index) = self.members.find(member) else { return };
+        self.edges.connect(index, member, now);
         self.record_contact(now, member, out);
-        self.edges.get_mut(at, now).probe_state.next_ping = first;
+        self.edges.get_mut(index, now).probe_state.next_ping = first_ping;
         // Send our life, the dead members and the active votes; the peer does the same.
         let alive = Rumor::Alive { member: self.own.clone(), life: self.life };
         out.push(MembershipOutput::SendRumor { to: member, rumor: alive });
         out.extend(
             dead.into_iter().map(|list| MembershipOutput::SendRumor { to: member, rumor: Rumor::Dead(list) }),
         );
-        let standing: Vec<Rumor> = self.active_vote_rumors();
-        out.extend(standing.into_iter().map(|rumor| MembershipOutput::SendRumor { to: member, rumor }));
+        let votes: Vec<Rumor> = self.active_vote_rumors();
+        out.extend(votes.into_iter().map(|rumor| MembershipOutput::SendRumor { to: member, rumor }));
     }
 
     /// Sends the full lists of alive and dead members, which a member lacks when it has just started.
     fn send_member_lists(&self, member: MemberId, out: &mut Vec<MembershipOutput>) {
         let living = self.living_lists().into_iter().map(Rumor::Living);
         let mut dead = self.dead_lists();
+        // At least one `Dead` list is sent, even if it is empty.
         if dead.is_empty() {
             dead.push(Vec::new());
         }
@@ -99,8 +100,8 @@ impl Ring {
 
     /// Returns the active votes, which a new neighbour may have missed.
     fn active_vote_rumors(&self) -> Vec<Rumor> {
-        let standing = self.votes.iter().filter(|(_, vote)| vote.active).take(LIST_MAX);
-        let rumors = standing.map(|(target, vote)| {
+        let active_votes = self.votes.iter().filter(|(_, vote)| vote.active).take(LIST_MAX);
+        let rumors = active_votes.map(|(target, vote)| {
             let (observer, target) = (self.members.id(vote.observer), self.members.id(target));
             Rumor::Vote { observer, target, life: vote.life, active: true, number: vote.number }
         });
@@ -127,18 +128,18 @@ impl Ring {
             }
             return;
         }
-        let Some(at) = self.members.find(member) else { return };
-        let wanted = self.is_neighbour(at);
-        let edge = self.edges.disconnect(at, now);
+        let Some(index) = self.members.find(member) else { return };
+        let is_neighbour = self.is_neighbour(index);
+        let edge = self.edges.disconnect(index, now);
         edge.next_dial = now;
         match reason {
             DisconnectReason::Left => {
-                let life = self.members.life(at);
-                self.mark_left(now, at, life, out);
+                let life = self.members.life(index);
+                self.mark_left(now, index, life, out);
                 self.spread(&Rumor::Left { member, life }, None, out);
             }
             // Start the probe timeout; a successful redial cancels it.
-            DisconnectReason::Lost if wanted => drop(edge.probe_state.awaiting.get_or_insert(now)),
+            DisconnectReason::Lost if is_neighbour => drop(edge.probe_state.awaiting.get_or_insert(now)),
             DisconnectReason::Lost => {}
             DisconnectReason::Unneeded => {
                 edge.probe_state.awaiting = None;
@@ -149,31 +150,32 @@ impl Ring {
     }
 
     pub(super) fn on_dial_failed(&mut self, now: BootTime, member: MemberId) {
-        let Some(at) = self.members.find(member) else { return };
-        let wanted = self.is_neighbour(at);
-        if self.edges.is_connected(at) {
+        let Some(index) = self.members.find(member) else { return };
+        let is_neighbour = self.is_neighbour(index);
+        if self.edges.is_connected(index) {
             return;
         }
-        let edge = self.edges.get_mut(at, now);
+        let edge = self.edges.get_mut(index, now);
         let wait = Micros((REDIAL.0 << edge.dials.min(8)).min(REDIAL_MAX.0));
         edge.next_dial = now + wait;
         edge.dials = edge.dials.saturating_add(1);
-        if wanted {
+        if is_neighbour {
             edge.probe_state.awaiting.get_or_insert(now);
         }
     }
 
-    fn mark_left(&mut self, now: BootTime, at: u32, life: Life, out: &mut Vec<MembershipOutput>) -> bool {
-        if life < self.members.life(at) || self.members.liveness(at) == Liveness::Left {
+    /// Records that a member has left. Returns `true` if this is new information.
+    fn mark_left(&mut self, now: BootTime, index: u32, life: Life, out: &mut Vec<MembershipOutput>) -> bool {
+        if life < self.members.life(index) || self.members.liveness(index) == Liveness::Left {
             return false;
         }
-        self.members.set_life(at, life);
-        if self.edges.get(at).is_some_and(|edge| edge.probe_state.awaiting.is_some()) {
-            self.edges.get_mut(at, now).probe_state.awaiting = None;
+        self.members.set_life(index, life);
+        if self.edges.get(index).is_some_and(|edge| edge.probe_state.awaiting.is_some()) {
+            self.edges.get_mut(index, now).probe_state.awaiting = None;
         }
-        self.votes.clear(at);
+        self.votes.clear(index);
         self.reachability = None;
-        self.set_liveness(now, at, Liveness::Left, out);
+        self.set_liveness(now, index, Liveness::Left, out);
         true
     }
 
@@ -185,29 +187,29 @@ impl Ring {
         rumor: &Rumor,
         out: &mut Vec<MembershipOutput>,
     ) {
-        let Some(sender) = self.peer(from) else { return };
-        let news = match rumor {
-            Rumor::Vote { observer, target, life, active: stands, number } => {
-                self.on_vote(now, (*observer, *target), *life, *stands, *number, out)
+        let Some(sender) = self.peer_index(from) else { return };
+        let is_news = match rumor {
+            Rumor::Vote { observer, target, life, active, number } => {
+                self.on_vote(now, (*observer, *target), *life, *active, *number, out)
             }
             Rumor::Alive { member, life } => {
                 if member.id == from {
                     self.edges.get_mut(sender, now).peer_started = Some(life.started);
                 }
-                let before = self.members.life(sender).started;
-                let (news, _) = self.on_alive(now, from, (member, *life), sender, out);
+                let known_start = self.members.life(sender).started;
+                let (is_news, _) = self.on_alive(now, from, (member, *life), sender, out);
                 if member.id == from {
-                    let known = self.members.life(sender);
+                    let known_life = self.members.life(sender);
                     // Only a restarted member needs the lists; one that only refuted already has them.
-                    if news && before != life.started {
+                    if is_news && known_start != life.started {
                         self.send_member_lists(from, out);
-                    } else if known > *life {
+                    } else if known_life > *life {
                         // The peer's clock went backwards: send it its last known life to continue from.
-                        let rumor = Rumor::Alive { member: member.clone(), life: known };
+                        let rumor = Rumor::Alive { member: member.clone(), life: known_life };
                         out.push(MembershipOutput::SendRumor { to: from, rumor });
                     }
                 }
-                news
+                is_news
             }
             Rumor::Left { member, life } if *member == self.own.id => {
                 if *life >= self.life {
@@ -216,15 +218,16 @@ impl Ring {
                 false
             }
             Rumor::Left { member, life } => {
-                self.members.find(*member).is_some_and(|at| self.mark_left(now, at, *life, out))
+                self.members.find(*member).is_some_and(|index| self.mark_left(now, index, *life, out))
             }
             Rumor::Accused { member, life } => self.on_accusation(now, *member, *life, out),
+            // Lists are not forwarded whole: each new entry is spread as a rumor of its own.
             Rumor::Living(list) => {
-                let mut at = sender;
+                let mut index = sender;
                 for (member, life) in list.iter().take(LIST_MAX) {
-                    let news;
-                    (news, at) = self.on_alive(now, from, (member, *life), at, out);
-                    if news {
+                    let is_news;
+                    (is_news, index) = self.on_alive(now, from, (member, *life), index, out);
+                    if is_news {
                         let alive = Rumor::Alive { member: member.clone(), life: *life };
                         self.spread(&alive, Some(from), out);
                     }
@@ -241,19 +244,19 @@ impl Ring {
                 false
             }
         };
-        if news {
+        if is_news {
             self.spread(rumor, Some(from), out);
         }
     }
 
     /// Handles a report by `from` that a member is alive. Returns `true` if it is new information, and the
-    /// member's index. In a list, that index is usually the one after `before`.
+    /// member's index. `previous_index` speeds up the lookup: in a list, the index is usually the next one.
     fn on_alive(
         &mut self,
         now: BootTime,
         from: MemberId,
         (member, life): (&Identity, Life),
-        before: u32,
+        previous_index: u32,
         out: &mut Vec<MembershipOutput>,
     ) -> (bool, u32) {
         if member.id == self.own.id && *member == self.own {
@@ -263,27 +266,27 @@ impl Ring {
                 self.life = life;
                 self.refute(out);
             }
-            return (false, before);
+            return (false, previous_index);
         }
-        let known = self.members.find_after(before, member.id).or_else(|| {
+        let found = self.members.find_after(previous_index, member.id).or_else(|| {
             self.on_discovered(member);
             self.members.find(member.id)
         });
-        let Some(at) = known else { return (false, before) };
+        let Some(index) = found else { return (false, previous_index) };
         if from != member.id {
-            self.check_stale_connection(now, at, life);
+            self.check_stale_connection(now, index, life);
         }
-        (self.mark_alive(now, at, life, out), at)
+        (self.mark_alive(now, index, life, out), index)
     }
 
     /// Marks the connection as possibly stale when other members report that the peer restarted. A killed
     /// process does not close its connections, and timeouts on them must not count against its new life. The
     /// report may be wrong, so the connection is probed once more before it is closed.
-    fn check_stale_connection(&mut self, now: BootTime, at: u32, life: Life) {
+    fn check_stale_connection(&mut self, now: BootTime, index: u32, life: Life) {
         let leads_to_earlier =
-            |edge: &Edge| edge.connected && edge.peer_started.is_some_and(|told| told < life.started);
-        if self.edges.get(at).is_some_and(|edge| leads_to_earlier(edge) && edge.stale_since.is_none()) {
-            let edge = self.edges.get_mut(at, now);
+            |edge: &Edge| edge.connected && edge.peer_started.is_some_and(|started| started < life.started);
+        if self.edges.get(index).is_some_and(|edge| leads_to_earlier(edge) && edge.stale_since.is_none()) {
+            let edge = self.edges.get_mut(index, now);
             edge.probe_state.awaiting = Some(now);
             edge.probe_state.next_ping = now;
             edge.stale_since = Some(now);
@@ -292,11 +295,11 @@ impl Ring {
 
     /// Closes connections to earlier lives that did not answer the extra probe.
     fn close_stale_connections(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let patience = Micros(2 * self.config.retry.0);
-        for (at, edge) in self.edges.iter_mut() {
-            if edge.connected && edge.stale_since.is_some_and(|since| now.since(since) >= patience) {
+        let timeout = Micros(2 * self.config.retry.0);
+        for (index, edge) in self.edges.iter_mut() {
+            if edge.connected && edge.stale_since.is_some_and(|since| now.since(since) >= timeout) {
                 edge.stale_since = None;
-                out.push(MembershipOutput::CloseStale(self.members.id(at)));
+                out.push(MembershipOutput::CloseStale(self.members.id(index)));
             }
         }
     }
@@ -317,30 +320,30 @@ impl Ring {
             }
             return false;
         }
-        let Some(at) = self.members.find(member) else { return false };
-        let known = self.members.life(at);
-        if life >= known && self.members.is_living(at) && !self.accused.contains_key(&at) {
-            self.accused.insert(at, now);
+        let Some(index) = self.members.find(member) else { return false };
+        let known_life = self.members.life(index);
+        if life >= known_life && self.members.is_living(index) && !self.accused.contains_key(&index) {
+            self.accused.insert(index, now);
             return true;
         }
-        if life < known && self.members.liveness(at) == Liveness::Alive {
+        if life < known_life && self.members.liveness(index) == Liveness::Alive {
             // The member is alive in a later life, which the accuser does not know yet.
-            self.spread(&Rumor::Alive { member: self.identity(at), life: known }, None, out);
+            self.spread(&Rumor::Alive { member: self.identity(index), life: known_life }, None, out);
         }
         false
     }
 
     /// Returns the dead members, split into lists of at most `LIST_MAX`.
     fn dead_lists(&self) -> Vec<Vec<(MemberId, Life)>> {
-        let one = |at: &u32| (self.members.id(*at), self.members.life(*at));
-        in_lists(self.members.dead().iter().map(one))
+        let entry = |index: &u32| (self.members.id(*index), self.members.life(*index));
+        in_lists(self.members.dead().iter().map(entry))
     }
 
     /// Returns the alive members, including this one, split in the same way.
     fn living_lists(&self) -> Vec<Vec<(Identity, Life)>> {
-        let alive = self.members.living().iter().filter(|at| *at != self.me);
+        let alive = self.members.living().iter().filter(|index| *index != self.me);
         let own = std::iter::once((self.own.clone(), self.life));
-        in_lists(own.chain(alive.map(|at| (self.identity(at), self.members.life(at)))))
+        in_lists(own.chain(alive.map(|index| (self.identity(index), self.members.life(index)))))
     }
 
     /// Returns a digest of the membership view: the alive and dead members with their lives. Equal views have
@@ -363,21 +366,21 @@ impl Ring {
             // every new member.
             self.rebuild_graph();
         }
-        for at in self.due_dials(now) {
-            self.dial(now, at, out);
+        for index in self.due_dials(now) {
+            self.dial(now, index, out);
         }
         if self.cut_off.is_some() {
-            if self.next_revive <= now {
-                self.next_revive = now + SEARCH_EVERY;
-                let anybody = self.members.iter().map(|(at, _)| at);
-                let candidates = anybody.filter(|at| !self.edges.is_connected(*at)).collect();
+            if self.next_redial <= now {
+                self.next_redial = now + SEARCH_EVERY;
+                let all_members = self.members.iter().map(|(index, _)| index);
+                let candidates = all_members.filter(|index| !self.edges.is_connected(*index)).collect();
                 self.dial_some(now, SEARCH, candidates, out);
             }
-        } else if self.next_revive <= now {
-            self.next_revive = now + self.config.revive;
+        } else if self.next_redial <= now {
+            self.next_redial = now + self.config.revive;
             self.forget_refutations(now);
-            let gone = self.members.dead().union(self.members.unmet()).copied();
-            let candidates = gone.filter(|at| self.edges.is_due(*at, now)).collect();
+            let dead_or_unmet = self.members.dead().union(self.members.unmet()).copied();
+            let candidates = dead_or_unmet.filter(|index| self.edges.is_due(*index, now)).collect();
             self.dial_some(now, 1, candidates, out);
         }
         self.sync_member_lists(now, out);
@@ -386,7 +389,7 @@ impl Ring {
     /// Returns `true` if only dead members remain to be dialled.
     pub(super) fn has_needed_connections(&self) -> bool {
         let mut neighbours = self.graph.neighbours(self.me).iter();
-        neighbours.all(|at| self.edges.is_connected(*at))
+        neighbours.all(|index| self.edges.is_connected(*index))
             && (self.members.unmet().is_empty() || self.edges.connected() >= CONTACTS)
     }
 
@@ -394,13 +397,14 @@ impl Ring {
     /// life is unknown.
     fn due_dials(&self, now: BootTime) -> Vec<u32> {
         let mut due = Vec::new();
-        let room = CONTACTS.saturating_sub(self.edges.connected());
-        let is_due = |at: &u32| self.edges.is_due(*at, now);
+        let missing_contacts = CONTACTS.saturating_sub(self.edges.connected());
+        let is_due = |index: &u32| self.edges.is_due(*index, now);
         let neighbours = self.graph.neighbours(self.me).iter().copied();
-        if room == 0 || self.members.unmet().is_empty() {
+        if missing_contacts == 0 || self.members.unmet().is_empty() {
             return neighbours.filter(is_due).collect();
         }
-        let unmet: Vec<u32> = self.members.unmet().iter().copied().filter(is_due).take(room).collect();
+        let unmet: Vec<u32> =
+            self.members.unmet().iter().copied().filter(is_due).take(missing_contacts).collect();
         due.extend(neighbours.filter(is_due));
         due.extend(unmet);
         due.sort_unstable();
@@ -411,13 +415,13 @@ impl Ring {
     /// Returns `true` if the view is stable, or has kept changing for too long, as in a rolling restart.
     fn is_view_settled(&self, now: BootTime) -> bool {
         let settle = self.config.settle;
-        self.unsettled.is_some_and(|(first, last)| {
-            now.since(last) >= settle || now.since(first) >= Micros(3 * settle.0)
+        self.unsettled.is_some_and(|(first_change, last_change)| {
+            now.since(last_change) >= settle || now.since(first_change) >= Micros(3 * settle.0)
         })
     }
 
-    /// Returns `true` if this member has just learnt of most of the cluster. Its graph over the first few
-    /// members then has it observe the wrong ones.
+    /// Returns `true` if this member has just learnt of most of the cluster. Its graph, built from the first
+    /// few members, then names the wrong neighbours.
     fn is_graph_outgrown(&self) -> bool {
         self.unsettled.is_some()
             && (self.graph.len() <= 2 || self.members.living_count() >= 2 * self.graph.len())
@@ -427,10 +431,10 @@ impl Ring {
     /// still has the edge.
     fn drop_unneeded_connections(&mut self, out: &mut Vec<MembershipOutput>) {
         let neighbours = self.graph.neighbours(self.me);
-        for (at, edge) in self.edges.iter_mut() {
-            if neighbours.binary_search(&at).is_err() {
+        for (index, edge) in self.edges.iter_mut() {
+            if neighbours.binary_search(&index).is_err() {
                 if edge.connected {
-                    out.push(MembershipOutput::Drop(self.members.id(at)));
+                    out.push(MembershipOutput::Drop(self.members.id(index)));
                 } else {
                     edge.probe_state.awaiting = None;
                 }
@@ -438,24 +442,25 @@ impl Ring {
         }
     }
 
-    fn dial(&mut self, now: BootTime, at: u32, out: &mut Vec<MembershipOutput>) {
-        let first = self.own.id < self.members.id(at);
-        let edge = self.edges.get_mut(at, now);
-        if !first && edge.dials == 0 {
+    fn dial(&mut self, now: BootTime, index: u32, out: &mut Vec<MembershipOutput>) {
+        let dials_first = self.own.id < self.members.id(index);
+        let edge = self.edges.get_mut(index, now);
+        if !dials_first && edge.dials == 0 {
             // The peer should dial first; wait for it once.
             edge.dials = 1;
             edge.next_dial = now + DIAL_IN_TURN;
             return;
         }
-        self.dial_now(now, at, out);
+        self.dial_now(now, index, out);
     }
 
-    fn dial_now(&mut self, now: BootTime, at: u32, out: &mut Vec<MembershipOutput>) {
+    fn dial_now(&mut self, now: BootTime, index: u32, out: &mut Vec<MembershipOutput>) {
         // Do not dial again until the outcome is reported.
-        self.edges.get_mut(at, now).next_dial = now + REDIAL_MAX;
-        out.push(MembershipOutput::Dial(self.identity(at)));
+        self.edges.get_mut(index, now).next_dial = now + REDIAL_MAX;
+        out.push(MembershipOutput::Dial(self.identity(index)));
     }
 
+    /// Dials up to `count` of the candidates, chosen at random.
     fn dial_some(
         &mut self,
         now: BootTime,
@@ -464,20 +469,21 @@ impl Ring {
         out: &mut Vec<MembershipOutput>,
     ) {
         for _ in 0..count.min(candidates.len()) {
-            let at = candidates.swap_remove(self.fast_path.rng.usize(..candidates.len()));
-            self.dial_now(now, at, out);
+            let index = candidates.swap_remove(self.fast_path.rng.usize(..candidates.len()));
+            self.dial_now(now, index, out);
         }
     }
 
     fn sync_member_lists(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let due = self.edges.iter_mut().filter_map(|(at, edge)| edge.poll_sync(now).then_some(at));
-        let due: Vec<MemberId> = due.map(|at| self.members.id(at)).collect();
+        let due = self.edges.iter_mut().filter_map(|(index, edge)| edge.poll_sync(now).then_some(index));
+        let due: Vec<MemberId> = due.map(|index| self.members.id(index)).collect();
         for member in due {
             self.send_member_lists(member, out);
         }
     }
 }
 
+/// Splits the items into lists of at most `LIST_MAX`.
 fn in_lists<T>(mut all: impl Iterator<Item = T>) -> Vec<Vec<T>> {
     let list = || all.by_ref().take(LIST_MAX).collect();
     std::iter::repeat_with(list).take_while(|list: &Vec<T>| !list.is_empty()).collect()

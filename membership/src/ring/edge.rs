@@ -9,7 +9,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::probe_state::ProbeState;
 
 /// Up to this many connections, a linear search is fastest.
-const FEW: usize = 32;
+const LINEAR_SEARCH_MAX: usize = 32;
 /// Upper bound of [`Edge::false_alarms`].
 const FALSE_ALARMS_MAX: u32 = 2;
 /// Time without a false alarm after which an edge's count is decremented.
@@ -17,7 +17,7 @@ const FALSE_ALARM_DECAY: Micros = Micros::from_secs(30);
 /// Member lists are exchanged once views have differed for this long. The delay doubles after each exchange
 /// that leaves them different, at most `SYNCS_MAX` times, because under heavy churn the lists are outdated on
 /// arrival.
-const DIFFERS_FOR: Micros = Micros::from_millis(250);
+const SYNC_DELAY: Micros = Micros::from_millis(250);
 const SYNCS_MAX: u32 = 5;
 
 /// An established or desired connection.
@@ -59,8 +59,8 @@ impl Edge {
 
     /// Returns the state for a newly established connection, keeping the back-off counters.
     pub(super) fn renewed(&self, now: BootTime) -> Self {
-        let Self { syncs: swaps, false_alarms: deceived, next_decay: trusted, .. } = *self;
-        Self { connected: true, syncs: swaps, false_alarms: deceived, next_decay: trusted, ..Self::new(now) }
+        let Self { syncs, false_alarms, next_decay, .. } = *self;
+        Self { connected: true, syncs, false_alarms, next_decay, ..Self::new(now) }
     }
 
     /// Returns `true` if a reply is overdue by `window`, doubled for each recent false alarm.
@@ -70,7 +70,7 @@ impl Edge {
 
     /// Returns the time of the next list exchange, if the views differ.
     fn next_sync(&self) -> Option<BootTime> {
-        self.differs_since.map(|since| since + Micros(DIFFERS_FOR.0 << self.syncs))
+        self.differs_since.map(|since| since + Micros(SYNC_DELAY.0 << self.syncs))
     }
 
     /// Returns `true` if a list exchange is due, and backs off the next one.
@@ -85,8 +85,8 @@ impl Edge {
 
     /// Returns the next time at which this edge needs attention if nothing arrives.
     pub(super) fn next_deadline(&self, now: BootTime, window: Micros) -> BootTime {
-        let look = self.probe_state.next_deadline(now, Micros(window.0 << self.false_alarms));
-        self.next_sync().map_or(look, |swap| swap.min(look))
+        let probe_deadline = self.probe_state.next_deadline(now, Micros(window.0 << self.false_alarms));
+        self.next_sync().map_or(probe_deadline, |sync| sync.min(probe_deadline))
     }
 
     /// Returns `true` if no timer affects this edge as long as pings are answered.
@@ -115,7 +115,7 @@ impl Edge {
         }
     }
 
-    /// Returns `true` if no timer affects this edge.
+    /// Returns `true` if the edge is disconnected and has no running timer.
     fn is_idle(&self) -> bool {
         !self.connected && self.probe_state.awaiting.is_none() && self.false_alarms == 0
     }
@@ -144,72 +144,73 @@ impl Edges {
 
     /// Returns the index of a connected member. Searches only if there are few connections.
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
-        let few = Some(&self.connected).filter(|connected| connected.len() <= FEW)?;
-        few.iter().find(|(connected, _)| *connected == id).map(|(_, at)| *at)
+        let few = Some(&self.connected).filter(|connected| connected.len() <= LINEAR_SEARCH_MAX)?;
+        few.iter().find(|(connected, _)| *connected == id).map(|(_, index)| *index)
     }
 
-    pub(super) fn get(&self, at: u32) -> Option<&Edge> {
-        self.active.get(&at).or_else(|| self.idle.get(&at))
+    pub(super) fn get(&self, index: u32) -> Option<&Edge> {
+        self.active.get(&index).or_else(|| self.idle.get(&index))
     }
 
     /// Returns the edge for modification, making it active. Only [`Self::connect`] and [`Self::disconnect`]
     /// may change `connected`.
-    pub(super) fn get_mut(&mut self, at: u32, now: BootTime) -> &mut Edge {
-        let resting = &mut self.idle;
-        let found = || resting.remove(&at).unwrap_or_else(|| Edge::new(now));
-        self.active.entry(at).or_insert_with(found)
+    pub(super) fn get_mut(&mut self, index: u32, now: BootTime) -> &mut Edge {
+        let idle = &mut self.idle;
+        let take_or_create = || idle.remove(&index).unwrap_or_else(|| Edge::new(now));
+        self.active.entry(index).or_insert_with(take_or_create)
     }
 
-    pub(super) fn is_connected(&self, at: u32) -> bool {
-        self.active.get(&at).is_some_and(|edge| edge.connected)
+    pub(super) fn is_connected(&self, index: u32) -> bool {
+        self.active.get(&index).is_some_and(|edge| edge.connected)
     }
 
     /// Returns `true` if the member is not connected and its redial delay has passed.
-    pub(super) fn is_due(&self, at: u32, now: BootTime) -> bool {
-        self.get(at).is_none_or(|edge| !edge.connected && edge.next_dial <= now)
+    pub(super) fn is_due(&self, index: u32, now: BootTime) -> bool {
+        self.get(index).is_none_or(|edge| !edge.connected && edge.next_dial <= now)
     }
 
-    pub(super) fn connect(&mut self, at: u32, id: MemberId, now: BootTime) {
-        let edge = self.get_mut(at, now);
+    pub(super) fn connect(&mut self, index: u32, id: MemberId, now: BootTime) {
+        let edge = self.get_mut(index, now);
         let is_new = !edge.connected;
         *edge = edge.renewed(now);
         if is_new {
-            self.connected.push((id, at));
+            self.connected.push((id, index));
         }
     }
 
     /// Marks the edge as disconnected.
-    pub(super) fn disconnect(&mut self, at: u32, now: BootTime) -> &mut Edge {
-        self.connected.retain(|(_, connected)| *connected != at);
-        let edge = self.get_mut(at, now);
+    pub(super) fn disconnect(&mut self, index: u32, now: BootTime) -> &mut Edge {
+        self.connected.retain(|(_, connected)| *connected != index);
+        let edge = self.get_mut(index, now);
         edge.connected = false;
         edge
     }
 
-    pub(super) fn remove(&mut self, at: u32) {
-        self.connected.retain(|(_, connected)| *connected != at);
-        self.active.remove(&at);
-        self.idle.remove(&at);
+    pub(super) fn remove(&mut self, index: u32) {
+        self.connected.retain(|(_, connected)| *connected != index);
+        self.active.remove(&index);
+        self.idle.remove(&index);
     }
 
     /// Iterates over the active edges.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &Edge)> {
-        self.active.iter().map(|(at, edge)| (*at, edge))
+        self.active.iter().map(|(index, edge)| (*index, edge))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut Edge)> {
-        self.active.iter_mut().map(|(at, edge)| (*at, edge))
+        self.active.iter_mut().map(|(index, edge)| (*index, edge))
     }
 
     /// Moves idle edges out of the active set, so that ticks skip them.
     pub(super) fn deactivate_idle(&mut self, now: BootTime) {
+        // Every active edge is connected, so none is idle.
         if self.active.len() == self.connected.len() {
             return;
         }
-        let resting = &mut self.idle;
-        self.active.retain(|at, edge| {
+        let idle = &mut self.idle;
+        self.active.retain(|index, edge| {
             if edge.is_idle() && !edge.is_blank(now) {
-                resting.insert(*at, edge.clone());
+                idle.insert(*index, edge.clone());
             }
             !edge.is_idle()
         });

@@ -58,11 +58,11 @@ impl FastPath {
     /// Activates the fast path.
     pub(super) fn enter(
         &mut self,
-        terms: FastPathParams,
+        params: FastPathParams,
         peers: impl Iterator<Item = (MemberId, ProbeState)>,
         outsiders: impl Iterator<Item = (MemberId, ProbeState)>,
     ) {
-        self.params = Some(terms);
+        self.params = Some(params);
         self.contacts.clear();
         self.contacts.extend(peers);
         self.peers = self.contacts.len();
@@ -72,32 +72,34 @@ impl FastPath {
     /// Deactivates the fast path. Returns each connection's probe state, in the order given on entry.
     pub(super) fn exit(&mut self) -> impl Iterator<Item = ProbeState> {
         self.params = None;
-        self.contacts.drain(..).map(|(_, pulse)| pulse)
+        self.contacts.drain(..).map(|(_, state)| state)
     }
 
     /// Returns `None` if the fast path is inactive.
     pub(super) fn next_tick(&self, now: BootTime) -> Option<BootTime> {
-        let terms = self.params.as_ref()?;
-        let looks = self.contacts.iter().map(|(_, pulse)| pulse.next_deadline(now, terms.window));
-        Some(terms.next_tick(now, looks))
+        let params = self.params.as_ref()?;
+        let deadlines = self.contacts.iter().map(|(_, state)| state.next_deadline(now, params.window));
+        Some(params.next_tick(now, deadlines))
     }
 
     /// Handles a tick. Returns `false` if the full path must handle it instead.
     pub(super) fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) -> bool {
-        let Some(FastPathParams { own, view, timing: pace, late, until, .. }) = self.params else {
+        let Some(FastPathParams { own, view, timing, late, until, .. }) = self.params else {
             return false;
         };
+        // The full path takes over at its deadline, after a stall of this process, and while a reply is
+        // outstanding.
         if now >= until
             || now.since(self.last_tick) > late
-            || self.contacts.iter().any(|(_, pulse)| pulse.awaiting.is_some())
+            || self.contacts.iter().any(|(_, state)| state.awaiting.is_some())
         {
             return false;
         }
         self.last_tick = now;
-        for (id, pulse) in &mut self.contacts {
-            if let Some(heard_you) = pulse.poll_ping(now, own < *id, &pace) {
+        for (id, state) in &mut self.contacts {
+            if let Some(reverse_path_ok) = state.poll_ping(now, own < *id, &timing) {
                 self.sequence = self.sequence.wrapping_add(1);
-                let probe = Probe::Ping { sequence: self.sequence, reverse_path_ok: heard_you, view };
+                let probe = Probe::Ping { sequence: self.sequence, reverse_path_ok, view };
                 out.push(MembershipOutput::Send { to: *id, probe });
             }
         }
@@ -112,10 +114,10 @@ impl FastPath {
         probe: Probe,
         out: &mut Vec<MembershipOutput>,
     ) -> bool {
-        let Some(FastPathParams { own, view, timing: pace, .. }) = self.params else { return false };
-        let Some(at) = self.contacts.iter().position(|(id, _)| *id == from) else { return false };
+        let Some(FastPathParams { own, view, timing, .. }) = self.params else { return false };
+        let Some(index) = self.contacts.iter().position(|(id, _)| *id == from) else { return false };
         // An outsider's digest covers another cluster, so it is not compared.
-        let agrees = |theirs| theirs == view || at >= self.peers;
+        let agrees = |theirs| theirs == view || index >= self.peers;
         match probe {
             Probe::Ping { sequence, reverse_path_ok: true, view: theirs } if agrees(theirs) => {
                 out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
@@ -123,7 +125,7 @@ impl FastPath {
             Probe::Pong { view: theirs, .. } if agrees(theirs) => {}
             _ => return false,
         }
-        self.contacts[at].1.record_contact(now, own < from, &pace, &mut self.rng);
+        self.contacts[index].1.record_contact(now, own < from, &timing, &mut self.rng);
         true
     }
 }

@@ -37,43 +37,44 @@ pub(super) struct Reachability {
 impl Graph {
     /// Builds the graph over `members`: a full mesh for up to `mesh_max` members, otherwise `rings` rings.
     /// Equal member sets give equal graphs.
-    pub(super) fn over(roster: &Roster, members: &BitSet, rings: u64, mesh_max: usize) -> Self {
+    pub(super) fn build(roster: &Roster, members: &BitSet, rings: u64, mesh_max: usize) -> Self {
         let all: Vec<u32> = members.iter().collect();
-        let mut next_to: Vec<Vec<u32>> = Vec::new();
+        // Stays empty for a full mesh.
+        let mut ring_neighbours: Vec<Vec<u32>> = Vec::new();
         if all.len() > mesh_max {
-            next_to = vec![Vec::new(); roster.len()];
+            ring_neighbours = vec![Vec::new(); roster.len()];
             for ring in 0..rings {
                 let mut order: Vec<(u64, u32)> =
-                    all.iter().map(|at| (ring_position(roster.id(*at), ring), *at)).collect();
+                    all.iter().map(|member| (ring_position(roster.id(*member), ring), *member)).collect();
                 order.sort_unstable_by(|(a, x), (b, y)| {
                     a.cmp(b).then_with(|| roster.id(*x).cmp(&roster.id(*y)))
                 });
-                for (at, (_, member)) in order.iter().enumerate() {
-                    let (_, next) = order[(at + 1) % order.len()];
-                    next_to[*member as usize].push(next);
-                    next_to[next as usize].push(*member);
+                for (position, (_, member)) in order.iter().enumerate() {
+                    let (_, next) = order[(position + 1) % order.len()];
+                    ring_neighbours[*member as usize].push(next);
+                    ring_neighbours[next as usize].push(*member);
                 }
             }
         }
-        let (mut starts, mut near) = (Vec::with_capacity(roster.len() + 1), Vec::new());
-        let end = |near: &Vec<u32>| u32::try_from(near.len()).unwrap_or(u32::MAX);
-        for at in (0..).take(roster.len()) {
-            starts.push(end(&near));
-            if let Some(neighbours) = next_to.get_mut(at as usize) {
+        let (mut starts, mut adjacency) = (Vec::with_capacity(roster.len() + 1), Vec::new());
+        let end = |adjacency: &Vec<u32>| u32::try_from(adjacency.len()).unwrap_or(u32::MAX);
+        for index in (0..).take(roster.len()) {
+            starts.push(end(&adjacency));
+            if let Some(neighbours) = ring_neighbours.get_mut(index as usize) {
                 neighbours.sort_unstable();
                 neighbours.dedup();
-                near.extend(neighbours.iter().filter(|other| **other != at));
-            } else if members.contains(at as usize) {
-                near.extend(all.iter().filter(|other| **other != at));
+                adjacency.extend(neighbours.iter().filter(|other| **other != index));
+            } else if members.contains(index as usize) {
+                adjacency.extend(all.iter().filter(|other| **other != index));
             }
         }
-        starts.push(end(&near));
-        near.shrink_to_fit();
-        Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, adjacency: near }
+        starts.push(end(&adjacency));
+        adjacency.shrink_to_fit();
+        Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, adjacency }
     }
 
     /// Returns `true` if this graph was built from the same members and parameters.
-    pub(super) fn is_over(&self, members: &BitSet, rings: u64, mesh_max: usize) -> bool {
+    pub(super) fn is_built_from(&self, members: &BitSet, rings: u64, mesh_max: usize) -> bool {
         self.rings == rings && self.mesh_max == mesh_max && self.members == *members
     }
 
@@ -81,23 +82,25 @@ impl Graph {
         self.len
     }
 
-    pub(super) fn contains(&self, at: u32) -> bool {
-        self.members.contains(at as usize)
+    pub(super) fn contains(&self, index: u32) -> bool {
+        self.members.contains(index as usize)
     }
 
-    fn range(&self, at: u32) -> std::ops::Range<usize> {
-        let bound = |at: usize| self.starts.get(at).map_or(self.adjacency.len(), |bound| *bound as usize);
-        bound(at as usize)..bound(at as usize + 1)
+    /// Returns the range of `adjacency` that holds the member's neighbours.
+    fn range(&self, index: u32) -> std::ops::Range<usize> {
+        let bound =
+            |index: usize| self.starts.get(index).map_or(self.adjacency.len(), |bound| *bound as usize);
+        bound(index as usize)..bound(index as usize + 1)
     }
 
     /// Returns the member's neighbours, sorted; empty if it is not in the graph.
-    pub(super) fn neighbours(&self, at: u32) -> &[u32] {
-        &self.adjacency[self.range(at)]
+    pub(super) fn neighbours(&self, index: u32) -> &[u32] {
+        &self.adjacency[self.range(index)]
     }
 
     /// Returns the position of the edge from `a` to `b` in `adjacency`.
     fn edge(&self, a: u32, b: u32) -> Option<usize> {
-        self.neighbours(a).binary_search(&b).ok().map(|at| self.range(a).start + at)
+        self.neighbours(a).binary_search(&b).ok().map(|position| self.range(a).start + position)
     }
 
     /// Computes reachability from the alive member `start`, through alive members and over edges that are not
@@ -122,24 +125,29 @@ impl Graph {
                 }
             }
         }
-        let mut search =
-            Search { graph: self, cut, seen: vec![VisitState::Unvisited; self.starts.len() - 1] };
-        for at in absent {
-            search.seen[*at as usize] = VisitState::Absent;
-            borders.extend(self.neighbours(*at));
+        let mut search = Search {
+            graph: self,
+            broken_edges: cut,
+            states: vec![VisitState::Unvisited; self.starts.len() - 1],
+        };
+        for index in absent {
+            search.states[*index as usize] = VisitState::Absent;
+            borders.extend(self.neighbours(*index));
         }
         let mut unreached = Vec::new();
-        let (ball, end) = search.explore(start, INITIAL_SEARCH_SIZE);
-        search.mark(&ball, VisitState::Reached);
-        if end == SearchOutcome::Exhausted {
-            let rest = self.members.iter().filter(|at| search.seen[*at as usize] == VisitState::Unvisited);
+        let (start_region, outcome) = search.explore(start, INITIAL_SEARCH_SIZE);
+        search.mark(&start_region, VisitState::Reached);
+        // The region around `start` is complete, so all other members are unreached.
+        if outcome == SearchOutcome::Exhausted {
+            let rest =
+                self.members.iter().filter(|index| search.states[*index as usize] == VisitState::Unvisited);
             unreached.extend(rest);
             search.mark(&unreached, VisitState::Unreached);
         }
         for border in borders {
-            if search.seen[border as usize] == VisitState::Unvisited {
-                let (part, end) = search.explore(border, usize::MAX);
-                if end == SearchOutcome::Met {
+            if search.states[border as usize] == VisitState::Unvisited {
+                let (part, outcome) = search.explore(border, usize::MAX);
+                if outcome == SearchOutcome::MetReached {
                     search.mark(&part, VisitState::Reached);
                 } else {
                     search.mark(&part, VisitState::Unreached);
@@ -147,9 +155,9 @@ impl Graph {
                 }
             }
         }
-        let at_edge = absent.iter().filter(|at| search.touches(**at)).count();
+        let absent_reached = absent.iter().filter(|index| search.borders_reached(**index)).count();
         unreached.sort_unstable();
-        let reached = self.len - absent.len() - unreached.len() + at_edge;
+        let reached = self.len - absent.len() - unreached.len() + absent_reached;
         Reachability { unreached, reached }
     }
 }
@@ -167,56 +175,61 @@ enum VisitState {
 /// Outcome of a search: it met a reached member, ran out of members, or hit its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SearchOutcome {
-    Met,
+    MetReached,
     Exhausted,
     LimitReached,
 }
 
 struct Search<'a> {
     graph: &'a Graph,
-    cut: BitSet,
-    seen: Vec<VisitState>,
+    broken_edges: BitSet,
+    states: Vec<VisitState>,
 }
 
 impl Search<'_> {
-    fn explore(&mut self, from: u32, enough: usize) -> (Vec<u32>, SearchOutcome) {
+    /// Searches breadth-first from `from` until `limit` members are found. Returns those members and the
+    /// outcome.
+    fn explore(&mut self, from: u32, limit: usize) -> (Vec<u32>, SearchOutcome) {
         let mut found = vec![from];
-        self.seen[from as usize] = VisitState::Visiting;
-        let mut looked_at = 0;
-        while let Some(at) = found.get(looked_at).copied() {
-            looked_at += 1;
-            for edge in self.graph.range(at) {
-                if self.cut.contains(edge) {
+        self.states[from as usize] = VisitState::Visiting;
+        let mut expanded = 0;
+        while let Some(index) = found.get(expanded).copied() {
+            expanded += 1;
+            for edge in self.graph.range(index) {
+                if self.broken_edges.contains(edge) {
                     continue;
                 }
                 let next = self.graph.adjacency[edge];
-                match self.seen[next as usize] {
-                    VisitState::Reached => return (found, SearchOutcome::Met),
+                match self.states[next as usize] {
+                    VisitState::Reached => return (found, SearchOutcome::MetReached),
                     VisitState::Unvisited => {
-                        self.seen[next as usize] = VisitState::Visiting;
+                        self.states[next as usize] = VisitState::Visiting;
                         found.push(next);
                     }
                     VisitState::Visiting | VisitState::Unreached | VisitState::Absent => {}
                 }
             }
-            if found.len() >= enough {
+            if found.len() >= limit {
                 return (found, SearchOutcome::LimitReached);
             }
         }
         (found, SearchOutcome::Exhausted)
     }
 
-    fn mark(&mut self, all: &[u32], seen: VisitState) {
-        for at in all {
-            self.seen[*at as usize] = seen;
+    fn mark(&mut self, members: &[u32], state: VisitState) {
+        for index in members {
+            self.states[*index as usize] = state;
         }
     }
 
     /// Returns `true` if an unbroken edge connects this member to a reached one.
-    fn touches(&self, at: u32) -> bool {
-        let lives = |seen| !matches!(seen, VisitState::Absent | VisitState::Unreached);
-        let mut edges = self.graph.range(at);
-        edges.any(|edge| !self.cut.contains(edge) && lives(self.seen[self.graph.adjacency[edge] as usize]))
+    fn borders_reached(&self, index: u32) -> bool {
+        // Every separated part has been marked by now, so an unvisited member is reachable.
+        let is_reached = |state| !matches!(state, VisitState::Absent | VisitState::Unreached);
+        let mut edges = self.graph.range(index);
+        edges.any(|edge| {
+            !self.broken_edges.contains(edge) && is_reached(self.states[self.graph.adjacency[edge] as usize])
+        })
     }
 }
 
@@ -232,6 +245,7 @@ pub(super) fn halves(member: MemberId) -> [u64; 2] {
     [(member.0 >> 64) as u64, member.0 as u64]
 }
 
+/// The SplitMix64 mixing function.
 pub(super) fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -252,34 +266,35 @@ mod tests {
 
     fn graph(count: u128) -> Graph {
         let (roster, all) = members(count);
-        Graph::over(&roster, &all, 4, 16)
+        Graph::build(&roster, &all, 4, 16)
     }
 
     /// Reference implementation: a plain search over the whole graph.
-    fn plain(
+    fn reference_reachability(
         graph: &Graph,
         start: u32,
         absent: &BTreeSet<u32>,
         broken: &BTreeSet<(u32, u32)>,
     ) -> Reachability {
         let (mut reached, mut queue) = (BTreeSet::from([start]), vec![start]);
-        while let Some(at) = queue.pop() {
-            if absent.contains(&at) {
+        while let Some(index) = queue.pop() {
+            if absent.contains(&index) {
                 continue;
             }
-            for next in graph.neighbours(at) {
-                let edge = (at.min(*next), at.max(*next));
+            for next in graph.neighbours(index) {
+                let edge = (index.min(*next), index.max(*next));
                 if !broken.contains(&edge) && reached.insert(*next) {
                     queue.push(*next);
                 }
             }
         }
-        let unreached = graph.members.iter().filter(|at| !absent.contains(at) && !reached.contains(at));
+        let unreached =
+            graph.members.iter().filter(|index| !absent.contains(index) && !reached.contains(index));
         Reachability { unreached: unreached.collect(), reached: reached.len() }
     }
 
     #[test]
-    fn small_clusters_are_full_meshes_and_large_ones_have_few_edges_each() {
+    fn small_clusters_are_full_meshes_and_large_ones_are_sparse() {
         let small = graph(16);
         assert!((0..16).all(|at| small.neighbours(at).len() == 15));
         let large = graph(500);
@@ -289,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_reached_until_edges_break() {
+    fn all_members_are_reached_until_edges_break() {
         let large = graph(500);
         assert!(large.reachability(0, &BTreeSet::new(), std::iter::empty()).unreached.is_empty());
         let victim = 499;
@@ -299,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn reach_is_that_of_a_search_over_everything_whatever_is_broken_or_absent() {
+    fn reachability_matches_the_reference_search() {
         let mut rng = fastrand::Rng::with_seed(5);
         let mut separated = 0;
         for round in 0..600 {
@@ -307,32 +322,33 @@ mod tests {
             let graph = graph(count);
             let count = u32::try_from(count).unwrap();
             let start = rng.u32(..count);
-            let share = [0.0, 0.02, 0.3, 0.6, 0.9][rng.usize(..5)];
-            let gone = [0.0, 0.02, 0.3, 0.6, 0.9][rng.usize(..5)];
-            let half = rng.bool();
-            let absent: BTreeSet<u32> = (0..count).filter(|at| *at != start && rng.f64() < gone).collect();
+            let broken_share = [0.0, 0.02, 0.3, 0.6, 0.9][rng.usize(..5)];
+            let absent_share = [0.0, 0.02, 0.3, 0.6, 0.9][rng.usize(..5)];
+            let is_split = rng.bool();
+            let absent: BTreeSet<u32> =
+                (0..count).filter(|index| *index != start && rng.f64() < absent_share).collect();
             let mut broken = BTreeSet::new();
-            for at in 0..count {
-                for other in graph.neighbours(at) {
-                    let across = (at < count / 2) != (*other < count / 2);
-                    if at < *other && ((half && across) || rng.f64() < share) {
-                        broken.insert((at, *other));
+            for index in 0..count {
+                for other in graph.neighbours(index) {
+                    let across = (index < count / 2) != (*other < count / 2);
+                    if index < *other && ((is_split && across) || rng.f64() < broken_share) {
+                        broken.insert((index, *other));
                     }
                 }
             }
             let reach = graph.reachability(start, &absent, broken.iter().copied());
-            assert_eq!(reach, plain(&graph, start, &absent, &broken), "round {round}");
+            assert_eq!(reach, reference_reachability(&graph, start, &absent, &broken), "round {round}");
             separated += usize::from(!reach.unreached.is_empty());
         }
         assert!((100..550).contains(&separated), "{separated}");
     }
 
     #[test]
-    fn one_member_more_changes_few_neighbours() {
+    fn added_member_changes_few_neighbours() {
         let (roster, mut all) = members(201);
-        let after = Graph::over(&roster, &all, 4, 16);
+        let after = Graph::build(&roster, &all, 4, 16);
         all.set(100, false);
-        let before = Graph::over(&roster, &all, 4, 16);
+        let before = Graph::build(&roster, &all, 4, 16);
         let changed =
             (0..201).filter(|at| *at != 100 && before.neighbours(*at) != after.neighbours(*at)).count();
         assert!((1..=8).contains(&changed), "{changed}");

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn health_waits_longer_with_each_sign_of_strain_within_bounds_and_recovers() {
+    fn health_multiplier_grows_within_bounds_and_decays() {
         let second = Micros::from_secs(1);
         let mut health = LocalHealth::new(at(0));
         assert_eq!(health.scale(second), Micros::from_secs(4), "it has just started");

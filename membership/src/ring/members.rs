@@ -48,18 +48,18 @@ pub(super) fn counts_as_living(liveness: Liveness) -> bool {
 /// Returns one member's contribution to the view digest.
 pub(super) fn member_hash(member: MemberId, life: Life, dead: bool) -> u64 {
     let [high, low] = halves(member);
-    let lived = mix(life.started ^ (u64::from(life.refutations) << 1) ^ u64::from(dead));
-    mix(high ^ mix(low ^ lived))
+    let life_hash = mix(life.started ^ (u64::from(life.refutations) << 1) ^ u64::from(dead));
+    mix(high ^ mix(low ^ life_hash))
 }
 
 impl Members {
     /// Creates a list that contains only this member, at index 0.
-    pub(super) fn alone(own: MemberId) -> Self {
+    pub(super) fn with_only(own: MemberId) -> Self {
         Self::empty(Arc::new(Roster::new(vec![own])), 0)
     }
 
     /// Creates a list of all members of `roster`, with unknown lives. `me` is this member's index.
-    pub(super) fn all(roster: Arc<Roster>, me: u32) -> Self {
+    pub(super) fn from_roster(roster: Arc<Roster>, me: u32) -> Self {
         let mut members = Self::empty(roster, me);
         members.entries.fill(UNMET);
         members.entries[me as usize] = VACANT;
@@ -97,38 +97,38 @@ impl Members {
 
     /// Returns the index of another member.
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
-        self.roster.find(id).filter(|at| self.entries[*at as usize].liveness.is_some())
+        self.roster.find(id).filter(|index| self.entries[*index as usize].liveness.is_some())
     }
 
-    /// Like `find`, but faster if the member's index follows `before`, as is usual in lists.
-    pub(super) fn find_after(&self, before: u32, id: MemberId) -> Option<u32> {
-        let next = before as usize + 1;
-        let is_next = next < self.entries.len() && self.roster.id(before + 1) == id;
-        if is_next { self.entries[next].liveness.map(|_| before + 1) } else { self.find(id) }
+    /// Like `find`, but faster if the member's index follows `previous`, as is usual in lists.
+    pub(super) fn find_after(&self, previous: u32, id: MemberId) -> Option<u32> {
+        let next = previous as usize + 1;
+        let is_next = next < self.entries.len() && self.roster.id(previous + 1) == id;
+        if is_next { self.entries[next].liveness.map(|_| previous + 1) } else { self.find(id) }
     }
 
-    pub(super) fn id(&self, at: u32) -> MemberId {
-        self.roster.id(at)
+    pub(super) fn id(&self, index: u32) -> MemberId {
+        self.roster.id(index)
     }
 
-    pub(super) fn life(&self, at: u32) -> Life {
-        let Entry { started, refutations, .. } = self.entries[at as usize];
+    pub(super) fn life(&self, index: u32) -> Life {
+        let Entry { started, refutations, .. } = self.entries[index as usize];
         Life { started, refutations }
     }
 
-    pub(super) fn liveness(&self, at: u32) -> Liveness {
-        self.entries[at as usize].liveness.unwrap_or(Liveness::Left)
+    pub(super) fn liveness(&self, index: u32) -> Liveness {
+        self.entries[index as usize].liveness.unwrap_or(Liveness::Left)
     }
 
     /// Returns `true` if the member is alive or suspect.
-    pub(super) fn is_living(&self, at: u32) -> bool {
-        self.living.contains(at as usize)
+    pub(super) fn is_living(&self, index: u32) -> bool {
+        self.living.contains(index as usize)
     }
 
     /// Iterates over the other members and their liveness.
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, Liveness)> {
         let entries = (0_u32..).zip(&self.entries);
-        entries.filter_map(|(at, entry)| entry.liveness.map(|liveness| (at, liveness)))
+        entries.filter_map(|(index, entry)| entry.liveness.map(|liveness| (index, liveness)))
     }
 
     pub(super) fn living(&self) -> &BitSet {
@@ -159,65 +159,68 @@ impl Members {
 
     /// Adds a member whose life is unknown.
     pub(super) fn add(&mut self, id: MemberId) {
-        let at = self.roster.find(id).or_else(|| {
-            let at = self.vacant.last().copied()?;
-            Arc::make_mut(&mut self.roster).replace(at, id);
-            Some(at)
+        // Reuse the index that the roster still has for this id, else a vacant index, else append.
+        let index = self.roster.find(id).or_else(|| {
+            let index = self.vacant.last().copied()?;
+            Arc::make_mut(&mut self.roster).replace(index, id);
+            Some(index)
         });
-        let at = at.unwrap_or_else(|| {
+        let index = index.unwrap_or_else(|| {
             self.entries.push(VACANT);
             Arc::make_mut(&mut self.roster).add(id)
         });
-        self.vacant.retain(|vacant| *vacant != at);
-        self.entries[at as usize] = UNMET;
-        self.unmet.insert(at);
+        self.vacant.retain(|vacant| *vacant != index);
+        self.entries[index as usize] = UNMET;
+        self.unmet.insert(index);
         self.known += 1;
     }
 
     /// Removes a member and frees its index.
-    pub(super) fn remove(&mut self, at: u32) {
-        self.change(at, VACANT);
-        self.vacant.push(at);
+    pub(super) fn remove(&mut self, index: u32) {
+        self.replace_entry(index, VACANT);
+        self.vacant.push(index);
         self.known -= 1;
     }
 
-    pub(super) fn set_life(&mut self, at: u32, life: Life) {
+    pub(super) fn set_life(&mut self, index: u32, life: Life) {
         let Life { started, refutations } = life;
-        self.change(at, Entry { started, refutations, ..self.entries[at as usize] });
+        self.replace_entry(index, Entry { started, refutations, ..self.entries[index as usize] });
     }
 
-    pub(super) fn set_liveness(&mut self, at: u32, liveness: Liveness) {
-        self.change(at, Entry { liveness: Some(liveness), ..self.entries[at as usize] });
+    pub(super) fn set_liveness(&mut self, index: u32, liveness: Liveness) {
+        self.replace_entry(index, Entry { liveness: Some(liveness), ..self.entries[index as usize] });
     }
 
-    fn entry_hash(&self, at: u32, entry: Entry) -> u64 {
+    fn entry_hash(&self, index: u32, entry: Entry) -> u64 {
         let life = Life { started: entry.started, refutations: entry.refutations };
         match entry.liveness {
             None | Some(Liveness::Left) => 0,
-            Some(liveness) => member_hash(self.id(at), life, liveness == Liveness::Dead),
+            Some(liveness) => member_hash(self.id(index), life, liveness == Liveness::Dead),
         }
     }
 
-    fn change(&mut self, at: u32, after: Entry) {
-        let before = std::mem::replace(&mut self.entries[at as usize], after);
-        let (was, is) = (self.entry_hash(at, before), self.entry_hash(at, after));
-        self.sum = self.sum.wrapping_sub(was).wrapping_add(is);
-        let lived = before.liveness.is_some_and(counts_as_living);
-        let lives = after.liveness.is_some_and(counts_as_living);
-        if lived != lives {
-            self.living.set(at as usize, lives);
-            self.living_count = self.living_count + usize::from(lives) - usize::from(lived);
+    /// Replaces an entry, and updates the digest, the counts and the sets to match.
+    fn replace_entry(&mut self, index: u32, after: Entry) {
+        let before = std::mem::replace(&mut self.entries[index as usize], after);
+        let (old_hash, new_hash) = (self.entry_hash(index, before), self.entry_hash(index, after));
+        self.sum = self.sum.wrapping_sub(old_hash).wrapping_add(new_hash);
+        let was_living = before.liveness.is_some_and(counts_as_living);
+        let is_living = after.liveness.is_some_and(counts_as_living);
+        if was_living != is_living {
+            self.living.set(index as usize, is_living);
+            self.living_count = self.living_count + usize::from(is_living) - usize::from(was_living);
         }
-        let of = |set: &mut BTreeSet<u32>, was: bool, is: bool| match (was, is) {
-            (true, false) => drop(set.remove(&at)),
-            (false, true) => drop(set.insert(at)),
+        let update_set = |set: &mut BTreeSet<u32>, was: bool, is: bool| match (was, is) {
+            (true, false) => drop(set.remove(&index)),
+            (false, true) => drop(set.insert(index)),
             _ => {}
         };
         let has = |entry: Entry, liveness| entry.liveness == Some(liveness);
-        let unmet = |entry: Entry| entry.liveness.is_some() && (entry.started, entry.refutations) == (0, 0);
-        of(&mut self.suspects, has(before, Liveness::Suspect), has(after, Liveness::Suspect));
-        of(&mut self.dead, has(before, Liveness::Dead), has(after, Liveness::Dead));
-        of(&mut self.unmet, unmet(before), unmet(after));
+        let is_unmet =
+            |entry: Entry| entry.liveness.is_some() && (entry.started, entry.refutations) == (0, 0);
+        update_set(&mut self.suspects, has(before, Liveness::Suspect), has(after, Liveness::Suspect));
+        update_set(&mut self.dead, has(before, Liveness::Dead), has(after, Liveness::Dead));
+        update_set(&mut self.unmet, is_unmet(before), is_unmet(after));
     }
 }
 
@@ -226,30 +229,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_cost_sixteen_bytes_each_beside_their_number() {
+    fn member_entry_takes_sixteen_bytes() {
         assert_eq!(size_of::<Entry>(), 16);
     }
 
     #[test]
-    fn members_sets_and_sum_are_those_of_a_walk_over_all_after_any_changes() {
+    fn incremental_sets_and_digest_match_a_full_scan() {
         let mut rng = fastrand::Rng::with_seed(3);
-        let mut members = Members::alone(MemberId(1));
+        let mut members = Members::with_only(MemberId(1));
         for _ in 0..5_000 {
             let id = MemberId(rng.u128(2..40));
             match (members.find(id), rng.u8(..8)) {
                 (None, _) => members.add(id),
-                (Some(at), 0) => members.remove(at),
-                (Some(at), 1..4) => {
+                (Some(index), 0) => members.remove(index),
+                (Some(index), 1..4) => {
                     let life = Life { started: rng.u64(..3), refutations: rng.u32(..2) };
-                    members.set_life(at, life);
+                    members.set_life(index, life);
                 }
-                (Some(at), _) => {
+                (Some(index), _) => {
                     let all = [Liveness::Alive, Liveness::Suspect, Liveness::Dead, Liveness::Left];
-                    members.set_liveness(at, all[rng.usize(..4)]);
+                    members.set_liveness(index, all[rng.usize(..4)]);
                 }
             }
             let with = |liveness| -> BTreeSet<u32> {
-                members.iter().filter(|(_, l)| *l == liveness).map(|(at, _)| at).collect()
+                members.iter().filter(|(_, l)| *l == liveness).map(|(index, _)| index).collect()
             };
             assert_eq!(*members.suspects(), with(Liveness::Suspect));
             assert_eq!(*members.dead(), with(Liveness::Dead));
@@ -257,16 +260,18 @@ mod tests {
                 with(Liveness::Alive).into_iter().chain(with(Liveness::Suspect)).chain([0]).collect();
             assert_eq!(members.living().iter().collect::<BTreeSet<u32>>(), living);
             assert_eq!(members.living_count(), living.len());
-            let unmet =
-                members.iter().filter(|(at, _)| members.life(*at) == Life::default()).map(|(at, _)| at);
+            let unmet = members
+                .iter()
+                .filter(|(index, _)| members.life(*index) == Life::default())
+                .map(|(index, _)| index);
             assert_eq!(*members.unmet(), unmet.collect::<BTreeSet<u32>>());
             assert_eq!(members.known_count(), members.iter().count());
-            let sum = members.iter().filter(|(_, l)| *l != Liveness::Left).fold(0_u64, |sum, (at, l)| {
-                sum.wrapping_add(member_hash(members.id(at), members.life(at), l == Liveness::Dead))
+            let sum = members.iter().filter(|(_, l)| *l != Liveness::Left).fold(0_u64, |sum, (index, l)| {
+                sum.wrapping_add(member_hash(members.id(index), members.life(index), l == Liveness::Dead))
             });
             assert_eq!(members.sum(), sum);
-            assert!(members.iter().all(|(at, _)| members.find(members.id(at)) == Some(at)));
+            assert!(members.iter().all(|(index, _)| members.find(members.id(index)) == Some(index)));
         }
-        assert!(members.roster().len() <= 40, "numbers are used again");
+        assert!(members.roster().len() <= 40, "indices are reused");
     }
 }

@@ -119,10 +119,10 @@ struct OwnVote {
     active: bool,
     number: u64,
     /// Earliest time of the next vote, and the current back-off.
-    next: BootTime,
-    pause: Micros,
+    not_before: BootTime,
+    back_off: Micros,
     /// Time at which the vote is to be withdrawn.
-    withdraw: Option<BootTime>,
+    withdraw_at: Option<BootTime>,
 }
 
 /// A member of another cluster, or a hub.
@@ -157,7 +157,9 @@ pub struct Ring {
     accusing: BTreeSet<u32>,
     /// Time of each member's last refutation. Expired entries are removed.
     refuted: BTreeMap<u32, BootTime>,
+    // Time since which a peer has reported each of these members dead.
     accused: BTreeMap<u32, BootTime>,
+    // Time since which no path in the graph has led to each of these members.
     unreachable: BTreeMap<u32, BootTime>,
     /// The graph over the members that were alive or suspect when the view last settled.
     graph: Arc<Graph>,
@@ -171,7 +173,7 @@ pub struct Ring {
     cut_off: Option<BootTime>,
     /// This member's contribution to [`Ring::view_digest`].
     own_hash: u64,
-    next_revive: BootTime,
+    next_redial: BootTime,
     health: LocalHealth,
     /// Earliest time at which all edges may be probed at once again.
     next_check: BootTime,
@@ -183,14 +185,14 @@ impl Ring {
     /// member. `seed` seeds the random choice of members to dial.
     #[must_use]
     pub fn new(config: RingConfig, own: Identity, started: u64, seed: u64, now: BootTime) -> Self {
-        let members = Members::alone(own.id);
+        let members = Members::with_only(own.id);
         Self::with_members(config, own, started, seed, now, (members, 0, None))
     }
 
     /// Creates a ring that knows all members of `shared`, as if by [`MembershipInput::Discovered`], and
     /// shares the roster and graphs with other rings. Returns `None` if `own` is not one of those members.
     #[must_use]
-    pub fn sharing(
+    pub fn with_shared_topology(
         config: RingConfig,
         own: Identity,
         started: u64,
@@ -199,7 +201,7 @@ impl Ring {
         shared: &Arc<SharedTopology>,
     ) -> Option<Self> {
         let me = shared.roster.find(own.id)?;
-        let members = Members::all(Arc::clone(&shared.roster), me);
+        let members = Members::from_roster(Arc::clone(&shared.roster), me);
         let members = (members, me, Some(Arc::clone(shared)));
         Some(Self::with_members(config, own, started, seed, now, members))
     }
@@ -212,7 +214,7 @@ impl Ring {
         now: BootTime,
         (members, me, shared): (Members, u32, Option<Arc<SharedTopology>>),
     ) -> Self {
-        let graph = Graph::over(members.roster(), members.living(), config.rings, config.mesh_max);
+        let graph = Graph::build(members.roster(), members.living(), config.rings, config.mesh_max);
         let life = Life { started, refutations: 0 };
         Self {
             config,
@@ -235,7 +237,7 @@ impl Ring {
             reachability: None,
             unsettled: None,
             cut_off: None,
-            next_revive: now,
+            next_redial: now,
             health: LocalHealth::new(now),
             next_check: now,
             fast_path: FastPath::new(fastrand::Rng::with_seed(seed), now),
@@ -245,29 +247,29 @@ impl Ring {
     /// Marks all known members as alive in `life`, and rebuilds the graph.
     pub fn assume_all_alive(&mut self, life: Life) {
         self.exit_fast_path();
-        for at in self.members.iter().map(|(at, _)| at).collect::<Vec<u32>>() {
-            self.members.set_life(at, life);
-            self.members.set_liveness(at, Liveness::Alive);
+        for index in self.members.iter().map(|(index, _)| index).collect::<Vec<u32>>() {
+            self.members.set_life(index, life);
+            self.members.set_liveness(index, Liveness::Alive);
         }
         self.settle_view();
     }
 
     /// Feeds one input; outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: MembershipInput, out: &mut Vec<MembershipOutput>) {
-        let is_all = match input {
+        let is_handled = match input {
             MembershipInput::Tick => self.fast_path.tick(now, out),
             MembershipInput::Probe { from, probe } => self.fast_path.on_probe(now, from, probe, out),
             _ => false,
         };
-        if is_all {
+        if is_handled {
             return;
         }
         self.exit_fast_path();
         match input {
             MembershipInput::Discovered(identity) => self.on_discovered(&identity),
             MembershipInput::Connected(identity) => self.on_connected(now, identity, out),
-            MembershipInput::Disconnected { member, reason: parting } => {
-                self.on_disconnected(now, member, parting, out);
+            MembershipInput::Disconnected { member, reason } => {
+                self.on_disconnected(now, member, reason, out);
             }
             MembershipInput::DialFailed(member) => self.on_dial_failed(now, member),
             MembershipInput::Probe { from, probe } => self.on_probe(now, from, probe, out),
@@ -278,16 +280,16 @@ impl Ring {
     }
 
     fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let late = now.since(self.fast_path.last_tick) > self.config.late;
+        let was_stalled = now.since(self.fast_path.last_tick) > self.config.late;
         self.fast_path.last_tick = now;
         self.health.decay(now);
-        if late {
+        if was_stalled {
             self.health.record_slowness(now);
         }
         self.edges.deactivate_idle(now);
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);
         for edge in peers.chain(self.outsiders.values_mut().map(|outsider| &mut outsider.edge)) {
-            if late && edge.probe_state.awaiting.is_some() {
+            if was_stalled && edge.probe_state.awaiting.is_some() {
                 // This process was stalled and may have missed replies, so restart the probe timeout.
                 edge.probe_state.awaiting = Some(now);
             }
@@ -308,11 +310,11 @@ impl Ring {
 
     /// Hands probing over to [`FastPath`].
     fn enter_fast_path(&mut self) {
-        let terms = self.fast_path_params();
-        let peers = self.edges.iter().map(|(at, edge)| (self.members.id(at), edge.probe_state));
+        let params = self.fast_path_params();
+        let peers = self.edges.iter().map(|(index, edge)| (self.members.id(index), edge.probe_state));
         let outsiders = self.outsiders.iter().filter(|(_, outsider)| outsider.edge.connected);
         let outsiders = outsiders.map(|(id, outsider)| (*id, outsider.edge.probe_state));
-        self.fast_path.enter(terms, peers, outsiders);
+        self.fast_path.enter(params, peers, outsiders);
     }
 
     /// Leaves the fast path and copies its probe state back to the edges.
@@ -320,13 +322,13 @@ impl Ring {
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);
         let outsiders = self.outsiders.values_mut().map(|outsider| &mut outsider.edge);
         let edges = peers.chain(outsiders.filter(|edge| edge.connected));
-        for (pulse, edge) in self.fast_path.exit().zip(edges) {
-            edge.probe_state = pulse;
+        for (state, edge) in self.fast_path.exit().zip(edges) {
+            edge.probe_state = state;
         }
     }
 
     fn fast_path_params(&self) -> FastPathParams {
-        let until = self.health.next_change().map_or(self.next_revive, |at| at.min(self.next_revive));
+        let until = self.health.next_change().map_or(self.next_redial, |at| at.min(self.next_redial));
         let (own, view, late) = (self.own.id, self.view_digest(), self.config.late);
         FastPathParams { until, own, view, timing: self.probe_timing(), window: self.window(), late }
     }
@@ -339,7 +341,7 @@ impl Ring {
             || !self.unreachable.is_empty()
             || self.unsettled.is_some()
             || self.cut_off.is_some()
-            || self.accusing.iter().any(|at| self.members.liveness(*at) == Liveness::Alive)
+            || self.accusing.iter().any(|index| self.members.liveness(*index) == Liveness::Alive)
     }
 
     /// Returns `true` if, as long as all peers answer, only probing is needed until dead members are next
@@ -356,7 +358,7 @@ impl Ring {
     /// Returns every known member with its liveness.
     #[must_use]
     pub fn members(&self) -> Vec<(Identity, Liveness)> {
-        let peers = self.members.iter().map(|(at, liveness)| (self.identity(at), liveness));
+        let peers = self.members.iter().map(|(index, liveness)| (self.identity(index), liveness));
         peers.chain(self.outsiders.values().map(|o| (o.identity.clone(), o.liveness))).collect()
     }
 
@@ -366,7 +368,7 @@ impl Ring {
         let peers = self.members.iter().filter(|(_, liveness)| *liveness == Liveness::Alive);
         let outsiders = self.outsiders.values().filter(|outsider| outsider.liveness == Liveness::Alive);
         peers
-            .map(|(at, _)| (self.members.id(at), self.members.life(at).started))
+            .map(|(index, _)| (self.members.id(index), self.members.life(index).started))
             .chain(outsiders.map(|outsider| (outsider.identity.id, 0)))
             .collect()
     }
@@ -390,26 +392,27 @@ impl Ring {
         if let Some(at) = self.fast_path.next_tick(now) {
             return at;
         }
-        let (terms, window) = (self.fast_path_params(), self.window());
+        let (params, window) = (self.fast_path_params(), self.window());
+        // Poll at the highest rate: `next_tick` turns a deadline of `now` into its minimum delay.
         if self.has_pending_timers() {
-            return terms.next_tick(now, std::iter::once(now));
+            return params.next_tick(now, std::iter::once(now));
         }
         let edges = self.edges.iter().map(|(_, edge)| edge);
         let edges = edges.chain(self.outsiders.values().map(|outsider| &outsider.edge));
         let connected = edges.filter(|edge| edge.connected);
-        terms.next_tick(now, connected.map(|edge| edge.next_deadline(now, window)))
+        params.next_tick(now, connected.map(|edge| edge.next_deadline(now, window)))
     }
 
     /// Returns the liveness of a cluster member or outsider, or `None` if it is unknown.
     #[must_use]
     pub fn liveness(&self, member: MemberId) -> Option<Liveness> {
-        let peer = self.members.find(member).map(|at| self.members.liveness(at));
+        let peer = self.members.find(member).map(|index| self.members.liveness(index));
         peer.or_else(|| self.outsiders.get(&member).map(|outsider| outsider.liveness))
     }
 
     /// Returns the identity of a member of our cluster. Only the id is stored, because the role equals ours.
-    fn identity(&self, at: u32) -> Identity {
-        Identity { role: self.own.role.clone(), id: self.members.id(at) }
+    fn identity(&self, index: u32) -> Identity {
+        Identity { role: self.own.role.clone(), id: self.members.id(index) }
     }
 
     fn is_ours(&self, identity: &Identity) -> bool {
@@ -423,13 +426,13 @@ impl Ring {
 
     /// Returns the index of another member. Senders are usually connected, so the few edges are searched
     /// first.
-    fn peer(&self, member: MemberId) -> Option<u32> {
+    fn peer_index(&self, member: MemberId) -> Option<u32> {
         self.edges.find(member).or_else(|| self.members.find(member))
     }
 
     fn edge_mut(&mut self, member: MemberId, now: BootTime) -> Option<&mut Edge> {
-        match self.peer(member) {
-            Some(at) => Some(self.edges.get_mut(at, now)),
+        match self.peer_index(member) {
+            Some(index) => Some(self.edges.get_mut(index, now)),
             None => self.outsiders.get_mut(&member).map(|outsider| &mut outsider.edge),
         }
     }
@@ -446,39 +449,46 @@ impl Ring {
         let shared = self.shared.as_ref().filter(|shared| Arc::ptr_eq(&shared.roster, roster));
         self.graph = match shared {
             Some(shared) => shared.graph(living, rings, mesh_max),
-            None => Arc::new(Graph::over(roster, living, rings, mesh_max)),
+            None => Arc::new(Graph::build(roster, living, rings, mesh_max)),
         };
         self.absent.clear();
         self.reachability = None;
     }
 
     /// Returns `true` if the member is our neighbour in the graph.
-    fn is_neighbour(&self, at: u32) -> bool {
-        self.graph.neighbours(self.me).binary_search(&at).is_ok()
+    fn is_neighbour(&self, index: u32) -> bool {
+        self.graph.neighbours(self.me).binary_search(&index).is_ok()
     }
 
     /// Sets the liveness of a member of our cluster.
-    fn set_liveness(&mut self, now: BootTime, at: u32, liveness: Liveness, out: &mut Vec<MembershipOutput>) {
-        let before = self.members.liveness(at);
+    fn set_liveness(
+        &mut self,
+        now: BootTime,
+        index: u32,
+        liveness: Liveness,
+        out: &mut Vec<MembershipOutput>,
+    ) {
+        let before = self.members.liveness(index);
         if before == liveness {
             return;
         }
-        let (lived, lives) = (counts_as_living(before), counts_as_living(liveness));
-        self.members.set_liveness(at, liveness);
-        if !lives {
-            self.accused.remove(&at);
-            self.unreachable.remove(&at);
+        let (was_living, is_living) = (counts_as_living(before), counts_as_living(liveness));
+        self.members.set_liveness(index, liveness);
+        if !is_living {
+            self.accused.remove(&index);
+            self.unreachable.remove(&index);
         }
-        if !(lived && lives) {
+        // A change between alive and suspect does not affect paths.
+        if !(was_living && is_living) {
             self.reachability = None;
         }
-        out.push(MembershipOutput::Changed { member: self.identity(at), liveness });
-        if lived != lives {
-            self.votes.on_liveness_changed(at, lives);
-            if lives {
-                self.absent.remove(&at);
-            } else if self.graph.contains(at) {
-                self.absent.insert(at);
+        out.push(MembershipOutput::Changed { member: self.identity(index), liveness });
+        if was_living != is_living {
+            self.votes.on_liveness_changed(index, is_living);
+            if is_living {
+                self.absent.remove(&index);
+            } else if self.graph.contains(index) {
+                self.absent.insert(index);
             }
             let first = self.unsettled.map_or(now, |(first, _)| first);
             self.unsettled = Some((first, now));
@@ -487,8 +497,8 @@ impl Ring {
 
     /// Sends a rumor to every connected member of our cluster except `from`.
     fn spread(&self, rumor: &Rumor, from: Option<MemberId>, out: &mut Vec<MembershipOutput>) {
-        for (at, _) in self.edges.iter().filter(|(_, edge)| edge.connected) {
-            let to = self.members.id(at);
+        for (index, _) in self.edges.iter().filter(|(_, edge)| edge.connected) {
+            let to = self.members.id(index);
             if Some(to) != from {
                 out.push(MembershipOutput::SendRumor { to, rumor: rumor.clone() });
             }

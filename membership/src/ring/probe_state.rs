@@ -38,47 +38,51 @@ impl ProbeState {
     }
 
     /// Returns `Some` if a ping is due now; the value is `true` if the peer was recently responsive. One ping
-    /// per period serves both ends: if `ours` is true this end sends it, otherwise it pings only if none
-    /// arrived.
-    pub(super) fn poll_ping(&mut self, now: BootTime, ours: bool, pace: &ProbeTiming) -> Option<bool> {
-        let ahead = if ours && self.awaiting.is_none() { pace.soon } else { Micros(0) };
-        if self.next_ping > now + ahead {
+    /// per period serves both ends: the active end sends it, and the passive end pings only if none arrived.
+    pub(super) fn poll_ping(
+        &mut self,
+        now: BootTime,
+        is_active_end: bool,
+        timing: &ProbeTiming,
+    ) -> Option<bool> {
+        let lookahead = if is_active_end && self.awaiting.is_none() { timing.soon } else { Micros(0) };
+        if self.next_ping > now + lookahead {
             return None;
         }
-        let late = self.last_contact + pace.passive_timeout();
-        if self.awaiting.is_none() && !ours && now < late {
+        let overdue_at = self.last_contact + timing.passive_timeout();
+        if self.awaiting.is_none() && !is_active_end && now < overdue_at {
             // Check again when the peer's ping is overdue.
-            self.next_ping = late;
+            self.next_ping = overdue_at;
             return None;
         }
         self.awaiting.get_or_insert(now);
-        self.next_ping = now + pace.retry;
-        Some(now.since(self.last_contact) <= Micros(pace.period.0 + pace.window.0))
+        self.next_ping = now + timing.retry;
+        Some(now.since(self.last_contact) <= Micros(timing.period.0 + timing.window.0))
     }
 
     /// Records a sign of life and schedules the next ping.
     pub(super) fn record_contact(
         &mut self,
         now: BootTime,
-        ours: bool,
-        pace: &ProbeTiming,
+        is_active_end: bool,
+        timing: &ProbeTiming,
         rng: &mut fastrand::Rng,
     ) {
-        let answered = self.awaiting.take().is_some();
+        let was_awaiting = self.awaiting.take().is_some();
         self.last_contact = now;
-        if !ours {
-            self.next_ping = now + pace.passive_timeout();
-        } else if answered || self.next_ping <= now + pace.soon {
+        if !is_active_end {
+            self.next_ping = now + timing.passive_timeout();
+        } else if was_awaiting || self.next_ping <= now + timing.soon {
             // Add jitter, or connections opened together would be probed in step forever. The range extends
             // beyond one period to make up for pings that are sent early.
-            self.next_ping = now + Micros(rng.u64(pace.period.0 * 22 / 25..=pace.period.0 * 27 / 25));
+            self.next_ping = now + Micros(rng.u64(timing.period.0 * 22 / 25..=timing.period.0 * 27 / 25));
         }
     }
 
     /// Returns the next time at which this connection needs attention if nothing arrives. `silent_after` is
     /// the probe timeout.
     pub(super) fn next_deadline(&self, now: BootTime, silent_after: Micros) -> BootTime {
-        let silent = self.awaiting.map(|since| since + silent_after).filter(|from| *from > now);
-        silent.map_or(self.next_ping, |from| from.min(self.next_ping))
+        let timeout_at = self.awaiting.map(|since| since + silent_after).filter(|from| *from > now);
+        timeout_at.map_or(self.next_ping, |from| from.min(self.next_ping))
     }
 }

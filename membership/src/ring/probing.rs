@@ -26,24 +26,24 @@ impl Ring {
 
     /// Sends the pings that are due.
     pub(super) fn probe(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let (own, pace, view) = (self.own.id, self.probe_timing(), self.view_digest());
+        let (own, timing, view) = (self.own.id, self.probe_timing(), self.view_digest());
         let mut sequence = self.fast_path.sequence;
         // Looking up an id is likely a cache miss, so do it only for edges that may be due.
         let mut ping_if_due = |id: &dyn Fn() -> MemberId, edge: &mut Edge| {
-            if !edge.connected || edge.probe_state.next_ping > now + pace.soon {
+            if !edge.connected || edge.probe_state.next_ping > now + timing.soon {
                 return;
             }
             let to = id();
-            if let Some(heard_you) = edge.probe_state.poll_ping(now, own < to, &pace) {
+            if let Some(reverse_path_ok) = edge.probe_state.poll_ping(now, own < to, &timing) {
                 sequence = sequence.wrapping_add(1);
                 out.push(MembershipOutput::Send {
                     to,
-                    probe: Probe::Ping { sequence, reverse_path_ok: heard_you, view },
+                    probe: Probe::Ping { sequence, reverse_path_ok, view },
                 });
             }
         };
-        for (at, edge) in self.edges.iter_mut() {
-            ping_if_due(&|| self.members.id(at), edge);
+        for (index, edge) in self.edges.iter_mut() {
+            ping_if_due(&|| self.members.id(index), edge);
         }
         for (member, outsider) in &mut self.outsiders {
             ping_if_due(&|| *member, &mut outsider.edge);
@@ -59,19 +59,20 @@ impl Ring {
         out: &mut Vec<MembershipOutput>,
     ) {
         let view = self.view_digest();
-        let (alive, theirs) = match probe {
-            Probe::Ping { sequence, reverse_path_ok: heard_you, view: theirs } => {
+        let (is_sign_of_life, peer_view) = match probe {
+            Probe::Ping { sequence, reverse_path_ok, view: peer_view } => {
                 out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
                 // A ping from a peer that does not receive from us proves only one direction of the link.
-                (heard_you, theirs)
+                (reverse_path_ok, peer_view)
             }
-            Probe::Pong { view: theirs, .. } => (true, theirs),
+            Probe::Pong { view: peer_view, .. } => (true, peer_view),
             // Echoes measure latency and carry no view digest.
             Probe::Echo { .. } | Probe::Echoed { .. } => return,
         };
         // An outsider's digest covers another cluster, so it is not compared.
-        let differs = theirs != view && !self.outsiders.contains_key(&from);
-        let edge = if alive { self.record_contact(now, from, out) } else { self.edge_mut(from, now) };
+        let differs = peer_view != view && !self.outsiders.contains_key(&from);
+        let edge =
+            if is_sign_of_life { self.record_contact(now, from, out) } else { self.edge_mut(from, now) };
         let Some(edge) = edge else { return };
         if differs {
             edge.differs_since.get_or_insert(now);
@@ -98,15 +99,15 @@ impl Ring {
             self.cut_off = None;
             out.push(MembershipOutput::CutOff(false));
         }
-        let (ours, pace) = (self.own.id < from, self.probe_timing());
+        let (is_active_end, timing) = (self.own.id < from, self.probe_timing());
         // Look up the peer first, because the code below borrows more than the edge.
-        let at = self.peer(from);
-        let edge = match at {
-            Some(at) => self.edges.get_mut(at, now),
+        let index = self.peer_index(from);
+        let edge = match index {
+            Some(index) => self.edges.get_mut(index, now),
             None => &mut self.outsiders.get_mut(&from)?.edge,
         };
         edge.stale_since = None;
-        edge.probe_state.record_contact(now, ours, &pace, &mut self.fast_path.rng);
+        edge.probe_state.record_contact(now, is_active_end, &timing, &mut self.fast_path.rng);
         Some(edge)
     }
 
@@ -118,17 +119,20 @@ impl Ring {
         }
         let window = self.window();
         let all_edges = || {
-            let peers = self.edges.iter().map(|(at, edge)| (Some(at), edge));
+            let peers = self.edges.iter().map(|(index, edge)| (Some(index), edge));
             let outsiders = self.outsiders.values().filter(|outsider| counts_as_living(outsider.liveness));
             let all = peers.chain(outsiders.map(|outsider| (None, &outsider.edge)));
             all.filter(|(_, edge)| edge.connected || edge.probe_state.awaiting.is_some())
         };
-        // Fast path: usually no edge is silent.
+        // Return early in the usual case that no edge is silent.
         if !all_edges().any(|(_, edge)| edge.is_silent(now, window)) {
             return;
         }
         let (mut edges, mut silent) = (0, 0);
-        for (_, edge) in all_edges().filter(|(at, _)| at.is_none_or(|at| self.members.is_living(at))) {
+        // Outsiders have no index, and `all_edges` yields only living ones.
+        for (_, edge) in
+            all_edges().filter(|(index, _)| index.is_none_or(|index| self.members.is_living(index)))
+        {
             edges += 1;
             silent += u32::from(edge.is_silent(now, window));
         }
@@ -146,11 +150,11 @@ impl Ring {
             return;
         }
         let window = self.window();
-        let dead = Micros(window.0 + self.config.grace.0);
+        let dead_after = Micros(window.0 + self.config.grace.0);
         for outsider in self.outsiders.values_mut() {
             let verdict = match outsider.liveness {
                 Liveness::Alive if outsider.edge.is_silent(now, window) => Liveness::Suspect,
-                Liveness::Suspect if outsider.edge.is_silent(now, dead) => Liveness::Dead,
+                Liveness::Suspect if outsider.edge.is_silent(now, dead_after) => Liveness::Dead,
                 _ => continue,
             };
             outsider.liveness = verdict;

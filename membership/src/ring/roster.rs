@@ -20,22 +20,22 @@ impl BitSet {
         Self(vec![0; len.div_ceil(64)])
     }
 
-    pub(super) fn contains(&self, at: usize) -> bool {
-        self.0.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1)
+    pub(super) fn contains(&self, index: usize) -> bool {
+        self.0.get(index / 64).is_some_and(|word| word >> (index % 64) & 1 == 1)
     }
 
-    pub(super) fn set(&mut self, at: usize, held: bool) {
-        if at / 64 >= self.0.len() {
-            self.0.resize(at / 64 + 1, 0);
+    pub(super) fn set(&mut self, index: usize, value: bool) {
+        if index / 64 >= self.0.len() {
+            self.0.resize(index / 64 + 1, 0);
         }
-        let (word, bit) = (&mut self.0[at / 64], 1 << (at % 64));
-        *word = if held { *word | bit } else { *word & !bit };
+        let (word, bit) = (&mut self.0[index / 64], 1 << (index % 64));
+        *word = if value { *word | bit } else { *word & !bit };
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = u32> {
         let words = self.0.iter().zip(0_u32..).filter(|(word, _)| **word != 0);
-        words.flat_map(|(word, at)| {
-            (0..64).filter(move |bit| word >> bit & 1 == 1).map(move |bit| 64 * at + bit)
+        words.flat_map(|(word, word_index)| {
+            (0..64).filter(move |bit| word >> bit & 1 == 1).map(move |bit| 64 * word_index + bit)
         })
     }
 }
@@ -46,14 +46,14 @@ pub(super) struct Roster {
     ids: Vec<MemberId>,
     /// Open-addressing hash table with linear probing. A slot holds a member index plus one, or 0 if free. At
     /// least half of the slots are free.
-    index: Vec<u32>,
+    slots: Vec<u32>,
 }
 
 impl Roster {
     /// Assigns indices in the order given.
     pub(super) fn new(ids: Vec<MemberId>) -> Self {
-        let mut roster = Self { ids, index: Vec::new() };
-        roster.build_index();
+        let mut roster = Self { ids, slots: Vec::new() };
+        roster.rebuild_slots();
         roster
     }
 
@@ -61,61 +61,61 @@ impl Roster {
         self.ids.len()
     }
 
-    pub(super) fn id(&self, at: u32) -> MemberId {
-        self.ids[at as usize]
+    pub(super) fn id(&self, index: u32) -> MemberId {
+        self.ids[index as usize]
     }
 
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
-        let mut place = self.home_slot(id);
+        let mut slot = self.first_slot(id);
         loop {
-            let at = self.index[place].checked_sub(1)?;
-            if self.id(at) == id {
-                return Some(at);
+            let index = self.slots[slot].checked_sub(1)?;
+            if self.id(index) == id {
+                return Some(index);
             }
-            place = (place + 1) & (self.index.len() - 1);
+            slot = (slot + 1) & (self.slots.len() - 1);
         }
     }
 
     pub(super) fn add(&mut self, id: MemberId) -> u32 {
         self.ids.push(id);
-        let at = self.last();
-        if 2 * self.ids.len() > self.index.len() {
-            self.build_index();
+        let index = self.last();
+        if 2 * self.ids.len() > self.slots.len() {
+            self.rebuild_slots();
         } else {
-            self.index_member(at);
+            self.insert_slot(index);
         }
-        at
+        index
     }
 
     /// Reassigns an index to another member.
-    pub(super) fn replace(&mut self, at: u32, id: MemberId) {
-        self.ids[at as usize] = id;
-        self.build_index();
+    pub(super) fn replace(&mut self, index: u32, id: MemberId) {
+        self.ids[index as usize] = id;
+        self.rebuild_slots();
     }
 
     fn last(&self) -> u32 {
         u32::try_from(self.ids.len() - 1).unwrap_or(u32::MAX)
     }
 
-    fn home_slot(&self, id: MemberId) -> usize {
+    fn first_slot(&self, id: MemberId) -> usize {
         let [high, low] = halves(id);
         #[allow(clippy::cast_possible_truncation)]
         let hash = mix(high ^ mix(low)) as usize;
-        hash & (self.index.len() - 1)
+        hash & (self.slots.len() - 1)
     }
 
-    fn index_member(&mut self, at: u32) {
-        let mut place = self.home_slot(self.id(at));
-        while self.index[place] != 0 {
-            place = (place + 1) & (self.index.len() - 1);
+    fn insert_slot(&mut self, index: u32) {
+        let mut slot = self.first_slot(self.id(index));
+        while self.slots[slot] != 0 {
+            slot = (slot + 1) & (self.slots.len() - 1);
         }
-        self.index[place] = at + 1;
+        self.slots[slot] = index + 1;
     }
 
-    fn build_index(&mut self) {
-        self.index = vec![0; (4 * self.ids.len()).next_power_of_two().max(16)];
-        for at in 0..=self.last() {
-            self.index_member(at);
+    fn rebuild_slots(&mut self) {
+        self.slots = vec![0; (4 * self.ids.len()).next_power_of_two().max(16)];
+        for index in 0..=self.last() {
+            self.insert_slot(index);
         }
     }
 }
@@ -139,10 +139,10 @@ impl SharedTopology {
     /// Returns the graph over `living`, building it if it is not cached.
     pub(super) fn graph(&self, living: &BitSet, rings: u64, mesh_max: usize) -> Arc<Graph> {
         let mut graphs = self.graphs.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(graph) = graphs.iter().find(|graph| graph.is_over(living, rings, mesh_max)) {
+        if let Some(graph) = graphs.iter().find(|graph| graph.is_built_from(living, rings, mesh_max)) {
             return Arc::clone(graph);
         }
-        let graph = Arc::new(Graph::over(&self.roster, living, rings, mesh_max));
+        let graph = Arc::new(Graph::build(&self.roster, living, rings, mesh_max));
         graphs.truncate(GRAPHS_MAX - 1);
         graphs.push_front(Arc::clone(&graph));
         graph

@@ -22,9 +22,9 @@ const WITHDRAW_AFTER: Micros = Micros::from_millis(150);
 /// A member that has refuted a suspicion gets twice the suspicion timeout for this long.
 const REFUTED_FOR: Micros = Micros::from_secs(60);
 /// An observer whose vote was refuted does not vote on that member for this long. Doubles each time, up to
-/// `AGAIN_MAX`.
-const AGAIN_AFTER: Micros = Micros::from_secs(10);
-const AGAIN_MAX: Micros = Micros::from_secs(300);
+/// `VOTE_BACKOFF_MAX`.
+const VOTE_BACKOFF: Micros = Micros::from_secs(10);
+const VOTE_BACKOFF_MAX: Micros = Micros::from_secs(300);
 /// All edges are probed at once if there are this many suspects, or `SILENT_ALARM` of our own edges are
 /// silent.
 const SUSPECTS_ALARM: usize = 3;
@@ -32,7 +32,7 @@ const SILENT_ALARM: usize = 2;
 /// A partition with fewer members than this (or than a tenth of the cluster) searches for peers for
 /// `SMALL_PART_DELAY` before it declares unreachable members dead.
 const PART_MIN: usize = 3;
-const PART_SHARE: usize = 10;
+const PART_DIVISOR: usize = 10;
 const SMALL_PART_DELAY: Micros = Micros::from_secs(1);
 
 impl Ring {
@@ -48,8 +48,8 @@ impl Ring {
             silent = self.update_own_votes(now, window, out);
         }
         // Dead members count until the view has settled without them, because failures are often correlated.
-        let condemned = self.votes.dead_targets().iter().filter(|_| self.unsettled.is_some());
-        let targets = condemned.chain(self.votes.living_targets());
+        let dead_targets = self.votes.dead_targets().iter().filter(|_| self.unsettled.is_some());
+        let targets = dead_targets.chain(self.votes.living_targets());
         // Counting beyond the threshold is unnecessary.
         let suspects = targets.filter(|target| self.has_active_votes(**target)).take(SUSPECTS_ALARM).count();
         if suspects >= SUSPECTS_ALARM || silent >= SILENT_ALARM {
@@ -59,49 +59,51 @@ impl Ring {
 
     /// Casts and withdraws our own votes. Returns the number of silent neighbours.
     fn update_own_votes(&mut self, now: BootTime, window: Micros, out: &mut Vec<MembershipOutput>) -> usize {
-        let (me, own) = (self.me, self.own.id);
-        let mut wrong = false;
-        let mut rumors = Vec::new();
+        let (me, own_id) = (self.me, self.own.id);
+        let mut had_false_alarm = false;
+        let mut changed_votes = Vec::new();
         let mut silent = 0;
         let concerned: BTreeSet<u32> =
             self.graph.neighbours(me).iter().chain(&self.accusing).copied().collect();
-        for at in concerned {
-            let edge = self.edges.get(at);
-            let heard = edge.is_none_or(|edge| edge.probe_state.awaiting.is_none());
-            let is_silent = self.is_neighbour(at) && edge.is_some_and(|edge| edge.is_silent(now, window));
+        for index in concerned {
+            let edge = self.edges.get(index);
+            let has_answered = edge.is_none_or(|edge| edge.probe_state.awaiting.is_none());
+            let is_silent = self.is_neighbour(index) && edge.is_some_and(|edge| edge.is_silent(now, window));
             silent += usize::from(is_silent);
-            let (lives, life) = (self.members.is_living(at), self.members.life(at));
-            let vote = self.own_votes.get(&at).copied().unwrap_or_default();
-            if is_silent && lives && !vote.active && vote.next <= now {
-                self.own_votes.insert(at, OwnVote { active: true, withdraw: None, ..vote });
-                self.accusing.insert(at);
-                rumors.push((at, life, true));
-            } else if vote.active && heard {
-                let due = vote.withdraw.unwrap_or(now + WITHDRAW_AFTER);
+            let (is_living, life) = (self.members.is_living(index), self.members.life(index));
+            let vote = self.own_votes.get(&index).copied().unwrap_or_default();
+            // Three cases: cast a vote; withdraw it `WITHDRAW_AFTER` after the member answers; or cancel that
+            // withdrawal, because a reply is outstanding again.
+            if is_silent && is_living && !vote.active && vote.not_before <= now {
+                self.own_votes.insert(index, OwnVote { active: true, withdraw_at: None, ..vote });
+                self.accusing.insert(index);
+                changed_votes.push((index, life, true));
+            } else if vote.active && has_answered {
+                let due = vote.withdraw_at.unwrap_or(now + WITHDRAW_AFTER);
                 if due <= now {
-                    self.own_votes.insert(at, OwnVote { active: false, withdraw: None, ..vote });
-                    self.accusing.remove(&at);
-                    self.edges.get_mut(at, now).record_false_alarm(now);
-                    wrong = true;
-                    rumors.push((at, life, false));
+                    self.own_votes.insert(index, OwnVote { active: false, withdraw_at: None, ..vote });
+                    self.accusing.remove(&index);
+                    self.edges.get_mut(index, now).record_false_alarm(now);
+                    had_false_alarm = true;
+                    changed_votes.push((index, life, false));
                 } else {
-                    self.own_votes.insert(at, OwnVote { withdraw: Some(due), ..vote });
+                    self.own_votes.insert(index, OwnVote { withdraw_at: Some(due), ..vote });
                 }
-            } else if vote.withdraw.is_some() {
-                self.own_votes.insert(at, OwnVote { withdraw: None, ..vote });
+            } else if vote.withdraw_at.is_some() {
+                self.own_votes.insert(index, OwnVote { withdraw_at: None, ..vote });
             }
         }
-        if wrong {
+        if had_false_alarm {
             self.health.record_slowness(now);
         }
-        for (at, life, stands) in rumors {
-            let vote = self.own_votes.entry(at).or_default();
+        for (index, life, active) in changed_votes {
+            let vote = self.own_votes.entry(index).or_default();
             vote.number += 1;
             let number = vote.number;
-            self.put_vote(at, Vote { observer: me, life, active: stands, number, since: now });
-            let target = self.members.id(at);
-            self.spread(&Rumor::Vote { observer: own, target, life, active: stands, number }, None, out);
-            self.update_suspicion(now, at, out);
+            self.put_vote(index, Vote { observer: me, life, active, number, since: now });
+            let target = self.members.id(index);
+            self.spread(&Rumor::Vote { observer: own_id, target, life, active, number }, None, out);
+            self.update_suspicion(now, index, out);
         }
         silent
     }
@@ -116,9 +118,9 @@ impl Ring {
             return;
         }
         self.next_check = now + self.window();
-        let fresh = self.config.retry;
+        let recent = self.config.retry;
         for (_, edge) in
-            self.edges.iter_mut().filter(|(_, edge)| now.since(edge.probe_state.last_contact) > fresh)
+            self.edges.iter_mut().filter(|(_, edge)| now.since(edge.probe_state.last_contact) > recent)
         {
             edge.probe_now(now);
         }
@@ -128,8 +130,9 @@ impl Ring {
     fn active_votes(&self, target: u32) -> impl Iterator<Item = &Vote> {
         let life = self.members.life(target);
         self.votes.against(target).iter().filter(move |vote| {
-            let lives = || vote.observer == self.me || self.members.liveness(vote.observer) != Liveness::Dead;
-            vote.active && vote.life == life && lives()
+            let observer_counts =
+                || vote.observer == self.me || self.members.liveness(vote.observer) != Liveness::Dead;
+            vote.active && vote.life == life && observer_counts()
         })
     }
 
@@ -157,22 +160,23 @@ impl Ring {
         out: &mut Vec<MembershipOutput>,
     ) -> bool {
         if target == self.own.id {
-            let of_this_life = active && life == self.life;
-            if of_this_life {
+            let must_refute = active && life == self.life;
+            if must_refute {
                 self.health.record_slowness(now);
                 self.refute(out);
             }
-            return of_this_life;
+            return must_refute;
         }
         let Some(observer) = self.members.find(observer) else { return false };
         let Some(target) = self.members.find(target) else { return false };
         let votes = self.votes.against(target);
-        let known = votes.binary_search_by_key(&observer, |vote| vote.observer).ok().map(|at| votes[at]);
-        if known.is_some_and(|vote| (vote.life, vote.number) >= (life, number)) {
+        let previous =
+            votes.binary_search_by_key(&observer, |vote| vote.observer).ok().map(|position| votes[position]);
+        if previous.is_some_and(|vote| (vote.life, vote.number) >= (life, number)) {
             return false;
         }
         // If the vote was already active, its suspicion timer keeps running.
-        let since = known.filter(|vote| vote.active && vote.life == life).map_or(now, |vote| vote.since);
+        let since = previous.filter(|vote| vote.active && vote.life == life).map_or(now, |vote| vote.since);
         self.put_vote(target, Vote { observer, life, active, number, since });
         if active && life == self.members.life(target) && self.edges.is_connected(target) {
             // Probe the target at once to confirm the suspicion independently.
@@ -194,43 +198,49 @@ impl Ring {
     pub(super) fn mark_alive(
         &mut self,
         now: BootTime,
-        at: u32,
+        index: u32,
         life: Life,
         out: &mut Vec<MembershipOutput>,
     ) -> bool {
-        let before = self.members.life(at);
+        let before = self.members.life(index);
         if life <= before {
             return false;
         }
-        self.members.set_life(at, life);
-        self.accused.remove(&at);
-        self.unreachable.remove(&at);
-        let accusing = self.accusing.remove(&at);
+        self.members.set_life(index, life);
+        self.accused.remove(&index);
+        self.unreachable.remove(&index);
+        let was_accusing = self.accusing.remove(&index);
+        // A restart clears the member's record; a refutation within the same life adds to it.
         if life.started > before.started {
-            self.refuted.remove(&at);
-            if let Some(vote) = self.own_votes.get_mut(&at) {
+            self.refuted.remove(&index);
+            if let Some(vote) = self.own_votes.get_mut(&index) {
                 *vote = OwnVote { number: vote.number, ..OwnVote::default() };
             }
         } else {
-            self.refuted.insert(at, now);
-            if let Some(vote) = self.own_votes.get_mut(&at).filter(|_| accusing) {
+            self.refuted.insert(index, now);
+            if let Some(vote) = self.own_votes.get_mut(&index).filter(|_| was_accusing) {
                 // The member is alive, so our link to it is at fault: back off further votes.
-                let pause = Micros((vote.pause.0 * 2).clamp(AGAIN_AFTER.0, AGAIN_MAX.0));
-                *vote =
-                    OwnVote { active: false, number: vote.number, next: now + pause, pause, withdraw: None };
-                self.edges.get_mut(at, now).record_false_alarm(now);
+                let back_off = Micros((vote.back_off.0 * 2).clamp(VOTE_BACKOFF.0, VOTE_BACKOFF_MAX.0));
+                *vote = OwnVote {
+                    active: false,
+                    number: vote.number,
+                    not_before: now + back_off,
+                    back_off,
+                    withdraw_at: None,
+                };
+                self.edges.get_mut(index, now).record_false_alarm(now);
                 self.health.record_slowness(now);
             }
         }
-        if self.edges.get(at).is_some_and(|edge| !edge.connected) {
-            let edge = self.edges.get_mut(at, now);
+        if self.edges.get(index).is_some_and(|edge| !edge.connected) {
+            let edge = self.edges.get_mut(index, now);
             // The probe timeout restarts with the next dial.
             edge.probe_state.awaiting = None;
             edge.next_dial = now;
         }
-        self.votes.clear(at);
+        self.votes.clear(index);
         self.reachability = None;
-        self.set_liveness(now, at, Liveness::Alive, out);
+        self.set_liveness(now, index, Liveness::Alive, out);
         true
     }
 
@@ -243,17 +253,20 @@ impl Ring {
     /// graph.
     pub(super) fn declare_deaths(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let mut dead = self.voted_dead(now);
-        let patience = Micros(2 * self.config.grace.0);
-        dead.extend(self.accused.iter().filter_map(|(at, since)| {
-            let heard =
-                self.edges.get(*at).is_some_and(|edge| edge.connected && edge.probe_state.awaiting.is_none());
-            (now.since(*since) >= patience && !heard).then_some(*at)
+        let accusation_timeout = Micros(2 * self.config.grace.0);
+        // A member that still answers our own probes is not declared dead on another member's report.
+        dead.extend(self.accused.iter().filter_map(|(index, since)| {
+            let answers_probes = self
+                .edges
+                .get(*index)
+                .is_some_and(|edge| edge.connected && edge.probe_state.awaiting.is_none());
+            (now.since(*since) >= accusation_timeout && !answers_probes).then_some(*index)
         }));
-        for at in dead {
-            self.set_liveness(now, at, Liveness::Dead, out);
+        for index in dead {
+            self.set_liveness(now, index, Liveness::Dead, out);
         }
-        for at in self.unreachable_past_timeout(now) {
-            self.set_liveness(now, at, Liveness::Dead, out);
+        for index in self.unreachable_past_timeout(now) {
+            self.set_liveness(now, index, Liveness::Dead, out);
         }
         let targets = self.votes.living_targets().union(self.members.suspects());
         for target in targets.copied().collect::<Vec<u32>>() {
@@ -270,14 +283,18 @@ impl Ring {
     fn voted_dead(&self, now: BootTime) -> BTreeSet<u32> {
         let is_dead = |target: &u32| {
             let votes = self.active_votes(*target).count();
-            let Some(first) = self.active_votes(*target).map(|vote| vote.since).min() else { return false };
-            let doubted = self.refuted.get(target).is_some_and(|at| now.since(*at) < REFUTED_FOR);
-            let grace = if doubted { Micros(2 * self.config.grace.0) } else { self.suspicion_timeout() };
-            if now.since(first) < grace {
+            let Some(first_vote_at) = self.active_votes(*target).map(|vote| vote.since).min() else {
+                return false;
+            };
+            let refuted_recently = self.refuted.get(target).is_some_and(|at| now.since(*at) < REFUTED_FOR);
+            let grace =
+                if refuted_recently { Micros(2 * self.config.grace.0) } else { self.suspicion_timeout() };
+            if now.since(first_vote_at) < grace {
                 return false;
             }
             let observers =
                 self.graph.neighbours(*target).iter().filter(|at| self.members.is_living(**at)).count();
+            // A majority and at least two votes, unless the member has only one observer or none.
             votes >= (observers * VOTES_PERCENT).div_ceil(100).max(2).min(observers.max(1))
         };
         self.members.suspects().iter().copied().filter(is_dead).collect()
@@ -298,15 +315,16 @@ impl Ring {
                 targets().flat_map(|target| self.active_votes(*target).map(|vote| (vote.observer, *target)));
             self.graph.reachability(self.me, &self.absent, broken)
         });
-        let small = reach.reached < PART_MIN.max(self.members.living_count() / PART_SHARE);
-        let patience = Micros(self.suspicion_timeout().0 + if small { SMALL_PART_DELAY.0 } else { 0 });
+        let is_small_partition = reach.reached < PART_MIN.max(self.members.living_count() / PART_DIVISOR);
+        let timeout =
+            Micros(self.suspicion_timeout().0 + if is_small_partition { SMALL_PART_DELAY.0 } else { 0 });
         // A member that is not in the graph yet is judged once it is.
-        self.unreachable.retain(|at, _| reach.unreached.binary_search(at).is_ok());
+        self.unreachable.retain(|index, _| reach.unreached.binary_search(index).is_ok());
         let mut dead = Vec::new();
-        for at in &reach.unreached {
-            let since = *self.unreachable.entry(*at).or_insert(now);
-            if now.since(since) >= patience {
-                dead.push(*at);
+        for index in &reach.unreached {
+            let since = *self.unreachable.entry(*index).or_insert(now);
+            if now.since(since) >= timeout {
+                dead.push(*index);
             }
         }
         self.reachability = Some(reach);

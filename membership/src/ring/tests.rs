@@ -28,20 +28,20 @@ fn ring_of(others: &[u128]) -> Ring {
     ring.health.decay(ms(10_000));
     for other in others {
         feed(&mut ring, 0, MembershipInput::Connected(member(*other)));
-        alive(&mut ring, 0, *other, life(1, 0));
+        announce_life(&mut ring, 0, *other, life(1, 0));
     }
     ring
 }
 
-fn feed(ring: &mut Ring, at: u64, input: MembershipInput) -> Vec<MembershipOutput> {
+fn feed(ring: &mut Ring, millis: u64, input: MembershipInput) -> Vec<MembershipOutput> {
     let mut out = Vec::new();
-    ring.handle(ms(at), input, &mut out);
+    ring.handle(ms(millis), input, &mut out);
     out
 }
 
-fn alive(ring: &mut Ring, at: u64, other: u128, life: Life) -> Vec<MembershipOutput> {
+fn announce_life(ring: &mut Ring, millis: u64, other: u128, life: Life) -> Vec<MembershipOutput> {
     let rumor = Rumor::Alive { member: member(other), life };
-    feed(ring, at, MembershipInput::Rumor { from: MemberId(other), rumor })
+    feed(ring, millis, MembershipInput::Rumor { from: MemberId(other), rumor })
 }
 
 /// Ticks every 50 ms; those in `answering` answer every ping.
@@ -76,7 +76,7 @@ fn vote(observer: u128, target: u128, life: Life, number: u64) -> Rumor {
 }
 
 #[test]
-fn membership_takes_two_votes_for_a_death_and_one_where_there_are_only_two_members() {
+fn membership_death_takes_two_votes_except_in_a_pair() {
     let mut ring = ring_of(&[2, 3, 4]);
     let out = run(&mut ring, 0, 6_000, &[2, 3]);
     assert_eq!(changes(&out), [(4, Liveness::Suspect)], "one vote of three observers");
@@ -86,13 +86,14 @@ fn membership_takes_two_votes_for_a_death_and_one_where_there_are_only_two_membe
     assert_eq!(changes(&out), [(4, Liveness::Dead)]);
 
     let mut pair = ring_of(&[2]);
+    // With the hub answering, this member does not consider itself cut off.
     feed(&mut pair, 0, MembershipInput::Connected(hub()));
     let out = run(&mut pair, 0, 6_000, &[99]);
     assert_eq!(changes(&out), [(2, Liveness::Suspect), (2, Liveness::Dead)]);
 }
 
 #[test]
-fn membership_believes_one_that_contradicts_and_accuses_it_again_only_later() {
+fn membership_accepts_a_refutation_and_backs_off() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 3_000, &[2, 3]);
     let rumor = Rumor::Alive { member: member(4), life: life(1, 1) };
@@ -105,23 +106,23 @@ fn membership_believes_one_that_contradicts_and_accuses_it_again_only_later() {
 }
 
 #[test]
-fn membership_accused_of_its_own_death_contradicts_with_a_later_life() {
+fn membership_refutes_a_vote_against_itself() {
     let mut ring = ring_of(&[2, 3]);
     let rumor = vote(2, 1, life(1, 0), 1);
     let out = feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor: rumor.clone() });
-    let told = |out: &[MembershipOutput]| {
+    let has_refutation = |out: &[MembershipOutput]| {
         out.iter().any(|o| {
             matches!(o, MembershipOutput::SendRumor { rumor: Rumor::Alive { member: m, life: l }, .. }
                 if *m == member(1) && *l == life(1, 1))
         })
     };
-    assert!(told(&out), "{out:?}");
+    assert!(has_refutation(&out), "{out:?}");
     let out = feed(&mut ring, 200, MembershipInput::Rumor { from: MemberId(3), rumor });
     assert!(out.is_empty(), "that was about an earlier life: {out:?}");
 }
 
 #[test]
-fn membership_that_was_wrong_about_an_edge_waits_longer_before_it_says_so_again() {
+fn membership_false_alarms_lengthen_the_probe_timeout() {
     let mut ring = ring_of(&[2, 3, 4]);
     let (mut at, mut waits) = (0, vec![]);
     for _ in 0..4 {
@@ -145,16 +146,16 @@ fn membership_that_was_wrong_about_an_edge_waits_longer_before_it_says_so_again(
 }
 
 #[test]
-fn membership_views_that_stay_different_are_exchanged_more_and_more_seldom() {
+fn membership_list_exchanges_back_off_while_views_differ() {
     let mut ring = ring_of(&[2]);
     let mut exchanged = vec![];
     for at in (0..30_000).step_by(50) {
         let probe = Probe::Pong { sequence: 0, view: 77 };
         feed(&mut ring, at, MembershipInput::Probe { from: MemberId(2), probe });
         let out = feed(&mut ring, at, MembershipInput::Tick);
-        let lists =
+        let is_list =
             |o: &MembershipOutput| matches!(o, MembershipOutput::SendRumor { rumor: Rumor::Living(_), .. });
-        if out.iter().any(lists) {
+        if out.iter().any(is_list) {
             exchanged.push(at);
         }
     }
@@ -162,21 +163,21 @@ fn membership_views_that_stay_different_are_exchanged_more_and_more_seldom() {
 }
 
 #[test]
-fn membership_whose_clock_went_back_goes_on_from_its_later_life() {
+fn membership_resumes_from_its_later_life_after_a_clock_reset() {
     let mut ring = ring_of(&[2]);
     let rumor = Rumor::Alive { member: member(1), life: life(9, 3) };
     feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor });
     assert_eq!(ring.life, life(9, 4));
-    let out = alive(&mut ring, 200, 2, life(0, 5));
-    let told_back = MembershipOutput::SendRumor {
+    let out = announce_life(&mut ring, 200, 2, life(0, 5));
+    let correction = MembershipOutput::SendRumor {
         to: MemberId(2),
         rumor: Rumor::Alive { member: member(2), life: life(1, 0) },
     };
-    assert!(out.contains(&told_back), "{out:?}");
+    assert!(out.contains(&correction), "{out:?}");
 }
 
 #[test]
-fn membership_holds_the_silence_of_an_earlier_life_against_no_later_one() {
+fn membership_stale_connection_does_not_count_against_a_restarted_peer() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 2_000, &[2, 3, 4]);
     let mut out = run(&mut ring, 2_000, 4_000, &[2, 3]);
@@ -191,91 +192,91 @@ fn membership_holds_the_silence_of_an_earlier_life_against_no_later_one() {
     let out = run(&mut ring, 6_050, 6_350, &[2, 3]);
     assert!(changes(&out).is_empty(), "{:?}", changes(&out));
     assert_eq!(out.iter().filter(|o| **o == MembershipOutput::CloseStale(MemberId(4))).count(), 1, "{out:?}");
-    let parting = DisconnectReason::Unneeded;
-    let out = feed(&mut ring, 6_350, MembershipInput::Disconnected { member: MemberId(4), reason: parting });
+    let reason = DisconnectReason::Unneeded;
+    let out = feed(&mut ring, 6_350, MembershipInput::Disconnected { member: MemberId(4), reason });
     assert!(changes(&out).is_empty());
     let out = feed(&mut ring, 6_400, MembershipInput::Tick);
     assert!(out.contains(&MembershipOutput::Dial(member(4))), "{out:?}");
     feed(&mut ring, 6_450, MembershipInput::Connected(member(4)));
-    alive(&mut ring, 6_450, 4, life(2, 0));
+    announce_life(&mut ring, 6_450, 4, life(2, 0));
     // Another member falsely reports a restart, but the peer answers.
     let rumor = Rumor::Alive { member: member(4), life: life(3, 0) };
     let mut out = feed(&mut ring, 7_000, MembershipInput::Rumor { from: MemberId(2), rumor });
     out.extend(run(&mut ring, 7_050, 9_000, &[2, 3, 4]));
     // Now the peer itself announces a restart.
-    out.extend(alive(&mut ring, 9_000, 4, life(4, 0)));
+    out.extend(announce_life(&mut ring, 9_000, 4, life(4, 0)));
     out.extend(run(&mut ring, 9_050, 12_000, &[2, 3]));
     assert!(!out.iter().any(|o| matches!(o, MembershipOutput::CloseStale(_))), "{out:?}");
 }
 
 #[test]
-fn membership_looks_at_edges_made_at_one_time_one_after_the_other() {
+fn membership_staggers_the_first_pings() {
     let mut ring = ring_of(&[2, 3, 4, 5, 6, 7, 8, 9]);
-    let mut first = BTreeMap::new();
+    let mut first_pings = BTreeMap::new();
     for at in (0..1_100).step_by(50) {
         for output in run(&mut ring, at, at + 50, &[2, 3, 4, 5, 6, 7, 8, 9]) {
             if let MembershipOutput::Send { to, probe: Probe::Ping { .. } } = output {
-                first.entry(to.0).or_insert(at);
+                first_pings.entry(to.0).or_insert(at);
             }
         }
     }
-    assert_eq!(first.len(), 8, "{first:?}");
-    let times: BTreeSet<u64> = first.values().copied().collect();
+    assert_eq!(first_pings.len(), 8, "{first_pings:?}");
+    let times: BTreeSet<u64> = first_pings.values().copied().collect();
     let (earliest, latest) = (times.first().unwrap(), times.last().unwrap());
-    assert!(times.len() >= 4 && latest - earliest >= 500, "{first:?}");
+    assert!(times.len() >= 4 && latest - earliest >= 500, "{first_pings:?}");
 }
 
-/// Returns the time in ms from the votes of all observers of `target` until this member declares it dead. If
-/// `strained`, this member is overloaded.
-fn millis_until_dead(strained: bool, others: &[u128], target: u128) -> u64 {
+/// Returns the time in ms from the votes of all observers of `target` until this member declares it dead.
+/// `is_overloaded` applies to this member.
+fn millis_until_dead(is_overloaded: bool, others: &[u128], target: u128) -> u64 {
     let mut ring = ring_of(others);
     ring.settle_view();
     let answering: Vec<u128> = others.iter().copied().filter(|other| *other != target).collect();
-    let at = 8_000;
-    if strained {
+    let voted_at = 8_000;
+    if is_overloaded {
         // Several ticks in a row are late.
-        for late in (1_000..=at).step_by(700) {
+        for late in (1_000..=voted_at).step_by(700) {
             feed(&mut ring, late, MembershipInput::Tick);
         }
     } else {
-        run(&mut ring, 0, at, others);
+        run(&mut ring, 0, voted_at, others);
     }
     let observed = ring.members.find(MemberId(target)).unwrap();
     for observer in ring.graph.neighbours(observed).iter().map(|at| ring.members.id(*at)).collect::<Vec<_>>()
     {
         if observer != MemberId(1) {
             let rumor = vote(observer.0, target, life(1, 0), 1);
-            feed(&mut ring, at, MembershipInput::Rumor { from: observer, rumor });
+            feed(&mut ring, voted_at, MembershipInput::Rumor { from: observer, rumor });
         }
     }
-    let mut dead = (at..at + 6_000).step_by(50).filter(|from| {
+    let mut dead = (voted_at..voted_at + 6_000).step_by(50).filter(|from| {
         changes(&run(&mut ring, *from, from + 50, &answering)).contains(&(target, Liveness::Dead))
     });
-    dead.next().unwrap() - at
+    dead.next().unwrap() - voted_at
 }
 
 #[test]
-fn membership_that_is_held_up_itself_gives_twice_the_time_to_contradict() {
+fn membership_doubles_the_suspicion_timeout_when_overloaded() {
     let many: Vec<u128> = (2..=40).collect();
     let ring = {
         let mut ring = ring_of(&many);
         ring.settle_view();
         ring
     };
-    let stranger = many
+    let non_neighbour = many
         .iter()
         .copied()
         .find(|id| !ring.is_neighbour(ring.members.find(MemberId(*id)).unwrap()))
         .unwrap();
-    for (others, target) in [(&[2, 3, 4][..], 4), (&many, stranger)] {
-        let (calm, strained) =
+    for (others, target) in [(&[2, 3, 4][..], 4), (&many, non_neighbour)] {
+        let (healthy, overloaded) =
             (millis_until_dead(false, others, target), millis_until_dead(true, others, target));
-        assert!(strained >= calm + 1_000, "of {}: {calm} ms and {strained} ms", others.len());
+        assert!(overloaded >= healthy + 1_000, "of {}: {healthy} ms and {overloaded} ms", others.len());
     }
 }
 
 #[test]
-fn membership_that_has_met_a_few_and_then_learns_of_most_observes_whom_it_should_at_once() {
+fn membership_rebuilds_an_outgrown_graph_at_once() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 100, &[2, 3, 4]);
     let all: Vec<(Identity, Life)> = (2..=50).map(|id| (member(id), life(1, 0))).collect();
@@ -285,28 +286,28 @@ fn membership_that_has_met_a_few_and_then_learns_of_most_observes_whom_it_should
 }
 
 #[test]
-fn membership_follows_a_view_that_never_rests() {
+fn membership_rebuilds_its_graph_under_constant_churn() {
     let mut ring = ring_of(&(2..=20).collect::<Vec<_>>());
     run(&mut ring, 0, 4_000, &(2..=20).collect::<Vec<_>>());
-    let mut followed = None;
+    let mut rebuilt_at = None;
     for (id, at) in (21..).zip((4_000..20_000).step_by(2_000)) {
         let rumor = Rumor::Alive { member: member(id), life: life(1, 0) };
         feed(&mut ring, at, MembershipInput::Rumor { from: MemberId(2), rumor });
         run(&mut ring, at, at + 2_000, &(2..=20).collect::<Vec<_>>());
-        if followed.is_none() && ring.members.find(MemberId(21)).is_some_and(|at| ring.graph.contains(at)) {
-            followed = Some(at);
+        if rebuilt_at.is_none() && ring.members.find(MemberId(21)).is_some_and(|at| ring.graph.contains(at)) {
+            rebuilt_at = Some(at);
         }
     }
-    assert!(followed.is_some_and(|at| at <= 4_000 + 9_000), "{followed:?}");
+    assert!(rebuilt_at.is_some_and(|at| at <= 4_000 + 9_000), "{rebuilt_at:?}");
 }
 
 #[test]
-fn membership_that_hears_nobody_blames_itself_and_looks_for_others() {
+fn membership_without_any_reply_is_cut_off_and_redials() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 1_000, &[2, 3, 4]);
     for other in 2..=4 {
-        let parting = DisconnectReason::Lost;
-        feed(&mut ring, 1_000, MembershipInput::Disconnected { member: MemberId(other), reason: parting });
+        let reason = DisconnectReason::Lost;
+        feed(&mut ring, 1_000, MembershipInput::Disconnected { member: MemberId(other), reason });
     }
     let out = run(&mut ring, 1_000, 5_000, &[]);
     assert!(ring.is_cut_off());
@@ -317,7 +318,7 @@ fn membership_that_hears_nobody_blames_itself_and_looks_for_others() {
 }
 
 #[test]
-fn membership_that_was_held_up_gives_everybody_their_window_anew() {
+fn membership_restarts_probe_timeouts_after_a_stall() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 2_000, &[2, 3, 4]);
     // Pings are outstanding, and the process stalls for 30 s.
@@ -328,21 +329,21 @@ fn membership_that_was_held_up_gives_everybody_their_window_anew() {
 }
 
 #[test]
-fn membership_of_one_that_said_good_bye_is_left_not_dead_and_everybody_is_told() {
+fn membership_spreads_a_graceful_departure_as_left() {
     let mut ring = ring_of(&[2, 3]);
     let bye = MembershipInput::Disconnected { member: MemberId(2), reason: DisconnectReason::Left };
     let mut out = feed(&mut ring, 0, bye);
-    let told = MembershipOutput::SendRumor {
+    let rumor = MembershipOutput::SendRumor {
         to: MemberId(3),
         rumor: Rumor::Left { member: MemberId(2), life: life(1, 0) },
     };
-    assert!(out.contains(&told));
+    assert!(out.contains(&rumor));
     out.extend(run(&mut ring, 0, 6_000, &[3]));
     assert_eq!(changes(&out), [(2, Liveness::Left)]);
 }
 
 #[test]
-fn membership_ping_of_one_that_does_not_hear_us_is_no_sign_of_life() {
+fn membership_one_way_ping_is_no_sign_of_life() {
     let mut ring = ring_of(&[2, 3]);
     let mut all = Vec::new();
     for at in (0..4_000).step_by(100) {
@@ -354,7 +355,7 @@ fn membership_ping_of_one_that_does_not_hear_us_is_no_sign_of_life() {
 }
 
 #[test]
-fn membership_rumors_of_strangers_and_old_votes_are_not_passed_on() {
+fn membership_does_not_forward_old_votes_or_rumors_from_strangers() {
     let mut ring = ring_of(&[2, 3, 4]);
     let rumor = vote(2, 4, life(1, 0), 5);
     let from = MemberId(2);
@@ -369,7 +370,7 @@ fn membership_rumors_of_strangers_and_old_votes_are_not_passed_on() {
 }
 
 #[test]
-fn membership_forgets_whom_it_is_told_to() {
+fn membership_forgets_a_member_on_request() {
     let mut ring = ring_of(&[2, 3]);
     feed(&mut ring, 100, MembershipInput::Forget(MemberId(2)));
     assert_eq!(ring.liveness(MemberId(2)), None);
@@ -383,26 +384,27 @@ fn run_random(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOut
     let mut all = Vec::new();
     for _ in 0..3_000 {
         at += rng.u64(1..60);
-        let (from, about) = (rng.u128(2..=members), rng.u128(1..=members));
+        let (from, subject) = (rng.u128(2..=members), rng.u128(1..=members));
         let life = life(rng.u64(1..3), rng.u32(0..3));
         let input = match rng.u8(0..16) {
             0 => MembershipInput::Connected(member(from)),
             1 => {
-                let parting = [DisconnectReason::Lost, DisconnectReason::Unneeded, DisconnectReason::Left]
+                let reason = [DisconnectReason::Lost, DisconnectReason::Unneeded, DisconnectReason::Left]
                     [rng.usize(..3)];
-                MembershipInput::Disconnected { member: MemberId(from), reason: parting }
+                MembershipInput::Disconnected { member: MemberId(from), reason }
             }
             2 => MembershipInput::DialFailed(MemberId(from)),
-            3 => {
-                MembershipInput::Rumor { from: MemberId(from), rumor: vote(from, about, life, rng.u64(1..9)) }
-            }
+            3 => MembershipInput::Rumor {
+                from: MemberId(from),
+                rumor: vote(from, subject, life, rng.u64(1..9)),
+            },
             4 => MembershipInput::Rumor {
                 from: MemberId(from),
-                rumor: Rumor::Alive { member: member(about), life },
+                rumor: Rumor::Alive { member: member(subject), life },
             },
             5 => MembershipInput::Rumor {
                 from: MemberId(from),
-                rumor: Rumor::Accused { member: MemberId(about), life },
+                rumor: Rumor::Accused { member: MemberId(subject), life },
             },
             6 => {
                 let list = (1..=members).map(|id| (member(id), life)).collect();
@@ -420,14 +422,15 @@ fn run_random(mut ring: Ring, seed: u64, members: u128) -> Vec<Vec<MembershipOut
 }
 
 #[test]
-fn membership_that_shares_does_the_same_as_one_that_does_not() {
+fn membership_shared_topology_does_not_change_behaviour() {
     for (seed, members) in [(1, 5), (2, 30), (3, 60)] {
         let mut alone = Ring::new(RingConfig::lan(), member(1), 1, seed, ms(0));
         for id in 2..=members {
             feed(&mut alone, 0, MembershipInput::Discovered(member(id)));
         }
         let shared = Arc::new(SharedTopology::new((1..=members).map(MemberId)));
-        let sharing = || Ring::sharing(RingConfig::lan(), member(1), 1, seed, ms(0), &shared).unwrap();
+        let sharing =
+            || Ring::with_shared_topology(RingConfig::lan(), member(1), 1, seed, ms(0), &shared).unwrap();
         let expected = run_random(alone, seed, members);
         assert!(expected.iter().flatten().any(|o| matches!(o, MembershipOutput::Changed { .. })));
         assert_eq!(run_random(sharing(), seed, members), expected);
@@ -437,17 +440,17 @@ fn membership_that_shares_does_the_same_as_one_that_does_not() {
 }
 
 #[test]
-fn membership_tells_of_more_members_than_a_list_holds_in_several() {
+fn membership_splits_long_member_lists() {
     let count = LIST_MAX as u128 + 10;
     let shared = Arc::new(SharedTopology::new((1..=count).map(MemberId)));
-    let mut teller = Ring::sharing(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
-    teller.assume_all_alive(life(1, 0));
-    let mut learner = ring_of(&[]);
-    feed(&mut teller, 0, MembershipInput::Connected(member(count)));
-    feed(&mut learner, 0, MembershipInput::Connected(member(2)));
+    let mut sender = Ring::with_shared_topology(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
+    sender.assume_all_alive(life(1, 0));
+    let mut receiver = ring_of(&[]);
+    feed(&mut sender, 0, MembershipInput::Connected(member(count)));
+    feed(&mut receiver, 0, MembershipInput::Connected(member(2)));
     // The peer restarts, so it is sent the full lists.
     let rumor = Rumor::Alive { member: member(count), life: life(2, 0) };
-    let out = feed(&mut teller, 0, MembershipInput::Rumor { from: MemberId(count), rumor });
+    let out = feed(&mut sender, 0, MembershipInput::Rumor { from: MemberId(count), rumor });
     let mut lists = Vec::new();
     for output in out {
         if let MembershipOutput::SendRumor { to, rumor } = output
@@ -458,25 +461,25 @@ fn membership_tells_of_more_members_than_a_list_holds_in_several() {
                 Rumor::Dead(list) => assert!(list.is_empty()),
                 other => panic!("{other:?}"),
             }
-            feed(&mut learner, 0, MembershipInput::Rumor { from: MemberId(2), rumor });
+            feed(&mut receiver, 0, MembershipInput::Rumor { from: MemberId(2), rumor });
         }
     }
     assert_eq!(lists, [LIST_MAX, 10]);
-    assert_eq!(learner.counts(), (LIST_MAX + 9, 0, 0), "all but itself");
+    assert_eq!(receiver.counts(), (LIST_MAX + 9, 0, 0), "all but itself");
 }
 
 #[test]
-fn membership_at_rest_keeps_and_looks_at_the_edges_of_its_neighbours_only() {
+fn membership_keeps_only_neighbour_edges_active_when_idle() {
     let shared = Arc::new(SharedTopology::new((1..=2_000).map(MemberId)));
-    let mut ring = Ring::sharing(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
+    let mut ring = Ring::with_shared_topology(RingConfig::lan(), member(1), 1, 7, ms(0), &shared).unwrap();
     ring.assume_all_alive(life(1, 0));
     let neighbours: Vec<u128> =
-        ring.graph.neighbours(ring.me).iter().map(|at| ring.members.id(*at).0).collect();
+        ring.graph.neighbours(ring.me).iter().map(|index| ring.members.id(*index).0).collect();
     // A connection to every member is opened and closed.
     for id in 2..=2_000 {
         feed(&mut ring, 0, MembershipInput::Connected(member(id)));
-        let parting = DisconnectReason::Unneeded;
-        feed(&mut ring, 0, MembershipInput::Disconnected { member: MemberId(id), reason: parting });
+        let reason = DisconnectReason::Unneeded;
+        feed(&mut ring, 0, MembershipInput::Disconnected { member: MemberId(id), reason });
     }
     for id in &neighbours {
         feed(&mut ring, 10, MembershipInput::Connected(member(*id)));
@@ -487,19 +490,21 @@ fn membership_at_rest_keeps_and_looks_at_the_edges_of_its_neighbours_only() {
 
 /// Returns a random input, if any, for one 50 ms step in a mostly idle cluster.
 fn random_input(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<MembershipInput> {
-    let (from, about) = (MemberId(rng.u128(2..=others)), MemberId(rng.u128(2..=others)));
-    let known = |id| ring.members.find(id).map(|at| ring.members.life(at)).unwrap_or_default();
+    let (from, subject) = (MemberId(rng.u128(2..=others)), MemberId(rng.u128(2..=others)));
+    let life_of = |id| ring.members.find(id).map(|index| ring.members.life(index)).unwrap_or_default();
     Some(match rng.u32(..6_000) {
         0 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Lost },
         1 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Unneeded },
         2 => MembershipInput::Disconnected { member: from, reason: DisconnectReason::Left },
-        3..6 => MembershipInput::Rumor { from, rumor: vote(from.0, about.0, known(about), 1_000) },
+        3..6 => MembershipInput::Rumor { from, rumor: vote(from.0, subject.0, life_of(subject), 1_000) },
         6..12 => {
-            let Life { started, refutations } = known(about);
+            let Life { started, refutations } = life_of(subject);
             let later = life(started, refutations + 1);
-            MembershipInput::Rumor { from, rumor: Rumor::Alive { member: member(about.0), life: later } }
+            MembershipInput::Rumor { from, rumor: Rumor::Alive { member: member(subject.0), life: later } }
         }
-        12 => MembershipInput::Rumor { from, rumor: Rumor::Accused { member: about, life: known(about) } },
+        12 => {
+            MembershipInput::Rumor { from, rumor: Rumor::Accused { member: subject, life: life_of(subject) } }
+        }
         13 => MembershipInput::Discovered(member(rng.u128(others..others + 3))),
         14 => MembershipInput::Connected(hub()),
         15 => MembershipInput::Disconnected { member: MemberId(99), reason: DisconnectReason::Lost },
@@ -510,12 +515,12 @@ fn random_input(rng: &mut fastrand::Rng, ring: &Ring, others: u128) -> Option<Me
 }
 
 #[test]
-fn membership_that_is_calm_does_the_same_as_one_that_looks_at_everything() {
-    let (mut calm, mut ticks) = (0, 0);
+fn membership_fast_path_matches_the_full_path() {
+    let (mut fast_ticks, mut ticks) = (0, 0);
     for (seed, others) in (0..40).zip([3, 9, 40].into_iter().cycle()) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut ring = ring_of(&(2..=others).collect::<Vec<_>>());
-        let mut thorough = ring.clone();
+        let mut full_path = ring.clone();
         let mut inputs = Vec::new();
         for at in (0..120_000).step_by(50) {
             inputs.push(MembershipInput::Tick);
@@ -523,11 +528,11 @@ fn membership_that_is_calm_does_the_same_as_one_that_looks_at_everything() {
             for input in std::mem::take(&mut inputs) {
                 if input == MembershipInput::Tick {
                     ticks += 1;
-                    calm += u32::from(ring.clone().fast_path.tick(ms(at), &mut Vec::new()));
+                    fast_ticks += u32::from(ring.clone().fast_path.tick(ms(at), &mut Vec::new()));
                 }
-                thorough.exit_fast_path();
+                full_path.exit_fast_path();
                 let out = feed(&mut ring, at, input.clone());
-                assert_eq!(feed(&mut thorough, at, input), out, "seed {seed}, {at} ms");
+                assert_eq!(feed(&mut full_path, at, input), out, "seed {seed}, {at} ms");
                 for output in out {
                     match output {
                         MembershipOutput::Send { to, probe: Probe::Ping { sequence, .. } }
@@ -548,11 +553,12 @@ fn membership_that_is_calm_does_the_same_as_one_that_looks_at_everything() {
             }
         }
     }
-    assert!((ticks / 4..ticks * 9 / 10).contains(&calm), "{calm} of {ticks}");
+    // Both paths must have run often, or the comparison proves nothing.
+    assert!((ticks / 4..ticks * 9 / 10).contains(&fast_ticks), "{fast_ticks} of {ticks}");
 }
 
 #[test]
-fn membership_at_rest_wakes_up_less_often_than_it_speaks() {
+fn membership_sends_several_pings_per_wake_up_when_idle() {
     let others: Vec<u128> = (2..=9).collect();
     let mut ring = ring_of(&others);
     run(&mut ring, 0, 10_000, &others);
@@ -576,11 +582,11 @@ fn membership_at_rest_wakes_up_less_often_than_it_speaks() {
 }
 
 #[test]
-fn membership_that_hears_a_vote_asks_its_target_at_once() {
+fn membership_probes_the_target_of_a_received_vote_at_once() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 3_000, &[2, 3, 4]);
     let rumor = vote(2, 4, life(1, 0), 1);
     let out = feed(&mut ring, 3_010, MembershipInput::Rumor { from: MemberId(2), rumor });
-    let asks = |o: &MembershipOutput| matches!(o, MembershipOutput::Send { to: MemberId(4), .. });
-    assert!(out.iter().any(asks), "{out:?}");
+    let probes_target = |o: &MembershipOutput| matches!(o, MembershipOutput::Send { to: MemberId(4), .. });
+    assert!(out.iter().any(probes_target), "{out:?}");
 }

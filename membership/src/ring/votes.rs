@@ -45,17 +45,17 @@ impl Votes {
         &self.dead_targets
     }
 
-    /// Replaces the observer's previous vote. `life` is the target's current life; `lives` is true if it is
-    /// alive or suspect.
-    pub(super) fn put(&mut self, target: u32, vote: Vote, life: Life, lives: bool) {
+    /// Replaces the observer's previous vote. `life` is the target's current life; `is_living` is true if it
+    /// is alive or suspect.
+    pub(super) fn put(&mut self, target: u32, vote: Vote, life: Life, is_living: bool) {
         let votes = self.by_target.entry(target).or_default();
         match votes.binary_search_by_key(&vote.observer, |vote| vote.observer) {
-            Ok(at) => votes[at] = vote,
-            Err(at) => votes.insert(at, vote),
+            Ok(position) => votes[position] = vote,
+            Err(position) => votes.insert(position, vote),
         }
-        let stands = votes.iter().any(|vote| vote.active && vote.life == life);
-        let set = if lives { &mut self.living_targets } else { &mut self.dead_targets };
-        if stands {
+        let has_active_vote = votes.iter().any(|vote| vote.active && vote.life == life);
+        let set = if is_living { &mut self.living_targets } else { &mut self.dead_targets };
+        if has_active_vote {
             set.insert(target);
         } else {
             set.remove(&target);
@@ -70,8 +70,8 @@ impl Votes {
     }
 
     /// Moves a target between the two sets after its liveness has changed.
-    pub(super) fn on_liveness_changed(&mut self, target: u32, lives: bool) {
-        let (from, to) = if lives {
+    pub(super) fn on_liveness_changed(&mut self, target: u32, is_living: bool) {
+        let (from, to) = if is_living {
             (&mut self.dead_targets, &mut self.living_targets)
         } else {
             (&mut self.living_targets, &mut self.dead_targets)

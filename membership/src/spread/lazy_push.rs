@@ -1,4 +1,5 @@
-//! Lazy push of other members' fact maps over one connection.
+//! Lazy push of other members' fact maps over one connection. A *map* holds all facts of one member, its
+//! *owner*.
 //!
 //! In a large cluster, each member would receive each change over every one of its connections. So only the
 //! version of a map is announced on all connections. The map itself is requested from one peer that offered
@@ -12,10 +13,10 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Time that a peer gets to deliver a requested map before another peer is asked.
-const DELIVERS_WITHIN: Micros = Micros::from_millis(400);
+const DELIVERY_TIMEOUT: Micros = Micros::from_millis(400);
 /// Time before a peer that failed to deliver is asked again, so that other peers with the same map get their
 /// turn.
-const AGAIN_AFTER: Micros = Micros::from_secs(2);
+const SAME_PEER_RETRY: Micros = Micros::from_secs(2);
 /// Maximum number of requests for one offer. The offer is repeated at the next change and on the next
 /// connection.
 const TRIES_MAX: u32 = 4;
@@ -23,16 +24,16 @@ const TRIES_MAX: u32 = 4;
 /// A map version that the peer has offered and this member lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct PendingOffer {
-    mark: MapVersion,
+    version: MapVersion,
     tries: u32,
-    next: BootTime,
+    next_request: BootTime,
 }
 
 /// The lazy-push state of one connection.
 #[derive(Debug, Default)]
 pub struct LazyPush {
     /// The version of each map that the peer has or was offered; `None` until the peer has sent its versions.
-    peer_marks: Option<BTreeMap<MemberId, MapVersion>>,
+    peer_versions: Option<BTreeMap<MemberId, MapVersion>>,
     /// Maps that the peer has requested and that have not been sent yet.
     wanted: BTreeSet<MemberId>,
     offered: BTreeMap<MemberId, PendingOffer>,
@@ -40,16 +41,16 @@ pub struct LazyPush {
 
 impl LazyPush {
     /// Returns the peer's version of each map; `None` until the peer has sent its versions.
-    pub fn peer_marks(&self) -> Option<&BTreeMap<MemberId, MapVersion>> {
-        self.peer_marks.as_ref()
+    pub fn peer_versions(&self) -> Option<&BTreeMap<MemberId, MapVersion>> {
+        self.peer_versions.as_ref()
     }
 
     /// Records that the peer has these versions.
-    pub fn record_peer_marks(&mut self, marks: impl IntoIterator<Item = (MemberId, MapVersion)>) {
-        let known = self.peer_marks.get_or_insert_default();
-        for (owner, mark) in marks {
+    pub fn record_peer_versions(&mut self, versions: impl IntoIterator<Item = (MemberId, MapVersion)>) {
+        let known = self.peer_versions.get_or_insert_default();
+        for (owner, version) in versions {
             if known.len() < LIST_MAX || known.contains_key(&owner) {
-                known.insert(owner, mark);
+                known.insert(owner, version);
             }
         }
     }
@@ -58,22 +59,26 @@ impl LazyPush {
     pub fn on_offer(
         &mut self,
         now: BootTime,
-        marks: Vec<(MemberId, MapVersion)>,
+        versions: Vec<(MemberId, MapVersion)>,
         lacks: impl Fn(MemberId, MapVersion) -> bool,
     ) {
-        for (owner, mark) in &marks {
-            if lacks(*owner, *mark) && (self.offered.len() < LIST_MAX || self.offered.contains_key(owner)) {
-                let offered = PendingOffer { mark: *mark, tries: 0, next: now };
-                self.offered.entry(*owner).and_modify(|known| known.mark = *mark).or_insert(offered);
+        for (owner, version) in &versions {
+            if lacks(*owner, *version) && (self.offered.len() < LIST_MAX || self.offered.contains_key(owner))
+            {
+                let offered = PendingOffer { version: *version, tries: 0, next_request: now };
+                self.offered
+                    .entry(*owner)
+                    .and_modify(|pending| pending.version = *version)
+                    .or_insert(offered);
             }
         }
-        self.record_peer_marks(marks);
+        self.record_peer_versions(versions);
     }
 
     /// Handles the peer's request for these maps, each from the given version on.
-    pub fn on_request(&mut self, marks: Vec<(MemberId, MapVersion)>) {
-        self.wanted.extend(marks.iter().map(|(owner, _)| *owner));
-        self.record_peer_marks(marks);
+    pub fn on_request(&mut self, versions: Vec<(MemberId, MapVersion)>) {
+        self.wanted.extend(versions.iter().map(|(owner, _)| *owner));
+        self.record_peer_versions(versions);
     }
 
     /// Takes the set of maps that the peer has requested.
@@ -82,7 +87,7 @@ impl LazyPush {
     }
 
     /// Appends to `due` the offered maps that may be requested now; the caller reports its requests with
-    /// [`Self::asked`]. `lacks` returns `true` if an offered version is still needed.
+    /// [`Self::record_requests`]. `lacks` returns `true` if an offered version is still needed.
     pub fn due(
         &mut self,
         now: BootTime,
@@ -90,12 +95,12 @@ impl LazyPush {
         due: &mut Vec<MemberId>,
     ) {
         self.offered.retain(|owner, offered| {
-            if !lacks(*owner, offered.mark) || offered.tries >= TRIES_MAX {
+            if !lacks(*owner, offered.version) || offered.tries >= TRIES_MAX {
                 return false;
             }
-            if offered.next <= now {
+            if offered.next_request <= now {
                 due.push(*owner);
-                offered.next = now + DELIVERS_WITHIN;
+                offered.next_request = now + DELIVERY_TIMEOUT;
             }
             true
         });
@@ -114,8 +119,8 @@ impl LazyPush {
     }
 
     /// Returns the next time at which [`Self::due`] yields a map.
-    pub fn next_ask(&self) -> Option<BootTime> {
-        self.offered.values().map(|offered| offered.next).min()
+    pub fn next_request_at(&self) -> Option<BootTime> {
+        self.offered.values().map(|offered| offered.next_request).min()
     }
 }
 
@@ -128,14 +133,14 @@ pub struct MapRequests {
 impl MapRequests {
     /// Returns `true` if `peer` may be asked for the map of `owner`, and records the request in that case.
     pub fn try_request(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        if let Some((asked, at)) = self.asked.get(&owner) {
-            let patience = if *asked == peer { AGAIN_AFTER } else { DELIVERS_WITHIN };
-            if now.since(*at) < patience {
+        if let Some((asked_peer, asked_at)) = self.asked.get(&owner) {
+            let wait = if *asked_peer == peer { SAME_PEER_RETRY } else { DELIVERY_TIMEOUT };
+            if now.since(*asked_at) < wait {
                 return false;
             }
         }
         if self.asked.len() >= LIST_MAX {
-            self.asked.retain(|_, (_, at)| now.since(*at) < AGAIN_AFTER);
+            self.asked.retain(|_, (_, asked_at)| now.since(*asked_at) < SAME_PEER_RETRY);
         }
         self.asked.insert(owner, (peer, now));
         true
@@ -161,71 +166,78 @@ mod tests {
         BootTime(millis * 1_000)
     }
 
-    fn asks(
+    /// Requests the due maps that `may_request` allows, and returns their owners.
+    fn request_due(
         lazy_push: &mut LazyPush,
         now: BootTime,
         lacks: impl Fn(MemberId, MapVersion) -> bool,
-        may: impl Fn(MemberId) -> bool,
+        may_request: impl Fn(MemberId) -> bool,
     ) -> Vec<MemberId> {
         let mut due = Vec::new();
         lazy_push.due(now, lacks, &mut due);
-        due.retain(|owner| may(*owner));
+        due.retain(|owner| may_request(*owner));
         lazy_push.record_requests(&due);
         due
     }
 
-    fn mark(version: u64) -> MapVersion {
+    fn map_version(version: u64) -> MapVersion {
         MapVersion { incarnation: 1, version }
     }
 
     #[test]
-    fn map_offered_by_two_is_asked_for_of_one_and_of_the_other_only_if_that_one_does_not_deliver() {
+    fn second_peer_is_asked_only_if_the_first_does_not_deliver() {
         let (mut a, mut b) = (LazyPush::default(), LazyPush::default());
-        let asking = RefCell::new(MapRequests::default());
-        let ask = |passing: &mut LazyPush, now: BootTime, peer| {
-            asks(passing, now, |_, _| true, |owner| asking.borrow_mut().try_request(now, owner, peer))
+        let requests = RefCell::new(MapRequests::default());
+        let ask = |lazy_push: &mut LazyPush, now: BootTime, peer| {
+            request_due(
+                lazy_push,
+                now,
+                |_, _| true,
+                |owner| requests.borrow_mut().try_request(now, owner, peer),
+            )
         };
-        a.on_offer(ms(0), vec![(OWNER, mark(3))], |_, _| true);
-        b.on_offer(ms(10), vec![(OWNER, mark(3))], |_, _| true);
+        a.on_offer(ms(0), vec![(OWNER, map_version(3))], |_, _| true);
+        b.on_offer(ms(10), vec![(OWNER, map_version(3))], |_, _| true);
         assert_eq!(ask(&mut a, ms(10), A), [OWNER]);
         assert_eq!(ask(&mut b, ms(10), B), []);
-        assert_eq!(b.next_ask(), Some(ms(410)));
+        assert_eq!(b.next_request_at(), Some(ms(410)));
         assert_eq!(ask(&mut b, ms(410), B), [OWNER], "the first has had its time");
         assert_eq!(ask(&mut a, ms(420), A), []);
         // The map has arrived.
-        assert_eq!(asks(&mut a, ms(900), |_, _| false, |_| true), []);
-        assert_eq!(a.next_ask(), None);
+        assert_eq!(request_due(&mut a, ms(900), |_, _| false, |_| true), []);
+        assert_eq!(a.next_request_at(), None);
     }
 
     #[test]
-    fn offer_that_is_never_kept_is_given_up() {
-        let mut passing = LazyPush::default();
-        passing.on_offer(ms(0), vec![(OWNER, mark(u64::MAX))], |_, _| true);
-        let asks = (0..100).map(|step| asks(&mut passing, ms(step * 500), |_, _| true, |_| true).len());
-        assert_eq!(asks.sum::<usize>(), TRIES_MAX as usize);
-        assert_eq!(passing.next_ask(), None);
+    fn undelivered_offer_is_given_up() {
+        let mut lazy_push = LazyPush::default();
+        lazy_push.on_offer(ms(0), vec![(OWNER, map_version(u64::MAX))], |_, _| true);
+        let request_counts =
+            (0..100).map(|step| request_due(&mut lazy_push, ms(step * 500), |_, _| true, |_| true).len());
+        assert_eq!(request_counts.sum::<usize>(), TRIES_MAX as usize);
+        assert_eq!(lazy_push.next_request_at(), None);
     }
 
     #[test]
-    fn one_that_offers_and_does_not_deliver_cannot_keep_others_from_being_asked() {
-        let mut asking = MapRequests::default();
-        assert!(asking.try_request(ms(0), OWNER, A));
-        assert!(!asking.try_request(ms(399), OWNER, B));
-        assert!(!asking.try_request(ms(400), OWNER, A), "others first");
-        assert!(asking.try_request(ms(400), OWNER, B));
-        asking.on_delivered(OWNER);
-        assert!(asking.try_request(ms(401), OWNER, A));
+    fn peer_that_never_delivers_does_not_block_other_peers() {
+        let mut requests = MapRequests::default();
+        assert!(requests.try_request(ms(0), OWNER, A));
+        assert!(!requests.try_request(ms(399), OWNER, B));
+        assert!(!requests.try_request(ms(400), OWNER, A), "others first");
+        assert!(requests.try_request(ms(400), OWNER, B));
+        requests.on_delivered(OWNER);
+        assert!(requests.try_request(ms(401), OWNER, A));
     }
 
     #[test]
-    fn asker_is_sent_once_what_it_asked_for_from_where_it_is() {
-        let mut passing = LazyPush::default();
-        assert!(passing.peer_marks().is_none(), "it has not said how far it is");
-        passing.on_offer(ms(0), vec![(OWNER, mark(9))], |_, _| false);
-        passing.on_request(vec![(OWNER, mark(2))]);
-        assert_eq!(passing.peer_marks().unwrap()[&OWNER], mark(2));
-        assert_eq!(passing.take_wanted(), BTreeSet::from([OWNER]));
-        assert!(passing.take_wanted().is_empty());
-        assert_eq!(asks(&mut passing, ms(0), |_, _| true, |_| true), [], "we had it");
+    fn request_is_served_once_from_the_requested_version() {
+        let mut lazy_push = LazyPush::default();
+        assert!(lazy_push.peer_versions().is_none(), "it has not said how far it is");
+        lazy_push.on_offer(ms(0), vec![(OWNER, map_version(9))], |_, _| false);
+        lazy_push.on_request(vec![(OWNER, map_version(2))]);
+        assert_eq!(lazy_push.peer_versions().unwrap()[&OWNER], map_version(2));
+        assert_eq!(lazy_push.take_wanted(), BTreeSet::from([OWNER]));
+        assert!(lazy_push.take_wanted().is_empty());
+        assert_eq!(request_due(&mut lazy_push, ms(0), |_, _| true, |_| true), [], "we had it");
     }
 }

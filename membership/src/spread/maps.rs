@@ -7,11 +7,11 @@ use codeco_protocol::ids::{ClusterName, MemberId};
 
 use crate::{View, Views};
 
-/// Returns `true` if a map at version `known` is older than one at version `have`.
+/// Returns `true` if a map at version `theirs` is older than one at version `ours`.
 #[must_use]
-pub fn is_behind(known: MapVersion, have: MapVersion) -> bool {
-    known.incarnation < have.incarnation
-        || (known.incarnation == have.incarnation && known.version < have.version)
+pub fn is_behind(theirs: MapVersion, ours: MapVersion) -> bool {
+    theirs.incarnation < ours.incarnation
+        || (theirs.incarnation == ours.incarnation && theirs.version < ours.version)
 }
 
 fn of_cluster<'a>(views: &'a Views, cluster: Option<&'a ClusterName>) -> impl Iterator<Item = &'a View> {
@@ -20,12 +20,12 @@ fn of_cluster<'a>(views: &'a Views, cluster: Option<&'a ClusterName>) -> impl It
 
 /// Returns the locally known version of each map of a cluster, including this member's own.
 #[must_use]
-pub fn marks(
+pub fn versions(
     own: (MemberId, MapVersion),
     cluster: Option<&ClusterName>,
     views: &Views,
 ) -> Vec<(MemberId, MapVersion)> {
-    let others = of_cluster(views, cluster).map(|view| (view.identity.id, view.mark()));
+    let others = of_cluster(views, cluster).map(|view| (view.identity.id, view.map_version()));
     std::iter::once(own).chain(others).take(LIST_MAX).collect()
 }
 
@@ -35,70 +35,71 @@ pub fn marks(
 pub struct MapChangeLog {
     last: u64,
     by_number: BTreeMap<u64, (MemberId, MapVersion)>,
-    of: BTreeMap<MemberId, u64>,
+    number_of: BTreeMap<MemberId, u64>,
 }
 
 impl MapChangeLog {
-    /// Records that a member's map has reached `mark`. Returns the sequence number of this change.
-    pub fn record(&mut self, member: MemberId, mark: MapVersion) -> u64 {
+    /// Records that a member's map has reached `version`. Returns the sequence number of this change.
+    pub fn record(&mut self, member: MemberId, version: MapVersion) -> u64 {
         self.last += 1;
-        if let Some(before) = self.of.insert(member, self.last) {
+        if let Some(before) = self.number_of.insert(member, self.last) {
             self.by_number.remove(&before);
         }
-        self.by_number.insert(self.last, (member, mark));
+        self.by_number.insert(self.last, (member, version));
         self.last
     }
 
     /// Forgets a member.
     pub fn forget(&mut self, member: MemberId) {
-        if let Some(number) = self.of.remove(&member) {
+        if let Some(number) = self.number_of.remove(&member) {
             self.by_number.remove(&number);
         }
     }
 
-    /// The number of the last change.
+    /// Returns the number of the last change.
     #[must_use]
     pub fn last(&self) -> u64 {
         self.last
     }
 
-    /// Returns the maps that changed after change `since` and are newer than the peer's versions in `known`.
+    /// Returns the maps that changed after change `since` and are newer than in `peer_versions`.
     #[must_use]
-    pub fn ahead(
+    pub fn newer_than_peer(
         &self,
         since: u64,
         peer: MemberId,
-        known: &BTreeMap<MemberId, MapVersion>,
+        peer_versions: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<(MemberId, MapVersion)> {
-        let lacks = |(owner, have): &(MemberId, MapVersion)| {
-            *owner != peer && is_behind(known.get(owner).copied().unwrap_or_default(), *have)
+        let lacks = |(owner, local): &(MemberId, MapVersion)| {
+            *owner != peer && is_behind(peer_versions.get(owner).copied().unwrap_or_default(), *local)
         };
         let changed = self.by_number.range(since.saturating_add(1)..).map(|(_, changed)| *changed);
         changed.filter(lacks).take(LIST_MAX).collect()
     }
 }
 
-/// Returns one delta for each map in `wants` that is newer than the peer's version in `known`.
+/// Returns one delta for each map in `wants` that is newer than in `peer_versions`.
 #[must_use]
-pub fn lacking(
+pub fn requested_deltas(
     cluster: Option<&ClusterName>,
     views: &Views,
     wants: &BTreeSet<MemberId>,
-    known: &BTreeMap<MemberId, MapVersion>,
+    peer_versions: &BTreeMap<MemberId, MapVersion>,
 ) -> Vec<SealedDelta> {
     let wanted = wants.iter().filter_map(|owner| views.get(*owner));
     let ours = wanted.filter(|view| view.identity.cluster() == cluster);
     ours.filter_map(|view| {
-        let (have, known) = (view.mark(), known.get(&view.identity.id).copied().unwrap_or_default());
-        let from = if known.incarnation == have.incarnation { known.version } else { 0 };
+        let (local, at_peer) =
+            (view.map_version(), peer_versions.get(&view.identity.id).copied().unwrap_or_default());
+        let from = if at_peer.incarnation == local.incarnation { at_peer.version } else { 0 };
         // Facts that their owner sent unsigned are not forwarded.
-        let sealed = is_behind(known, have).then(|| view.sealed(from)).flatten();
+        let sealed = is_behind(at_peer, local).then(|| view.sealed(from)).flatten();
         sealed.filter(|sealed| !sealed.delta.facts.is_empty())
     })
     .collect()
 }
 
-/// Returns `true` if a delta concerns more than its owner.
+/// Returns `true` if a delta may change facts of fleet-wide scope.
 #[must_use]
 pub fn concerns_all(delta: &Delta) -> bool {
     // The first delta of a life replaces all earlier facts.

@@ -33,21 +33,22 @@ impl Pacing {
     }
 
     /// Returns `true` if an urgent change may be sent now, and counts it as sent in that case.
-    pub fn may_hurry(&mut self, now: BootTime, members: usize) -> bool {
+    pub fn try_send_urgent(&mut self, now: BootTime, members: usize) -> bool {
         let before = self.spent_until;
-        let may = self.spend(now, u64::try_from(members).unwrap_or(u64::MAX).max(1), BURST_MAX) == now;
-        if !may {
+        let is_allowed = self.spend(now, u64::try_from(members).unwrap_or(u64::MAX).max(1), BURST_MAX) == now;
+        if !is_allowed {
             self.spent_until = before;
         }
-        may
+        is_allowed
     }
 
+    /// Counts one update. Returns its send time, which is up to `burst - 1` periods ahead of the steady rate.
     fn spend(&mut self, now: BootTime, members: u64, burst: u64) -> BootTime {
         let period = PER_MEMBER.0.saturating_mul(members).min(PERIOD_MAX.0);
-        let ahead = period.saturating_mul(burst - 1);
+        let allowance = period.saturating_mul(burst - 1);
         let start = self.spent_until.max(now);
         self.spent_until = start + Micros(period);
-        BootTime(start.0.saturating_sub(ahead)).max(now)
+        BootTime(start.0.saturating_sub(allowance)).max(now)
     }
 }
 
@@ -62,23 +63,23 @@ mod tests {
     }
 
     #[test]
-    fn few_changes_go_at_once_and_many_are_told_less_often_the_more_members_there_are() {
+    fn changes_beyond_the_burst_are_paced_by_cluster_size() {
         assert_eq!(delays_ms(4, 10), [0, 0, 0, 0, 0, 0, 0, 0, 200, 400]);
         assert_eq!(delays_ms(100, 3), [0, 5_000, 10_000]);
-        assert_eq!(delays_ms(10_000, 3), [0, 10_000, 20_000], "never slower than that");
+        assert_eq!(delays_ms(10_000, 3), [0, 10_000, 20_000], "the interval is capped");
     }
 
     #[test]
-    fn what_somebody_waits_for_goes_at_once_if_it_does_not_come_all_the_time() {
+    fn urgent_changes_go_at_once_up_to_the_burst() {
         let (mut pacing, now) = (Pacing::default(), BootTime(1_000_000));
-        let went: Vec<bool> = (0..10).map(|_| pacing.may_hurry(now, 100)).collect();
-        assert_eq!(went, [true, true, true, true, true, true, true, true, false, false]);
-        assert!(pacing.may_hurry(now + Micros::from_secs(5), 100), "what was refused costs nothing");
-        assert!(!pacing.may_hurry(now + Micros::from_secs(5), 100));
+        let allowed: Vec<bool> = (0..10).map(|_| pacing.try_send_urgent(now, 100)).collect();
+        assert_eq!(allowed, [true, true, true, true, true, true, true, true, false, false]);
+        assert!(pacing.try_send_urgent(now + Micros::from_secs(5), 100), "what was refused costs nothing");
+        assert!(!pacing.try_send_urgent(now + Micros::from_secs(5), 100));
     }
 
     #[test]
-    fn changes_that_come_rarely_are_told_at_once() {
+    fn rare_changes_are_sent_at_once() {
         let mut pacing = Pacing::default();
         for second in 1..100 {
             let now = BootTime(second * 6_000_000);

@@ -28,13 +28,13 @@ const RUMORS_PER_FRAME: usize = 256;
 /// Pause between two deltas, so that many small changes travel as one.
 const COALESCE: Micros = Micros::from_millis(20);
 /// Pause between offers of other members' maps, per known map, so that a large cluster batches more changes.
-/// `PASS_PAUSE_MAX` is the upper bound.
-const PASS_COST: Micros = Micros::from_millis(5);
-const PASS_PAUSE_MAX: Micros = Micros::from_millis(500);
+/// `OFFER_PAUSE_MAX` is the upper bound.
+const OFFER_PAUSE_PER_MAP: Micros = Micros::from_millis(5);
+const OFFER_PAUSE_MAX: Micros = Micros::from_millis(500);
 /// Number of heartbeats between complete lists of address hints.
 const HINTS_EVERY: u32 = 3;
 /// Pause between checks for changed address hints, per hint. `HINTS_PAUSE_MAX` is the upper bound.
-const HINT_COST: Micros = Micros::from_millis(10);
+const PAUSE_PER_HINT: Micros = Micros::from_millis(10);
 const HINTS_PAUSE_MAX: Micros = Micros::from_millis(500);
 
 /// The local member's state, from which a gossip sender builds its messages.
@@ -50,28 +50,30 @@ pub trait GossipSource {
     /// Returns the signed delta of this member's own facts since version `from`; `None` if signing fails.
     fn sealed(&mut self, from: u64) -> Option<SealedDelta>;
     /// Returns the local version of each map of the own cluster, including this member's own.
-    fn marks(&self) -> Vec<(MemberId, MapVersion)>;
+    fn map_versions(&self) -> Vec<(MemberId, MapVersion)>;
     /// Returns the local versions of the maps that have changed since [`Self::cluster_view_changes`] was
     /// `since`, and that are newer than `peer`'s versions in `known`.
-    fn ahead(
+    fn newer_than_peer(
         &self,
         since: u64,
         peer: MemberId,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<(MemberId, MapVersion)>;
     /// Returns one delta for each map in `wants` that is newer than the peer's version in `known`.
-    fn lacking(&self, wants: &BTreeSet<MemberId>, known: &BTreeMap<MemberId, MapVersion>)
-    -> Vec<SealedDelta>;
+    fn requested_deltas(
+        &self,
+        wants: &BTreeSet<MemberId>,
+        known: &BTreeMap<MemberId, MapVersion>,
+    ) -> Vec<SealedDelta>;
     /// Returns the local version of one member's map.
-    fn mark(&self, owner: MemberId) -> Option<MapVersion>;
+    fn map_version(&self, owner: MemberId) -> Option<MapVersion>;
     /// Returns `true` if a peer's version `mark` of a map is newer than the local one.
     fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool;
     /// Returns `true` if `peer` may be asked for a map because no other request for it is pending, and
     /// records the request in that case.
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool;
     /// Returns address hints for `peer`: at least those that may have changed since [`Self::address_changes`]
-    /// was
-    /// `since`.
+    /// was `since`.
     fn hints_for(&self, peer: &Identity, since: u64) -> Vec<Hint>;
 }
 
@@ -103,29 +105,29 @@ pub struct GossipSender {
     same_cluster: bool,
     opened: bool,
     /// Version of the own facts sent to the peer. `own_due` forces a send even without changes;
-    /// `latest_version` is the last flushed version seen, and `own_at` the time to send it.
-    sent: u64,
+    /// `latest_version` is the last flushed version seen, and `send_own_at` the time to send it.
+    sent_version: u64,
     own_due: bool,
     latest_version: u64,
-    own_at: Option<BootTime>,
+    send_own_at: Option<BootTime>,
     lazy_push: LazyPush,
     offer_due: bool,
     next_offer_at: BootTime,
     cluster_view_changes: u64,
     /// The value of `cluster_view_changes` at the last complete offer to the peer.
-    offered_at: u64,
+    offered_at_change: u64,
     hinted: BTreeMap<MemberId, SocketAddr>,
     hints_due: bool,
-    hints_at: BootTime,
+    next_hints_at: BootTime,
     address_changes: u64,
     /// The value of `address_changes` when hints were last checked; 0 to resend all hints.
     hinted_at_change: u64,
-    point: Option<Coordinate>,
+    sent_point: Option<Coordinate>,
     rumors: VecDeque<Rumor>,
-    asks: Vec<(MemberId, MapVersion)>,
-    rumors_at: BootTime,
-    beat: u32,
-    beat_at: BootTime,
+    map_requests: Vec<(MemberId, MapVersion)>,
+    next_rumors_at: BootTime,
+    heartbeats: u32,
+    next_heartbeat_at: BootTime,
 }
 
 impl GossipSender {
@@ -137,27 +139,27 @@ impl GossipSender {
             peer,
             same_cluster,
             opened: false,
-            sent: 0,
+            sent_version: 0,
             // The own facts are sent at the start, and periodically as a heartbeat, even if there are none.
             own_due: true,
             latest_version: 0,
-            own_at: None,
+            send_own_at: None,
             lazy_push: LazyPush::default(),
             offer_due: false,
             next_offer_at: now,
             cluster_view_changes: 0,
-            offered_at: 0,
+            offered_at_change: 0,
             hinted: BTreeMap::new(),
             hints_due: true,
-            hints_at: now,
+            next_hints_at: now,
             address_changes: 0,
             hinted_at_change: 0,
-            point: None,
+            sent_point: None,
             rumors: VecDeque::new(),
-            asks: Vec::new(),
-            rumors_at: now,
-            beat: 0,
-            beat_at: now + HEARTBEAT,
+            map_requests: Vec::new(),
+            next_rumors_at: now,
+            heartbeats: 0,
+            next_heartbeat_at: now + HEARTBEAT,
         }
     }
 
@@ -165,15 +167,17 @@ impl GossipSender {
     pub fn handle(&mut self, now: BootTime, outgoing: Outgoing, source: &impl GossipSource) {
         match outgoing {
             Outgoing::Rumor(rumor) if self.rumors.len() < OUTBOX_MAX => self.rumors.push_back(rumor),
-            Outgoing::Ask(member, mark) if self.asks.len() < OUTBOX_MAX => self.asks.push((member, mark)),
+            Outgoing::Ask(member, version) if self.map_requests.len() < OUTBOX_MAX => {
+                self.map_requests.push((member, version))
+            }
             Outgoing::Rumor(_) | Outgoing::Ask(..) => {}
-            Outgoing::PeerHas(marks) => self.lazy_push.record_peer_marks(marks),
-            Outgoing::PeerAsks(marks) => {
-                self.lazy_push.on_request(marks);
+            Outgoing::PeerHas(versions) => self.lazy_push.record_peer_versions(versions),
+            Outgoing::PeerAsks(versions) => {
+                self.lazy_push.on_request(versions);
                 self.offer_due = true;
             }
-            Outgoing::PeerOffers(marks) => {
-                self.lazy_push.on_offer(now, marks, |owner, mark| source.is_news(owner, mark));
+            Outgoing::PeerOffers(versions) => {
+                self.lazy_push.on_offer(now, versions, |owner, version| source.is_news(owner, version));
                 self.offer_due = true;
             }
         }
@@ -191,34 +195,35 @@ impl GossipSender {
         let mut messages = Vec::new();
         if !std::mem::replace(&mut self.opened, true) && self.same_cluster {
             // No maps are forwarded until the peer has sent its own versions.
-            messages.push(GossipMessage::Offer(source.marks()));
+            messages.push(GossipMessage::Offer(source.map_versions()));
         }
-        if now >= self.beat_at {
-            self.beat = self.beat.wrapping_add(1);
+        if now >= self.next_heartbeat_at {
+            self.heartbeats = self.heartbeats.wrapping_add(1);
             // Observed addresses change without a new version from their owners, so check the hints too.
             (self.own_due, self.hints_due) = (true, true);
-            if self.beat.is_multiple_of(HINTS_EVERY) {
+            if self.heartbeats.is_multiple_of(HINTS_EVERY) {
                 self.hinted.clear();
                 self.hinted_at_change = 0;
             }
-            self.beat_at = now + HEARTBEAT;
+            self.next_heartbeat_at = now + HEARTBEAT;
         }
         self.push_own_facts(now, source, &mut messages)?;
         self.push_forwarded_maps(now, source, &mut messages);
         self.push_hints(now, source, &mut messages);
         let point = source.point();
-        if point.is_some() && point != self.point {
-            self.point = point;
+        if point.is_some() && point != self.sent_point {
+            self.sent_point = point;
             messages.extend(point.map(GossipMessage::Point));
         }
-        if !(self.rumors.is_empty() && self.asks.is_empty()) && now >= self.rumors_at {
-            self.rumors_at = now + RUMORS_PAUSE;
-            let first = self.rumors.len().min(RUMORS_PER_FRAME);
-            if first > 0 {
-                messages.push(GossipMessage::Rumors(self.rumors.drain(..first).collect()));
+        if !(self.rumors.is_empty() && self.map_requests.is_empty()) && now >= self.next_rumors_at {
+            self.next_rumors_at = now + RUMORS_PAUSE;
+            let count = self.rumors.len().min(RUMORS_PER_FRAME);
+            if count > 0 {
+                messages.push(GossipMessage::Rumors(self.rumors.drain(..count).collect()));
             }
-            if !self.asks.is_empty() {
-                messages.push(GossipMessage::Have(std::mem::take(&mut self.asks)));
+            if !self.map_requests.is_empty() {
+                // `Have` is a request: it names the local versions from which the peer is to send.
+                messages.push(GossipMessage::Have(std::mem::take(&mut self.map_requests)));
             }
         }
         Ok(messages)
@@ -227,21 +232,21 @@ impl GossipSender {
     /// Returns the time at which [`Self::poll_messages`] is next due, unless an input arrives earlier.
     #[must_use]
     pub fn next_deadline(&self) -> BootTime {
-        let waits = !(self.rumors.is_empty() && self.asks.is_empty());
+        let has_queued = !(self.rumors.is_empty() && self.map_requests.is_empty());
         let times = [
-            self.own_at,
+            self.send_own_at,
             self.offer_due.then_some(self.next_offer_at),
-            self.hints_due.then_some(self.hints_at),
-            waits.then_some(self.rumors_at),
-            self.lazy_push.next_ask(),
+            self.hints_due.then_some(self.next_hints_at),
+            has_queued.then_some(self.next_rumors_at),
+            self.lazy_push.next_request_at(),
         ];
-        times.into_iter().flatten().fold(self.beat_at, BootTime::min)
+        times.into_iter().flatten().fold(self.next_heartbeat_at, BootTime::min)
     }
 
     /// Returns `true` if a change of [`GossipSource::cluster_view_changes`] must wake this sender now.
     #[must_use]
     pub fn wakes_on_view_change(&self) -> bool {
-        self.same_cluster && self.lazy_push.peer_marks().is_some() && !self.offer_due
+        self.same_cluster && self.lazy_push.peer_versions().is_some() && !self.offer_due
     }
 
     fn push_own_facts(
@@ -253,18 +258,19 @@ impl GossipSender {
         let target = source.flushed_version();
         if target != self.latest_version {
             self.latest_version = target;
-            self.own_at = self.own_at.or(Some(now + COALESCE));
+            self.send_own_at = self.send_own_at.or(Some(now + COALESCE));
         }
-        if !self.own_due && self.own_at.is_none_or(|at| at > now) {
+        if !self.own_due && self.send_own_at.is_none_or(|at| at > now) {
             return Ok(());
         }
-        self.own_at = None;
-        while self.own_due || self.sent < target {
-            let sealed = source.sealed(self.sent).ok_or(Unsigned)?;
-            self.sent = sealed.delta.to;
+        self.send_own_at = None;
+        // A delta has a size limit, so reaching `target` may take several.
+        while self.own_due || self.sent_version < target {
+            let sealed = source.sealed(self.sent_version).ok_or(Unsigned)?;
+            self.sent_version = sealed.delta.to;
             messages.push(GossipMessage::Sealed(sealed));
             self.own_due = false;
-            self.beat_at = now + HEARTBEAT;
+            self.next_heartbeat_at = now + HEARTBEAT;
         }
         Ok(())
     }
@@ -281,59 +287,66 @@ impl GossipSender {
         // Deliver requested maps first: once a version is offered, the peer is assumed to have it.
         self.deliver(source, messages);
         let peer = self.peer.id;
-        let mut news = Vec::new();
+        let mut due = Vec::new();
         {
-            let lacks = |owner: MemberId, mark: MapVersion| owner != peer && source.is_news(owner, mark);
+            let lacks =
+                |owner: MemberId, version: MapVersion| owner != peer && source.is_news(owner, version);
             // `may_ask` is checked below, because it borrows the source mutably while `lacks` reads it.
-            self.lazy_push.due(now, lacks, &mut news);
+            self.lazy_push.due(now, lacks, &mut due);
         }
-        let asks: Vec<MemberId> =
-            news.into_iter().filter(|owner| source.may_ask(now, *owner, peer)).collect();
-        self.lazy_push.record_requests(&asks);
-        if !asks.is_empty() {
-            let marks = asks.into_iter().map(|owner| (owner, source.mark(owner).unwrap_or_default()));
-            messages.push(GossipMessage::Have(marks.collect()));
+        let requests: Vec<MemberId> =
+            due.into_iter().filter(|owner| source.may_ask(now, *owner, peer)).collect();
+        self.lazy_push.record_requests(&requests);
+        if !requests.is_empty() {
+            let versions =
+                requests.into_iter().map(|owner| (owner, source.map_version(owner).unwrap_or_default()));
+            messages.push(GossipMessage::Have(versions.collect()));
         }
-        let relayed = source.cluster_view_changes();
-        if relayed != self.cluster_view_changes {
-            self.cluster_view_changes = relayed;
-            if self.lazy_push.peer_marks().is_some() && !self.offer_due {
+        let view_changes = source.cluster_view_changes();
+        if view_changes != self.cluster_view_changes {
+            self.cluster_view_changes = view_changes;
+            if self.lazy_push.peer_versions().is_some() && !self.offer_due {
                 self.offer_due = true;
                 self.next_offer_at = self.next_offer_at.max(now + COALESCE);
             }
         }
         if self.offer_due && now >= self.next_offer_at {
-            let Some(has) = self.lazy_push.peer_marks() else {
+            let Some(peer_versions) = self.lazy_push.peer_versions() else {
                 self.offer_due = false;
                 return;
             };
-            let (many, ahead) = (has.len() as u64, source.ahead(self.offered_at, peer, has));
+            let (map_count, newer) = (
+                peer_versions.len() as u64,
+                source.newer_than_peer(self.offered_at_change, peer, peer_versions),
+            );
             // Maps that do not fit into this list go with the next one.
-            let is_all = ahead.len() < LIST_MAX;
-            if is_all {
-                self.offered_at = relayed;
+            let is_complete = newer.len() < LIST_MAX;
+            if is_complete {
+                self.offered_at_change = view_changes;
             }
-            if !ahead.is_empty() {
-                messages.push(GossipMessage::Offer(ahead.clone()));
-                self.lazy_push.record_peer_marks(ahead);
-                self.beat_at = now + HEARTBEAT;
+            if !newer.is_empty() {
+                messages.push(GossipMessage::Offer(newer.clone()));
+                self.lazy_push.record_peer_versions(newer);
+                self.next_heartbeat_at = now + HEARTBEAT;
             }
-            self.offer_due = !is_all;
-            self.next_offer_at = now + Micros(PASS_COST.0.saturating_mul(many).min(PASS_PAUSE_MAX.0));
+            self.offer_due = !is_complete;
+            self.next_offer_at =
+                now + Micros(OFFER_PAUSE_PER_MAP.0.saturating_mul(map_count).min(OFFER_PAUSE_MAX.0));
         }
     }
 
     /// Sends the maps that the peer has requested.
     fn deliver(&mut self, source: &impl GossipSource, messages: &mut Vec<GossipMessage>) {
         let wanted = self.lazy_push.take_wanted();
-        while let Some(has) = self.lazy_push.peer_marks().filter(|_| !wanted.is_empty()) {
-            let lacking = source.lacking(&wanted, has);
-            if lacking.is_empty() {
+        // A delta has a size limit, so repeat until the peer lacks nothing.
+        while let Some(peer_versions) = self.lazy_push.peer_versions().filter(|_| !wanted.is_empty()) {
+            let deltas = source.requested_deltas(&wanted, peer_versions);
+            if deltas.is_empty() {
                 return;
             }
-            for sealed in lacking {
-                let mark = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
-                self.lazy_push.record_peer_marks([(sealed.owner.id, mark)]);
+            for sealed in deltas {
+                let version = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
+                self.lazy_push.record_peer_versions([(sealed.owner.id, version)]);
                 messages.push(GossipMessage::Sealed(sealed));
             }
         }
@@ -347,13 +360,13 @@ impl GossipSender {
             self.address_changes = address_changes;
             self.hints_due = true;
         }
-        if !self.hints_due || now < self.hints_at {
+        if !self.hints_due || now < self.next_hints_at {
             return;
         }
         let mut hints = source.hints_for(&self.peer, self.hinted_at_change);
         self.hinted_at_change = address_changes;
-        let pause = Micros(HINT_COST.0.saturating_mul(hints.len() as u64).min(HINTS_PAUSE_MAX.0));
-        (self.hints_due, self.hints_at) = (false, now + pause);
+        let pause = Micros(PAUSE_PER_HINT.0.saturating_mul(hints.len() as u64).min(HINTS_PAUSE_MAX.0));
+        (self.hints_due, self.next_hints_at) = (false, now + pause);
         hints.retain(|hint| self.hinted.insert(hint.identity.id, hint.address) != Some(hint.address));
         if !hints.is_empty() {
             messages.push(GossipMessage::Hints(hints));

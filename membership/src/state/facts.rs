@@ -21,7 +21,7 @@ impl View {
         matches!(self.fact(&FactKey::Dialable), Some(Fact::Dialable(false)))
     }
 
-    /// Its cluster, if it is the lead.
+    /// Returns the cluster's summary, if the member is the lead.
     #[must_use]
     pub fn cluster(&self) -> Option<&gossip::ClusterFact> {
         match self.fact(&FactKey::Cluster) {
@@ -30,7 +30,7 @@ impl View {
         }
     }
 
-    /// Its certificate.
+    /// Returns the member's certificate.
     #[must_use]
     pub fn certificate(&self) -> Option<&gossip::CertificateFact> {
         match self.fact(&FactKey::Certificate) {
@@ -39,7 +39,7 @@ impl View {
         }
     }
 
-    /// The brake of its cluster, if it is the lead and the brake is engaged.
+    /// Returns the cluster's brake, if the member is the lead and the brake is engaged.
     #[must_use]
     pub fn brake(&self) -> Option<&gossip::BrakeFact> {
         match self.fact(&FactKey::Brake) {
@@ -48,7 +48,7 @@ impl View {
         }
     }
 
-    /// Its cluster's electorate, if it is the lead.
+    /// Returns the cluster's electorate, if the member is the lead.
     #[must_use]
     pub fn electorate(&self) -> Option<&gossip::ElectorateFact> {
         match self.fact(&FactKey::Electorate) {
@@ -57,7 +57,7 @@ impl View {
         }
     }
 
-    /// The host it runs on.
+    /// Returns the description of the member's host.
     #[must_use]
     pub fn host(&self) -> Option<&gossip::HostFact> {
         match self.fact(&FactKey::Host) {
@@ -66,7 +66,7 @@ impl View {
         }
     }
 
-    /// Its load, if it is a node.
+    /// Returns the member's load, if it is a node.
     #[must_use]
     pub fn load(&self) -> Option<&gossip::LoadFact> {
         match self.fact(&FactKey::Load) {
@@ -75,7 +75,7 @@ impl View {
         }
     }
 
-    /// Its model, if it is a hub.
+    /// Returns the member's forecast model, if it is a hub.
     #[must_use]
     pub fn model(&self) -> Option<&gossip::ModelFact> {
         match self.fact(&FactKey::Model) {
@@ -84,7 +84,7 @@ impl View {
         }
     }
 
-    /// The gate of its cluster, if it is the lead.
+    /// Returns the cluster's gate, which decides if the forecast model is used, if the member is the lead.
     #[must_use]
     pub fn gate(&self) -> Option<&gossip::GateFact> {
         match self.fact(&FactKey::Gate) {
@@ -93,7 +93,7 @@ impl View {
         }
     }
 
-    /// The replicas it holds.
+    /// Iterates over the replicas that the member holds.
     pub fn replicas(&self) -> impl Iterator<Item = &gossip::ReplicaFact> {
         self.facts().filter_map(|(_, fact)| match fact {
             Fact::Replica(replica) => Some(&**replica),

@@ -28,11 +28,14 @@ pub(super) const VIEWS_MAX: usize = super::MEMBERS_MAX;
 /// Facts, each with the version in which it was set.
 #[derive(Debug, Clone, PartialEq, Default)]
 struct Map {
-    mark: MapVersion,
+    latest: MapVersion,
     /// Facts are reference-counted, so that deltas can share them.
     facts: BTreeMap<String, (u64, Arc<Fact>)>,
+    // Tombstones: the keys of removed facts, by version.
     removals: BTreeMap<u64, String>,
-    forgotten: u64,
+    // Removals up to this version are no longer known, so a receiver at an earlier version gets the whole
+    // map.
+    forgotten_up_to: u64,
     /// Checksum of the facts.
     sum: u64,
     /// Signatures, by version.
@@ -62,7 +65,7 @@ impl Map {
         if self.removals.len() > REMOVALS_MAX
             && let Some((version, _)) = self.removals.pop_first()
         {
-            self.forgotten = version;
+            self.forgotten_up_to = version;
             self.seals.remove(&version);
         }
     }
@@ -73,30 +76,33 @@ impl Map {
         if delta.facts.is_empty() || delta.facts.len() >= FACTS_PER_DELTA {
             return None;
         }
-        let same = delta.incarnation == self.mark.incarnation;
-        if same && delta.to <= self.mark.version {
+        let is_same_life = delta.incarnation == self.latest.incarnation;
+        if is_same_life && delta.to <= self.latest.version {
             return None;
         }
-        let anew = !same || delta.from == 0;
-        let mut sum = if anew { 0 } else { self.sum };
+        let starts_over = !is_same_life || delta.from == 0;
+        let mut sum = if starts_over { 0 } else { self.sum };
         // One key may be removed and set again.
         let mut changed: BTreeMap<&str, Option<u64>> = BTreeMap::new();
         for (key, version, fact) in &delta.facts {
-            let before = || if anew { None } else { self.facts.get(key).map(|(known, _)| *known) };
-            let known = changed.get(key.as_str()).copied().unwrap_or_else(before);
-            if known.is_some_and(|known| known >= *version) {
+            let stored_version =
+                || if starts_over { None } else { self.facts.get(key).map(|(old_version, _)| *old_version) };
+            let old_version = changed.get(key.as_str()).copied().unwrap_or_else(stored_version);
+            if old_version.is_some_and(|old_version| old_version >= *version) {
                 continue;
             }
-            let now = fact.as_ref().map(|_| *version);
-            sum = sum.wrapping_sub(known.map_or(0, |known| entry_checksum(key, known)));
-            sum = sum.wrapping_add(now.map_or(0, |now| entry_checksum(key, now)));
-            changed.insert(key, now);
+            let new_version = fact.as_ref().map(|_| *version);
+            sum = sum.wrapping_sub(old_version.map_or(0, |old_version| entry_checksum(key, old_version)));
+            sum = sum.wrapping_add(new_version.map_or(0, |new_version| entry_checksum(key, new_version)));
+            changed.insert(key, new_version);
         }
         Some(sum)
     }
 
     fn delta(&self, from: u64) -> Delta {
-        let from = if from < self.forgotten || from > self.mark.version { 0 } else { from };
+        // Send the whole map if removals since `from` are forgotten, or if `from` is not a version of this
+        // map.
+        let from = if from < self.forgotten_up_to || from > self.latest.version { 0 } else { from };
         let mut changes: BTreeMap<u64, (String, Option<Arc<Fact>>)> = self
             .facts
             .iter()
@@ -105,16 +111,16 @@ impl Map {
             .collect();
         // Always include the newest change, so that the last entry of a complete delta shows the map's
         // version.
-        let removals = if from > 0 { from.saturating_add(1) } else { self.mark.version };
-        for (version, key) in self.removals.range(removals..) {
+        let first_removal = if from > 0 { from.saturating_add(1) } else { self.latest.version };
+        for (version, key) in self.removals.range(first_removal..) {
             changes.insert(*version, (key.clone(), None));
         }
         let complete = changes.len() <= FACTS_PER_DELTA;
-        let cut: Vec<_> = changes.into_iter().take(FACTS_PER_DELTA).collect();
-        let last = cut.last().map(|(version, _)| *version);
-        let to = if complete { self.mark.version } else { last.unwrap_or(self.mark.version) };
-        let facts = cut.into_iter().map(|(version, (key, fact))| (key, version, fact)).collect();
-        Delta { incarnation: self.mark.incarnation, from, to, facts }
+        let entries: Vec<_> = changes.into_iter().take(FACTS_PER_DELTA).collect();
+        let last = entries.last().map(|(version, _)| *version);
+        let to = if complete { self.latest.version } else { last.unwrap_or(self.latest.version) };
+        let facts = entries.into_iter().map(|(version, (key, fact))| (key, version, fact)).collect();
+        Delta { incarnation: self.latest.incarnation, from, to, facts }
     }
 
     /// Returns the seals for the facts in `delta`, or `None` if one is missing.
@@ -128,15 +134,18 @@ impl Map {
     /// Applies the new entries of `delta`, with their seals if there are any. A delta with nothing new has no
     /// effect.
     fn apply(&mut self, delta: Delta, seals: Vec<Seal>) {
-        if delta.incarnation != self.mark.incarnation || (delta.from == 0 && delta.to > self.mark.version) {
+        // A new life, or a newer whole map, replaces everything.
+        if delta.incarnation != self.latest.incarnation || (delta.from == 0 && delta.to > self.latest.version)
+        {
             *self =
-                Self { mark: MapVersion { incarnation: delta.incarnation, version: 0 }, ..Self::default() };
+                Self { latest: MapVersion { incarnation: delta.incarnation, version: 0 }, ..Self::default() };
             // Earlier removals are unknown, so this map cannot build deltas from older versions.
-            self.forgotten = if delta.from == 0 { delta.to } else { delta.from };
+            self.forgotten_up_to = if delta.from == 0 { delta.to } else { delta.from };
         }
-        if delta.to <= self.mark.version && !delta.facts.is_empty() {
+        if delta.to <= self.latest.version && !delta.facts.is_empty() {
             return;
         }
+        // An unsigned delta has no seals: pad with `None`.
         let seals = seals.into_iter().map(Some).chain(std::iter::repeat_with(|| None));
         for ((key, version, fact), seal) in delta.facts.into_iter().zip(seals) {
             if self.facts.get(&key).is_some_and(|(known, _)| *known >= version) {
@@ -154,7 +163,7 @@ impl Map {
             }
             self.seals.extend(seal.map(|seal| (version, seal)));
         }
-        self.mark.version = self.mark.version.max(delta.to);
+        self.latest.version = self.latest.version.max(delta.to);
     }
 }
 
@@ -166,10 +175,10 @@ pub struct OwnState {
 }
 
 impl OwnState {
-    /// An empty map. `incarnation` must be higher than in any earlier life of this member.
+    /// Creates an empty map. `incarnation` must be higher than in any earlier life of this member.
     #[must_use]
     pub fn new(incarnation: u64) -> Self {
-        Self { map: Map { mark: MapVersion { incarnation, version: 0 }, ..Map::default() }, signer: None }
+        Self { map: Map { latest: MapVersion { incarnation, version: 0 }, ..Map::default() }, signer: None }
     }
 
     /// Like `new`, but signs its changes so that other members can forward them.
@@ -181,21 +190,21 @@ impl OwnState {
     /// Records the map's current checksum. The signature is added lazily, when the change is first sent.
     fn record_seal(&mut self) {
         let seal = Seal { sum: self.map.sum, signature: Vec::new() };
-        self.map.seals.insert(self.map.mark.version, seal);
+        self.map.seals.insert(self.map.latest.version, seal);
     }
 
     /// Sets a fact. Returns `true` if the map changed. New keys are refused beyond 8,192.
     pub fn set(&mut self, key: &FactKey, fact: Fact) -> bool {
         let key = &*key.text();
-        let known = self.map.facts.get(key);
-        if known.is_some_and(|(_, old)| **old == fact)
-            || (known.is_none() && self.map.facts.len() >= FACTS_MAX)
+        let existing = self.map.facts.get(key);
+        if existing.is_some_and(|(_, old)| **old == fact)
+            || (existing.is_none() && self.map.facts.len() >= FACTS_MAX)
             || key.len() > KEY_LEN_MAX
         {
             return false;
         }
-        self.map.mark.version += 1;
-        self.map.put(key.to_owned(), self.map.mark.version, Arc::new(fact));
+        self.map.latest.version += 1;
+        self.map.put(key.to_owned(), self.map.latest.version, Arc::new(fact));
         self.record_seal();
         true
     }
@@ -206,8 +215,8 @@ impl OwnState {
         if !self.map.drop_fact(key) {
             return false;
         }
-        self.map.mark.version += 1;
-        self.map.remember_removal(self.map.mark.version, key.to_owned());
+        self.map.latest.version += 1;
+        self.map.remember_removal(self.map.latest.version, key.to_owned());
         self.record_seal();
         true
     }
@@ -227,13 +236,13 @@ impl OwnState {
     /// Returns the current version.
     #[must_use]
     pub fn version(&self) -> u64 {
-        self.map.mark.version
+        self.map.latest.version
     }
 
     /// Returns the current incarnation and version.
     #[must_use]
-    pub fn mark(&self) -> MapVersion {
-        self.map.mark
+    pub fn map_version(&self) -> MapVersion {
+        self.map.latest
     }
 
     /// Returns the next changes for a receiver at version `from`. Call it repeatedly until [`Delta::to`]
@@ -271,7 +280,7 @@ fn needs_chain(delta: &Delta) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
     /// The delta starts after the known version.
-    #[error("a state delta of {member:?} starts at version {from}, but version {have} is known")]
+    #[error("a state delta of {member:?} starts at version {from}, but the known version is {have}")]
     Gap {
         /// The member.
         member: MemberId,
@@ -281,13 +290,13 @@ pub enum StateError {
         have: u64,
     },
     /// The delta belongs to an earlier life of the member.
-    #[error("a state delta of {member:?} is of an earlier life of that member")]
+    #[error("a state delta of {member:?} belongs to an earlier life of that member")]
     Old {
         /// The member.
         member: MemberId,
     },
     /// The result would not match the signed checksum: entries are missing.
-    #[error("a state delta of {member:?} up to version {to} does not make what its owner has signed")]
+    #[error("a state delta of {member:?} up to version {to} does not match its owner's signed checksum")]
     Incomplete {
         /// The member.
         member: MemberId,
@@ -304,7 +313,7 @@ pub enum StateError {
     },
 }
 
-/// The local, possibly stale replica of one member's facts.
+/// The local, possibly stale knowledge of one member's facts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct View {
     /// The member.
@@ -315,12 +324,12 @@ pub struct View {
 }
 
 impl View {
-    /// Its facts, by key.
+    /// Iterates over the member's facts, by key.
     pub fn facts(&self) -> impl Iterator<Item = (&str, &Fact)> {
         self.map.facts.iter().map(|(key, (_, fact))| (key.as_str(), &**fact))
     }
 
-    /// One of its facts.
+    /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
         self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
@@ -328,8 +337,8 @@ impl View {
 
     /// Returns the known incarnation and version of the map.
     #[must_use]
-    pub fn mark(&self) -> MapVersion {
-        self.map.mark
+    pub fn map_version(&self) -> MapVersion {
+        self.map.latest
     }
 
     /// Returns the changes for a receiver at version `from`.
@@ -390,8 +399,8 @@ impl Views {
     ) -> Result<(), StateError> {
         let SealedDelta { owner, delta, seals, .. } = sealed;
         if let Some(last) = seals.last() {
-            let nothing = Map::default();
-            let map = self.views.get(&owner.id).map_or(&nothing, |view| &view.map);
+            let empty = Map::default();
+            let map = self.views.get(&owner.id).map_or(&empty, |view| &view.map);
             if map.sum_after(&delta).is_some_and(|sum| sum != last.sum) {
                 return Err(StateError::Incomplete { member: owner.id, to: delta.to });
             }
@@ -407,8 +416,8 @@ impl Views {
     #[must_use]
     pub fn is_newer(&self, owner: MemberId, delta: &Delta) -> bool {
         self.views.get(&owner).is_none_or(|view| {
-            let have = view.mark();
-            delta.incarnation != have.incarnation || delta.to > have.version
+            let local = view.map_version();
+            delta.incarnation != local.incarnation || delta.to > local.version
         })
     }
 
@@ -420,19 +429,19 @@ impl Views {
         seals: Vec<Seal>,
     ) -> Result<(), StateError> {
         let member = owner.id;
-        let known = self.views.get(&member);
-        if known.is_none() && self.views.len() >= VIEWS_MAX {
+        let existing = self.views.get(&member);
+        if existing.is_none() && self.views.len() >= VIEWS_MAX {
             return Err(StateError::TooMuch { member, what: "members" });
         }
         if delta.facts.len() > FACTS_PER_DELTA || delta.facts.iter().any(|(key, ..)| key.len() > KEY_LEN_MAX)
         {
             return Err(StateError::TooMuch { member, what: "facts in one delta" });
         }
-        let have = known.map(View::mark).unwrap_or_default();
-        if delta.incarnation < have.incarnation {
+        let local = existing.map(View::map_version).unwrap_or_default();
+        if delta.incarnation < local.incarnation {
             return Err(StateError::Old { member });
         }
-        let have = if delta.incarnation == have.incarnation { have.version } else { 0 };
+        let have = if delta.incarnation == local.incarnation { local.version } else { 0 };
         if delta.from > have {
             return Err(StateError::Gap { member, from: delta.from, have });
         }
@@ -455,7 +464,7 @@ impl Views {
     /// of an earlier life never becomes fresh.
     pub fn refresh_life(&mut self, now: BootTime, member: MemberId, started: u64) {
         if let Some(view) = self.views.get_mut(&member)
-            && (started == 0 || started == view.map.mark.incarnation)
+            && (started == 0 || started == view.map.latest.incarnation)
         {
             view.fresh_at = now;
         }

@@ -64,11 +64,12 @@ impl Signer {
         (key, version, fact): (&str, u64, Option<&Fact>),
         sum: u64,
     ) -> Option<Vec<u8>> {
-        (self.sign)(&text(&self.domain, &self.owner, incarnation, (key, version, fact), sum)?)
+        (self.sign)(&signed_bytes(&self.domain, &self.owner, incarnation, (key, version, fact), sum)?)
     }
 }
 
-fn text(
+/// Returns the bytes that the owner signs for one change.
+fn signed_bytes(
     domain: &str,
     owner: &Identity,
     incarnation: u64,
@@ -128,26 +129,27 @@ pub fn verify(
     is_signed: &dyn Fn(&[u8], &[u8]) -> bool,
 ) -> Result<(), SealError> {
     let owner = || sealed.owner.clone();
-    let (facts, mut last) = (&sealed.delta.facts, sealed.delta.from);
+    let (facts, mut last_version) = (&sealed.delta.facts, sealed.delta.from);
     if facts.len() != sealed.seals.len() || sealed.chain.len() > CHAIN_MAX {
         return Err(SealError::Shape { owner: owner() });
     }
-    for ((name, version, fact), seal) in facts.iter().zip(&sealed.seals) {
-        if *version <= last || seal.signature.len() != SIGNATURE_LEN {
+    for ((key, version, fact), seal) in facts.iter().zip(&sealed.seals) {
+        if *version <= last_version || seal.signature.len() != SIGNATURE_LEN {
             return Err(SealError::Shape { owner: owner() });
         }
-        last = *version;
-        let wrong = || SealError::Signature {
+        last_version = *version;
+        let bad_signature = || SealError::Signature {
             owner: owner(),
-            key: name.chars().take(80).collect(),
+            key: key.chars().take(80).collect(),
             version: *version,
         };
         let incarnation = sealed.delta.incarnation;
-        let text = text(domain, &sealed.owner, incarnation, (name, *version, fact.as_deref()), seal.sum)
-            .ok_or_else(wrong)?;
-        if !is_signed(&text, &seal.signature) {
-            return Err(wrong());
+        let message =
+            signed_bytes(domain, &sealed.owner, incarnation, (key, *version, fact.as_deref()), seal.sum)
+                .ok_or_else(bad_signature)?;
+        if !is_signed(&message, &seal.signature) {
+            return Err(bad_signature());
         }
     }
-    if last == sealed.delta.to { Ok(()) } else { Err(SealError::Shape { owner: owner() }) }
+    if last_version == sealed.delta.to { Ok(()) } else { Err(SealError::Shape { owner: owner() }) }
 }

@@ -32,23 +32,23 @@ fn owner() -> Identity {
     Identity { role: Role::Hub, id: MemberId(1) }
 }
 
-/// A receiver that applies everything until it has caught up.
-fn catch_up(own: &OwnState, views: &mut Views, mut have: u64) -> u64 {
+/// Applies deltas from `version` on until the view has caught up. Returns the version reached.
+fn catch_up(own: &OwnState, views: &mut Views, mut version: u64) -> u64 {
     loop {
-        let delta = own.delta(have);
-        have = delta.to;
+        let delta = own.delta(version);
+        version = delta.to;
         views.apply(BootTime(1), &owner(), delta).unwrap();
-        if have == own.version() {
-            return have;
+        if version == own.version() {
+            return version;
         }
     }
 }
 
 #[test]
-fn state_spread_by_deltas_equals_state_spread_whole() {
+fn state_from_deltas_equals_state_from_the_whole_map() {
     let mut rng = fastrand::Rng::with_seed(7);
     let mut own = OwnState::new(1);
-    let (mut by_deltas, mut have) = (Views::default(), 0);
+    let (mut by_deltas, mut version) = (Views::default(), 0);
     for step in 0..3_000_u32 {
         let key = key_of(rng.u32(..400));
         if rng.bool() {
@@ -57,10 +57,10 @@ fn state_spread_by_deltas_equals_state_spread_whole() {
             own.remove(&key);
         }
         if rng.u32(..500) == 0 {
-            have = catch_up(&own, &mut by_deltas, have);
+            version = catch_up(&own, &mut by_deltas, version);
         }
     }
-    catch_up(&own, &mut by_deltas, have);
+    catch_up(&own, &mut by_deltas, version);
     let mut whole = Views::default();
     catch_up(&own, &mut whole, 0);
     let facts = |views: &Views| {
@@ -71,14 +71,14 @@ fn state_spread_by_deltas_equals_state_spread_whole() {
 }
 
 #[test]
-fn state_delta_with_a_gap_or_of_an_earlier_life_changes_nothing() {
+fn state_rejects_deltas_with_a_gap_or_from_an_earlier_life() {
     let mut views = Views::default();
     let mut own = OwnState::new(2);
     own.set(&key_of(0), fact(1));
     catch_up(&own, &mut views, 0);
     let before = views.clone();
-    let late = Delta { incarnation: 2, from: 9, to: 10, facts: vec![] };
-    assert!(matches!(views.apply(BootTime(2), &owner(), late), Err(StateError::Gap { .. })));
+    let after_gap = Delta { incarnation: 2, from: 9, to: 10, facts: vec![] };
+    assert!(matches!(views.apply(BootTime(2), &owner(), after_gap), Err(StateError::Gap { .. })));
     let old = Delta { incarnation: 1, from: 0, to: 1, facts: vec![] };
     assert!(matches!(views.apply(BootTime(2), &owner(), old), Err(StateError::Old { .. })));
     assert_eq!(views, before);
@@ -103,7 +103,7 @@ fn signed_state() -> (OwnState, Vec<u8>) {
 
 /// Forwarded facts verify as the owner's and converge, regardless of chunking and order.
 #[test]
-fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
+fn state_forwarded_with_signatures_verifies_and_converges() {
     for seed in 0..10 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut own, key) = signed_state();
@@ -115,9 +115,10 @@ fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
             } else {
                 own.remove(&name);
             }
-            let to = rng.usize(..2);
-            let have = views[to].get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
-            let from = have.saturating_sub(rng.u64(..3));
+            let receiver = rng.usize(..2);
+            let version =
+                views[receiver].get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+            let from = version.saturating_sub(rng.u64(..3));
             let sealed = match rng.usize(..3) {
                 0 => own.sealed(from, &[]),
                 other => views[other - 1].get(MemberId(1)).and_then(|view| view.sealed(from)),
@@ -125,18 +126,18 @@ fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
             let Some(sealed) = sealed.filter(|sealed| !sealed.delta.facts.is_empty()) else { continue };
             verify_with(&sealed, "d", &key).unwrap();
             // Deltas that the receiver is already past change nothing.
-            match views[to].apply_sealed(BootTime(1), sealed, false) {
+            match views[receiver].apply_sealed(BootTime(1), sealed, false) {
                 Ok(()) | Err(StateError::Gap { .. }) => {}
                 Err(error) => panic!("seed {seed}: {error}"),
             }
         }
         for views in &mut views {
             loop {
-                let have = views.get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
-                if have == own.version() {
+                let version = views.get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+                if version == own.version() {
                     break;
                 }
-                views.apply_sealed(BootTime(1), own.sealed(have, &[]).unwrap(), false).unwrap();
+                views.apply_sealed(BootTime(1), own.sealed(version, &[]).unwrap(), false).unwrap();
             }
             let view = views.get(MemberId(1)).unwrap();
             assert_eq!(view.map.facts, own.map.facts, "seed {seed}");
@@ -148,7 +149,7 @@ fn state_passed_on_with_signatures_is_believed_and_ends_up_the_same() {
 }
 
 #[test]
-fn state_changed_left_out_or_claimed_beyond_what_is_signed_is_refused_and_changes_nothing() {
+fn state_rejects_forged_or_incomplete_deltas() {
     let (mut own, key) = signed_state();
     for n in 0..5 {
         own.set(&key_of(n), fact(n));
@@ -177,12 +178,13 @@ fn state_changed_left_out_or_claimed_beyond_what_is_signed_is_refused_and_change
     assert!(verify_with(&good, "other", &key).is_err(), "of another trust domain");
 
     let mut views = Views::default();
-    let mut holed = good.clone();
-    holed.delta.facts.remove(1);
-    holed.seals.remove(1);
-    verify_with(&holed, "d", &key).unwrap();
-    let told = views.apply_sealed(BootTime(2), holed, false);
-    assert!(matches!(told, Err(StateError::Incomplete { .. })), "{told:?}");
+    // Omitting an entry leaves every signature valid; only the checksum reveals it.
+    let mut incomplete = good.clone();
+    incomplete.delta.facts.remove(1);
+    incomplete.seals.remove(1);
+    verify_with(&incomplete, "d", &key).unwrap();
+    let result = views.apply_sealed(BootTime(2), incomplete, false);
+    assert!(matches!(result, Err(StateError::Incomplete { .. })), "{result:?}");
     assert!(views.get(MemberId(1)).is_none());
     views.apply_sealed(BootTime(2), good, false).unwrap();
     let facts = views.get(MemberId(1)).unwrap().facts().count();
@@ -190,7 +192,7 @@ fn state_changed_left_out_or_claimed_beyond_what_is_signed_is_refused_and_change
 }
 
 #[test]
-fn state_at_the_last_version_there_can_be_is_passed_on_like_any_other() {
+fn state_at_the_maximum_version_does_not_overflow() {
     let mut views = Views::default();
     let to = u64::MAX;
     for (from, key, version) in [(0, "a", 1), (1, "b", to)] {
@@ -198,7 +200,7 @@ fn state_at_the_last_version_there_can_be_is_passed_on_like_any_other() {
         views.apply(BootTime(1), &owner(), delta).unwrap();
     }
     let view = views.get(MemberId(1)).unwrap();
-    assert_eq!((view.delta(to).from, view.delta(to).to), (to, to), "who knows it all lacks nothing");
+    assert_eq!((view.delta(to).from, view.delta(to).to), (to, to), "an up-to-date peer gets no changes");
 }
 
 #[test]
@@ -215,7 +217,7 @@ fn state_of_an_earlier_life_is_never_fresh() {
 
 /// Three receivers that forward deltas in any order, with duplicates, converge.
 #[test]
-fn state_passed_on_in_any_order_ends_up_the_same() {
+fn state_forwarded_in_any_order_converges() {
     for seed in 0..50 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut own = OwnState::new(1);
@@ -227,9 +229,10 @@ fn state_passed_on_in_any_order_ends_up_the_same() {
             } else {
                 own.remove(&key);
             }
-            let to = rng.usize(..3);
-            let have = views[to].get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
-            let from = have.saturating_sub(rng.u64(..3));
+            let receiver = rng.usize(..3);
+            let version =
+                views[receiver].get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+            let from = version.saturating_sub(rng.u64(..3));
             let source = rng.usize(..4);
             let delta = match source {
                 3 => own.delta(from),
@@ -239,11 +242,11 @@ fn state_passed_on_in_any_order_ends_up_the_same() {
                 },
             };
             // A delta with a gap or from an earlier life is rejected and changes nothing.
-            let _ = views[to].apply(BootTime(1), &owner(), delta);
+            let _ = views[receiver].apply(BootTime(1), &owner(), delta);
         }
         for view in &mut views {
-            let have = view.get(MemberId(1)).map(|v| v.mark().version).unwrap_or_default();
-            catch_up(&own, view, have);
+            let version = view.get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
+            catch_up(&own, view, version);
         }
         let facts = |views: &Views| {
             let view = views.get(MemberId(1)).unwrap().clone();

@@ -44,12 +44,12 @@ pub(super) fn children(
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
     let (clusters, _) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
-        let pace = IntervalBounds { min: Duration::from_millis(100), max: Duration::from_secs(1) };
-        let follows = vec![
+        let interval = IntervalBounds { min: Duration::from_millis(100), max: Duration::from_secs(1) };
+        let triggers = vec![
             member.shared_state.subscribe_fleet_changes(),
             member.shared_state.sessions.subscribe_changes(),
         ];
-        change_driven_child("clusters", policy, pace, follows, move || {
+        change_driven_child("clusters", policy, interval, triggers, move || {
             update_home(&member.shared_state, &home);
             async { Ok(()) }.boxed()
         })

@@ -13,7 +13,7 @@ use super::options::{AgentConfig, JOIN_DEADLINE};
 pub(super) const KEY_FILE: &str = "member.key";
 pub(super) const CERTIFICATE_FILE: &str = "member.pem";
 /// Timeout of one join attempt.
-const TRY_DEADLINE: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why the agent could not obtain a certificate.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +40,7 @@ pub enum EnrolError {
     #[error("the electorate of this cluster was not founded: {0}; make another token with --founds")]
     Journal(#[from] JournalError),
     /// The journals of the state folder's previous member could not be moved aside.
-    #[error("the journals of the member that had this folder before cannot be set aside: {0}")]
+    #[error("the journals of this folder's previous member cannot be set aside: {0}")]
     PreviousJournals(std::io::Error),
     /// The certificate does not belong to a node.
     #[error("the certificate in {0} is not a node's")]
@@ -62,6 +62,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
     key.save(&key_path)?;
     let (credentials, founds) = join(config, clock, &token, &key).await?;
+    // The node has a new identity, so any journals in the state folder belong to a previous member.
     super::swm::set_journals_aside(&config.state).map_err(EnrolError::PreviousJournals)?;
     if founds {
         // Found the electorate before saving the certificate: a node with a certificate never joins again, so
@@ -73,9 +74,11 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     Ok(credentials)
 }
 
-/// Tries the hubs in turn until one accepts. A timeout is retried and a refusal is final, with one exception:
-/// once a hub has not responded, «unknown token» or «unavailable» from another hub is retried too, because
-/// the unresponsive hub may know the token.
+/// Tries the hubs in turn until one accepts. Returns the credentials, and `true` if this node founds the
+/// cluster's electorate.
+///
+/// A timeout is retried and a refusal is final, with one exception: once a hub has not responded, «unknown
+/// token» or «unavailable» from another hub is retried too, because the unresponsive hub may know the token.
 async fn join(
     config: &AgentConfig,
     clock: &TrustClock,
@@ -86,23 +89,23 @@ async fn join(
     let bounds = BackoffBounds { first: Duration::from_millis(100), max: Duration::from_secs(2) };
     let mut backoff = Backoff::new(bounds);
     let mut rng = fastrand::Rng::new();
-    let mut last = None;
-    let mut silent = false;
+    let mut last_error = None;
+    let mut has_silent_hub = false;
     loop {
         for issuer in &config.hubs {
-            let any = if issuer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-            let Ok(bind) = any.parse() else { continue };
+            let wildcard = if issuer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+            let Ok(bind) = wildcard.parse() else { continue };
             let join = JoinConfig {
                 bind,
                 issuer: *issuer,
                 token: token.clone(),
                 clock: clock.clone(),
-                deadline: TRY_DEADLINE,
+                deadline: ATTEMPT_TIMEOUT,
             };
             match join_or_found(&join, key).await {
                 Ok(joined) => return Ok(joined),
                 Err(JoinError::Refused { refusal, .. })
-                    if silent
+                    if has_silent_hub
                         && matches!(
                             refusal.code,
                             JoinRefusalCode::UnknownToken | JoinRefusalCode::Unavailable
@@ -115,13 +118,13 @@ async fn join(
                 }
                 Err(error) => {
                     tracing::warn!(%issuer, %error, "not joined yet; trying again");
-                    silent = true;
-                    last = Some(error);
+                    has_silent_hub = true;
+                    last_error = Some(error);
                 }
             }
         }
         if began.elapsed() > JOIN_DEADLINE {
-            return Err(last.map_or(EnrolError::NoHub, EnrolError::Join));
+            return Err(last_error.map_or(EnrolError::NoHub, EnrolError::Join));
         }
         tokio::time::sleep(backoff.next_wait(&mut rng)).await;
     }

@@ -52,7 +52,7 @@ impl EnergyConfig {
         rapl: Option<&Path>,
         period_ms: Option<u64>,
     ) -> Result<Self, ConfigError> {
-        let wrong = |field, found: &str, expected: &str| ConfigError::Value {
+        let invalid = |field, found: &str, expected: &str| ConfigError::Value {
             field,
             found: format!("{found:?}"),
             expected: expected.to_owned(),
@@ -62,11 +62,11 @@ impl EnergyConfig {
             address.is_some_and(|address| address.scheme_str() == Some("http") && address.host().is_some())
         };
         if let Some(found) = kepler.filter(|kepler| !is_address(kepler)) {
-            return Err(wrong("kepler", found, "an address such as http://10.0.0.7:28282/metrics"));
+            return Err(invalid("kepler", found, "an address such as http://10.0.0.7:28282/metrics"));
         }
         let period_ms = period_ms.unwrap_or(30_000);
         if !(100..=600_000).contains(&period_ms) {
-            return Err(wrong("energy-ms", &period_ms.to_string(), "100 to 600000"));
+            return Err(invalid("energy-ms", &period_ms.to_string(), "100 to 600000"));
         }
         let rapl = rapl.unwrap_or(Path::new(rapl::FOLDER));
         Ok(Self {
@@ -87,7 +87,7 @@ pub(super) fn power_from_labels(labels: &[(String, String)]) -> Option<(MilliWat
         tracing::warn!(
             label = POWER_LABEL,
             found = text,
-            "not read: expected idle and full watts, such as 60-180"
+            "label ignored: expected idle and full watts, such as 60-180"
         );
     }
     range
@@ -95,14 +95,17 @@ pub(super) fn power_from_labels(labels: &[(String, String)]) -> Option<(MilliWat
 
 /// The source of energy readings.
 enum EnergyReader {
+    // An HTTP client and the URL of Kepler's metrics.
     Kepler(ureq::Agent, String),
     Rapl(Registers),
+    // An estimate from the CPU load, between the idle and the full-load power.
     Curve(MilliWatts, MilliWatts),
     /// No source is available; holds the reason.
     Unavailable(String),
 }
 
 impl EnergyReader {
+    /// Picks the best available source: Kepler, then RAPL, then the declared power range.
     fn find(config: &AgentConfig) -> Self {
         if let Some(address) = &config.energy.kepler {
             let agent = ureq::Agent::config_builder()
@@ -121,7 +124,7 @@ impl EnergyReader {
             (Ok(registers), _) => Self::Rapl(registers),
             (Err(_), Some((idle, full))) => Self::Curve(idle, full),
             (Err(why), None) => Self::Unavailable(format!(
-                "no --kepler is named, the processor's energy registers cannot be read ({why}), and no --power-watts are \
+                "no --kepler is given, the CPU's energy registers cannot be read ({why}), and no --power-watts are \
                  declared"
             )),
         }
@@ -140,15 +143,15 @@ impl EnergyReader {
 struct State {
     meter: Meter,
     range: PowerRange,
-    news: EnergyThrottle,
+    throttle: EnergyThrottle,
     sampler: Sampler,
     /// Time of the last save of the accounts.
-    saved: Option<BootTime>,
+    saved_at: Option<BootTime>,
     /// Most recent power reading.
     power: Option<MilliWatts>,
     /// The idle and full-load power reported to placement.
     reported_range: Option<(MilliWatts, MilliWatts)>,
-    /// The reason why there is no current reading; empty if there is none.
+    /// The reason why there is no current reading, or empty after a successful one.
     last_error: String,
     failures: u64,
 }
@@ -156,11 +159,11 @@ struct State {
 /// The energy accounting of this node.
 pub(super) struct Energy {
     origin: EnergyReader,
-    declared: Option<(MilliWatts, MilliWatts)>,
+    declared_range: Option<(MilliWatts, MilliWatts)>,
     rapl: Option<PathBuf>,
     path: PathBuf,
     capacity: MilliCpu,
-    pods: bool,
+    runs_pods: bool,
     load_step_ms: u64,
     state: Mutex<State>,
 }
@@ -168,92 +171,98 @@ pub(super) struct Energy {
 impl Energy {
     pub(super) fn open(config: &AgentConfig) -> Arc<Self> {
         let path = config.state.join("energy");
+        // The boot id tells the meter whether the machine has rebooted since the last save.
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let meter = load_meter(&path).unwrap_or_else(|why| {
-            tracing::warn!(path = %path.display(), %why, "accounts of energy begin anew");
+            tracing::warn!(path = %path.display(), %why, "energy accounts restart from zero");
             Meter::default()
         });
         let origin = EnergyReader::find(config);
         if let EnergyReader::Unavailable(why) = &origin {
             tracing::info!(%why, "the energy of this node is unknown");
         }
-        let trouble = match &origin {
+        let last_error = match &origin {
             EnergyReader::Unavailable(why) => why.clone(),
             _ => String::new(),
         };
         let state = State {
             meter: meter.resume(boot.trim()),
             range: PowerRange::default(),
-            news: EnergyThrottle::default(),
+            throttle: EnergyThrottle::default(),
             sampler: Sampler::new(config.load_replay.clone()),
-            saved: None,
+            saved_at: None,
             power: None,
             reported_range: None,
-            last_error: trouble,
+            last_error,
             failures: 0,
         };
         Arc::new(Self {
             origin,
-            declared: config.power,
+            declared_range: config.power,
             rapl: config.energy.rapl.clone(),
             path,
             capacity: config.capacity.cpu,
-            pods: config.runtime == RuntimeKind::Kubernetes,
+            runs_pods: config.runtime == RuntimeKind::Kubernetes,
             load_step_ms: u64::from(config.load_step_ms),
             state: Mutex::new(state),
         })
     }
 
     /// Converts a running replica to its entry for the accounts.
-    fn accounted_run(&self, replica: &RunningReplica) -> MeteredReplica {
+    fn to_metered(&self, replica: &RunningReplica) -> MeteredReplica {
         let workload = &replica.workload;
         let spec = &workload.spec;
-        let counted = self.pods && self.origin.source() == Some(EnergySource::Kepler);
+        // Only Kepler measures the energy of individual pods.
+        let is_measured_per_pod = self.runs_pods && self.origin.source() == Some(EnergySource::Kepler);
         MeteredReplica {
             app: workload.replica.app,
             name: (spec.namespace.to_string(), spec.app.to_string()),
             cpu: spec.resources.cpu,
-            pod: counted.then(|| PodName { namespace: spec.namespace.to_string(), name: pod_name(workload) }),
+            pod: is_measured_per_pod
+                .then(|| PodName { namespace: spec.namespace.to_string(), name: pod_name(workload) }),
         }
     }
 
     /// Reads the source once, blocking. Returns a fact if there is a change worth publishing.
-    fn sample(&self, runs: Vec<MeteredReplica>, capacity: MilliCpu) -> Option<EnergyFact> {
+    fn sample(&self, replicas: Vec<MeteredReplica>, capacity: MilliCpu) -> Option<EnergyFact> {
         let now = boot_now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let state = &mut *state;
         let load = state.sampler.sample(wall_now().0 / self.load_step_ms.max(1)).map(|(cpu, _)| cpu);
-        match self.read(state, now, load, runs, capacity) {
+        match self.read(state, now, load, replicas, capacity) {
             Ok(Some(reading)) => {
                 state.power = state.meter.record(&reading);
                 state.last_error.clear();
+                // Learn the power range only from measurements: the curve is itself derived from the declared
+                // range.
                 if let (Some(power), Some(load)) = (state.power, load)
                     && reading.source != EnergySource::Curve
                 {
                     state.range.learn(load, power);
-                    state.reported_range = state.range.estimate(self.declared);
+                    state.reported_range = state.range.estimate(self.declared_range);
                 }
                 self.save(state, now);
             }
             Ok(None) => {}
             Err(trouble) => {
                 if state.last_error != trouble {
-                    tracing::warn!(%trouble, "energy was not read; what is counted meanwhile is not lost");
+                    tracing::warn!(%trouble, "cannot read energy; the source keeps counting meanwhile");
                 }
                 (state.last_error, state.power) = (trouble, None);
                 state.failures += 1;
             }
         }
         let fact = self.fact(state);
-        state.news.should_publish(now, &fact).then_some(fact)
+        state.throttle.should_publish(now, &fact).then_some(fact)
     }
 
+    /// Takes one reading. Returns `None` if there is no source, or no load sample for the curve yet.
     fn read(
         &self,
         state: &State,
         at: BootTime,
         load: Option<f64>,
-        runs: Vec<MeteredReplica>,
+        replicas: Vec<MeteredReplica>,
         capacity: MilliCpu,
     ) -> Result<Option<Reading>, String> {
         let Some(source) = self.origin.source() else { return Ok(None) };
@@ -261,18 +270,19 @@ impl Energy {
         let node = match &self.origin {
             EnergyReader::Kepler(agent, address) => {
                 let failed = |error: &dyn std::fmt::Display| format!("Kepler at {address}: {error}");
-                let mut answer = agent.get(address).call().map_err(|e| failed(&e))?;
-                let body = BufReader::new(answer.body_mut().with_config().limit(BODY_MAX).reader());
-                let wanted = |pod: &PodName| {
-                    state.meter.is_tracking(pod) || runs.iter().any(|run| run.pod.as_ref() == Some(pod))
+                let mut response = agent.get(address).call().map_err(|e| failed(&e))?;
+                let body = BufReader::new(response.body_mut().with_config().limit(BODY_MAX).reader());
+                let is_wanted = |pod: &PodName| {
+                    state.meter.is_tracking(pod)
+                        || replicas.iter().any(|replica| replica.pod.as_ref() == Some(pod))
                 };
-                let largest = |zone: &str| rapl::max_energy_range(self.rapl.as_deref()?, zone);
-                let found = read_kepler(body, wanted, largest).map_err(|e| failed(&e))?;
-                if !found.has_pods && runs.iter().any(|run| run.pod.is_some()) {
-                    return Err(failed(&"it tells of no pods: add `pod` to its metricsLevel"));
+                let counter_range = |zone: &str| rapl::max_energy_range(self.rapl.as_deref()?, zone);
+                let metrics = read_kepler(body, is_wanted, counter_range).map_err(|e| failed(&e))?;
+                if !metrics.has_pods && replicas.iter().any(|replica| replica.pod.is_some()) {
+                    return Err(failed(&"it reports no pods: add `pod` to its metricsLevel"));
                 }
-                pods = found.pods;
-                NodeConsumption::Counters(found.zones)
+                pods = metrics.pods;
+                NodeConsumption::Counters(metrics.zones)
             }
             EnergyReader::Rapl(registers) => NodeConsumption::Counters(registers.read()?),
             EnergyReader::Curve(idle, full) => {
@@ -282,31 +292,33 @@ impl Energy {
             }
             EnergyReader::Unavailable(_) => return Ok(None),
         };
-        Ok(Some(Reading { at, source, node, pods, replicas: runs, capacity }))
+        Ok(Some(Reading { at, source, node, pods, replicas, capacity }))
     }
 
+    /// Saves the accounts atomically, at most once per `SAVE_EVERY`.
     fn save(&self, state: &mut State, now: BootTime) {
-        if state.saved.is_some_and(|saved| now.since(saved) < SAVE_EVERY) {
+        if state.saved_at.is_some_and(|saved| now.since(saved) < SAVE_EVERY) {
             return;
         }
-        state.saved = Some(now);
-        let draft = self.path.with_extension("new");
+        state.saved_at = Some(now);
+        let temporary = self.path.with_extension("new");
         let written = wire::encode(&state.meter).map_err(|e| e.to_string()).and_then(|bytes| {
-            let written = File::create(&draft).and_then(|mut file| file.write_all(&bytes));
-            written.and_then(|()| std::fs::rename(&draft, &self.path)).map_err(|e| e.to_string())
+            let written = File::create(&temporary).and_then(|mut file| file.write_all(&bytes));
+            written.and_then(|()| std::fs::rename(&temporary, &self.path)).map_err(|e| e.to_string())
         });
         if let Err(why) = written {
-            tracing::warn!(path = %self.path.display(), %why, "accounts of energy are not written down");
+            tracing::warn!(path = %self.path.display(), %why, "energy accounts could not be saved");
         }
     }
 
     fn fact(&self, state: &State) -> EnergyFact {
-        let idle = |idle| self.declared.is_none().then_some(idle);
+        // The idle power is published only if it was learned, not declared.
+        let unless_declared = |idle| self.declared_range.is_none().then_some(idle);
         EnergyFact {
             source: self.origin.source(),
-            trouble: state.last_error.clone(),
+            problem: state.last_error.clone(),
             power: state.power,
-            range: state.reported_range.map(|(low, full)| (idle(low), full)),
+            range: state.reported_range.map(|(low, full)| (unless_declared(low), full)),
             node: state.meter.node().map(|(_, energy)| energy).sum(),
             apps: state
                 .meter
@@ -367,6 +379,7 @@ impl Energy {
 fn load_meter(path: &Path) -> Result<Meter, String> {
     let Ok(file) = File::open(path) else { return Ok(Meter::default()) };
     let mut bytes = Vec::new();
+    // One byte more than the largest valid file: this bounds the read, and an oversized file fails to decode.
     let limit = (Meter::MAX_LEN + wire::ENVELOPE_LEN + 1) as u64;
     file.take(limit).read_to_end(&mut bytes).map_err(|e| e.to_string())?;
     wire::decode(&bytes).map_err(|e| e.to_string())
@@ -391,11 +404,11 @@ pub(super) fn energy_child(
             // Skip this sample if the running replicas are unknown. The next sample covers the gap.
             let Ok(running) = workloads.runtime.list().await else { return Ok(()) };
             let running = running.iter().filter(|replica| !replica.phase.is_ended());
-            let runs = running.map(|replica| energy.accounted_run(replica)).collect();
+            let replicas = running.map(|replica| energy.to_metered(replica)).collect();
             let capacity = member.fact().node.map_or(energy.capacity, |node| node.capacity.cpu);
             let shared = Arc::clone(&energy);
-            let news = tokio::task::spawn_blocking(move || shared.sample(runs, capacity));
-            if let Some(fact) = news.await.map_err(|e| e.to_string())? {
+            let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
+            if let Some(fact) = sampling.await.map_err(|e| e.to_string())? {
                 member.shared_state.publish_fact(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }
             let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).reported_range;
@@ -414,11 +427,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_of_energy_that_cannot_be_meant_are_refused_with_what_was_expected() {
+    fn invalid_energy_options_report_the_expected_value() {
         let new = EnergyConfig::new;
         assert!(new(Some("http://10.0.0.7:28282/metrics"), None, None).is_ok());
-        for wrong in ["https://k/metrics", "10.0.0.7:28282", "http://", "nonsense"] {
-            let error = new(Some(wrong), None, None).unwrap_err().to_string();
+        for invalid in ["https://k/metrics", "10.0.0.7:28282", "http://", "nonsense"] {
+            let error = new(Some(invalid), None, None).unwrap_err().to_string();
             assert!(error.contains("kepler") && error.contains("such as http://"), "{error}");
         }
         assert!(new(None, None, Some(1)).unwrap_err().to_string().contains("100 to 600000"));
@@ -426,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn power_declared_by_a_label_counts_if_it_is_one() {
+    fn power_label_must_be_an_ascending_range() {
         let declared = |text: &str| power_from_labels(&[(POWER_LABEL.to_owned(), text.to_owned())]);
         assert_eq!(declared("60-180"), Some((MilliWatts(60_000), MilliWatts(180_000))));
         assert_eq!([declared("180-60"), declared("60"), declared("a-b"), power_from_labels(&[])], [None; 4]);

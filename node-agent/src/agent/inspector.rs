@@ -40,7 +40,7 @@ const LEAVE_DELAY: std::time::Duration = std::time::Duration::from_millis(300);
 #[async_trait]
 impl Inspector for AgentInspector {
     async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String> {
-        let of_ours = from.cluster() == Some(&self.cluster);
+        let is_same_cluster = from.cluster() == Some(&self.cluster);
         // Read-only views are open to members of any cluster, which fetch them on behalf of their API users.
         let is_view = matches!(
             request,
@@ -49,7 +49,7 @@ impl Inspector for AgentInspector {
                 | InspectRequest::Actors
                 | InspectRequest::Apps(_)
         );
-        if !from.is_hub() && !of_ours && !is_view {
+        if !from.is_hub() && !is_same_cluster && !is_view {
             return Err("only hubs and members of the same cluster are answered".into());
         }
         match request {
@@ -60,16 +60,18 @@ impl Inspector for AgentInspector {
                 self.logs(&replica, container, tail_bytes).await
             }
             InspectRequest::FollowLogs { replica, container, tail_bytes, after } => {
+                // Read the whole log, because the caller's mark may lie anywhere in it. The first request has
+                // no mark and gets the tail. The response starts with a line that holds the next mark.
                 let log = self.logs(&replica, container, u32::MAX).await?;
                 let tail = &log[log.len().saturating_sub(tail_bytes as usize)..];
-                let new = after.map_or(tail, |mark| mark.after(&log));
-                Ok([format!("{}\n", LogMark::end_of(&log)).as_bytes(), new].concat())
+                let unseen = after.map_or(tail, |mark| mark.after(&log));
+                Ok([format!("{}\n", LogMark::end_of(&log)).as_bytes(), unseen].concat())
             }
             InspectRequest::Exec(replica, step) if from.is_hub() || *from == self.member.shared_state.own => {
                 self.exec(&replica, step).await
             }
             InspectRequest::Exec(..) => {
-                Err("commands are taken only from hubs, and from this node's own API".into())
+                Err("commands are accepted only from hubs, and from this node's own API".into())
             }
             InspectRequest::Panic { actor, times } if from.is_hub() => {
                 self.faults.panic(&actor, times).map(|()| Vec::new())
@@ -105,8 +107,8 @@ impl Inspector for AgentInspector {
                 serde_json::to_vec(&check_up(&self.member).await).map_err(|e| e.to_string())
             }
             InspectRequest::Shadow => self.shadow(),
-            InspectRequest::Maintenance(upkeep) => self.set_upkeep(upkeep).await,
-            InspectRequest::ReleaseBrake if from.is_hub() || of_ours => self.release_brake().await,
+            InspectRequest::Maintenance(maintenance) => self.set_maintenance(maintenance).await,
+            InspectRequest::ReleaseBrake if from.is_hub() || is_same_cluster => self.release_brake().await,
             InspectRequest::ReleaseBrake => {
                 Err("only hubs and members of the same cluster may release the brake".into())
             }
@@ -118,13 +120,13 @@ impl Inspector for AgentInspector {
             InspectRequest::ReplaceElectorate { version, term } if from.is_hub() => {
                 self.replace_electorate(version, term).await
             }
-            InspectRequest::ReplaceElectorate { .. } => Err("only hubs may pass on that order".into()),
+            InspectRequest::ReplaceElectorate { .. } => Err("only hubs may replace the electorate".into()),
             InspectRequest::Fault(fault) if from.is_hub() => self.faults.inject(fault).map(|()| Vec::new()),
             InspectRequest::Fault(_) | InspectRequest::Panic { .. } => {
                 Err("only hubs may inject faults".into())
             }
             InspectRequest::Renew { .. } | InspectRequest::Trust | InspectRequest::Life => {
-                Err("certificates are renewed over connections of their own".into())
+                Err("certificates are renewed over separate connections".into())
             }
         }
     }
@@ -132,16 +134,20 @@ impl Inspector for AgentInspector {
 
 impl AgentInspector {
     fn shadow(&self) -> Result<Vec<u8>, String> {
-        let office = self.workloads.lead_scheduler.get().ok_or("runs no pods of Kubernetes")?;
-        let shadow = office.shadow().ok_or("has looked at no pods of others yet")?;
+        let scheduler = self.workloads.lead_scheduler.get().ok_or("does not run Kubernetes pods")?;
+        let shadow = scheduler.shadow().ok_or("has observed no pods of others yet")?;
         serde_json::to_vec(&shadow).map_err(|e| e.to_string())
     }
 
-    async fn set_upkeep(&self, upkeep: Maintenance) -> Result<Vec<u8>, String> {
+    async fn set_maintenance(&self, maintenance: Maintenance) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
-        let reply =
-            ask(ledger, move |ledger, now, out| ledger.handle(now, LedgerInput::Maintenance(upkeep), out));
-        reply.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
+        let reply = ask(ledger, move |ledger, now, out| {
+            ledger.handle(now, LedgerInput::Maintenance(maintenance), out)
+        });
+        reply
+            .await
+            .map(|()| Vec::new())
+            .map_err(|e| format!("it is not known whether the request took effect: {e}"))
     }
 
     /// Stops this node permanently. Refused unless it is drained and empty, so that leaving never causes
@@ -149,8 +155,9 @@ impl AgentInspector {
     async fn leave(&self) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
         let reply = ask(ledger, |ledger, _, _| (ledger.maintenance(), ledger.held_briefs().len()));
-        let (upkeep, held) = reply.await.map_err(|e| format!("it is not known what it has left: {e}"))?;
-        match (upkeep, held) {
+        let (maintenance, held) =
+            reply.await.map_err(|e| format!("it is not known what it has left: {e}"))?;
+        match (maintenance, held) {
             (Maintenance::Draining, 0) => {}
             (Maintenance::Draining, held) => return Err(format!("it still has {held} replicas to be moved")),
             _ => return Err("it is not drained, so it may be given work".to_owned()),
@@ -160,12 +167,12 @@ impl AgentInspector {
             reason: "NodeLeaves",
             object_kind: "Node",
             object: format!("{}/{}", self.cluster, self.member.name),
-            message: "an operator has it stop for good".to_owned(),
+            message: "an operator is stopping it permanently".to_owned(),
         });
-        let leaves = Arc::clone(&self.leave_requested);
+        let leave_requested = Arc::clone(&self.leave_requested);
         tokio::spawn(async move {
             tokio::time::sleep(LEAVE_DELAY).await;
-            leaves.notify_one();
+            leave_requested.notify_one();
         });
         Ok(Vec::new())
     }
@@ -173,15 +180,19 @@ impl AgentInspector {
     async fn replace_electorate(&self, version: u64, term: Term) -> Result<Vec<u8>, String> {
         let input = ElectorInput::Impose { version, term };
         let reply = ask(&self.elector, move |elector, now, out| elector.handle(now, input, out));
-        reply.await.map(|()| Vec::new()).map_err(|e| format!("it is not known whether that was taken: {e}"))
+        reply
+            .await
+            .map(|()| Vec::new())
+            .map_err(|e| format!("it is not known whether the request took effect: {e}"))
     }
 
     /// Passes an operator's confirmation that the missing nodes are gone to the lead in this process.
+    /// Responds with the number of replicas that were held back, as a little-endian `u64`.
     async fn release_brake(&self) -> Result<Vec<u8>, String> {
         let reply = ask(&self.elector, |elector, now, out| elector.command(now, out, Lead::release_brake));
         reply
             .await
-            .map_err(|e| format!("it is not known whether that was taken: {e}"))?
+            .map_err(|e| format!("it is not known whether the request took effect: {e}"))?
             .ok_or("this node does not lead its cluster")?
             .map(|held| u64::try_from(held).unwrap_or(u64::MAX).to_le_bytes().to_vec())
             .map_err(|e| e.to_string())
@@ -198,7 +209,7 @@ impl AgentInspector {
         });
         reply
             .await
-            .map_err(|e| format!("it is not known whether that was taken: {e}"))?
+            .map_err(|e| format!("it is not known whether the request took effect: {e}"))?
             .ok_or("this node does not lead its cluster")?
             .map(|()| Vec::new())
             .map_err(|e| e.to_string())
@@ -234,8 +245,8 @@ impl AgentInspector {
         let view = match step {
             ExecStep::Session(session) => self.sessions.fetch(session).await?,
             ExecStep::Command(command) => {
-                let mut words = self.workloads.runtime.exec_prefix(&self.running(replica).await?)?;
-                words.extend(command.into_iter().map(Into::into));
+                let mut command_line = self.workloads.runtime.exec_prefix(&self.running(replica).await?)?;
+                command_line.extend(command.into_iter().map(Into::into));
                 let object = self.member.replica_name(replica);
                 let message = "an operator runs a command in it".to_owned();
                 self.member.events.record(NewEvent {
@@ -245,7 +256,7 @@ impl AgentInspector {
                     object,
                     message,
                 });
-                self.sessions.start(&words)?
+                self.sessions.start(&command_line)?
             }
         };
         serde_json::to_vec(&view).map_err(|e| e.to_string())
@@ -261,13 +272,14 @@ enum Keep {
 
 /// Serializes `items` as JSON, dropping the oldest if the response would be too large.
 fn json<T: serde::Serialize>(items: &[T], keep: Keep) -> Result<Vec<u8>, String> {
-    const ANSWER_MAX: usize = 900 << 10;
+    const RESPONSE_MAX: usize = 900 << 10;
     let mut items = items;
     loop {
         let bytes = serde_json::to_vec(items).map_err(|e| e.to_string())?;
-        if bytes.len() <= ANSWER_MAX || items.is_empty() {
+        if bytes.len() <= RESPONSE_MAX || items.is_empty() {
             return Ok(bytes);
         }
+        // Drop a quarter of the items and try again.
         let kept = items.len() - items.len().div_ceil(4);
         items = match keep {
             Keep::First => &items[..kept],

@@ -1,5 +1,5 @@
-//! PDLC on a node: measures and records the node's load. On the lead, it also makes and evaluates forecasts
-//! and sends them to the lead as advice.
+//! Load forecasting (PDLC) on a node: measures and records the node's load. On the lead, it also makes and
+//! evaluates forecasts and sends them to the lead as advice.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,6 +34,7 @@ const ADVICE_POLLS: u64 = 4;
 /// Minimum validity of advice, so that a busy machine is not mistaken for a dead forecaster.
 const ADVICE_MIN: Micros = Micros::from_secs(3);
 
+/// An actor's name, its specification and a reference to it.
 type Child = (&'static str, (ChildSpec, ChildRef<PeriodicMessage>));
 type ElectorRef = ChildRef<CoreMessage<Elector>>;
 
@@ -47,9 +48,9 @@ pub(super) fn children(
     elector: &ElectorRef,
     policy: Policy,
 ) -> Vec<Child> {
-    let judge = ForecastEvaluator::new(config.learning, cluster.clone(), config.load_step_ms, wall_now());
+    let evaluator = ForecastEvaluator::new(config.learning, cluster.clone(), config.load_step_ms, wall_now());
     let elector = elector.clone();
-    let pdlc = pdlc_child(config, judge, member, watcher.elector_status(), elector, policy);
+    let pdlc = pdlc_child(config, evaluator, member, watcher.elector_status(), elector, policy);
     if config.learning == Learning::Off {
         // This actor then only publishes that learning is off, while this node is the lead.
         return vec![("pdlc", pdlc)];
@@ -61,7 +62,8 @@ struct LoadRecorder {
     sampler: Sampler,
     history: History,
     file: Option<HistoryFile>,
-    published: u64,
+    // The `newest` step of the last published summary.
+    published_step: u64,
 }
 
 impl LoadRecorder {
@@ -70,11 +72,11 @@ impl LoadRecorder {
         let (file, history) = match HistoryFile::open(&path, config.load_step_ms) {
             Ok((file, history)) => (Some(file), history),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "the history of loads is kept in memory only");
+                tracing::warn!(path = %path.display(), %error, "the load history is kept in memory only");
                 (None, History::new(config.load_step_ms))
             }
         };
-        Self { sampler: Sampler::new(config.load_replay.clone()), history, file, published: 0 }
+        Self { sampler: Sampler::new(config.load_replay.clone()), history, file, published_step: 0 }
     }
 
     /// Takes a sample. Returns the load summary if it has changed since it was last published.
@@ -82,24 +84,25 @@ impl LoadRecorder {
         let measured = self.sampler.sample(self.history.step_of(now));
         if let Some((cpu, memory)) = measured.and_then(|(c, m)| Some((thousandths(c)?, thousandths(m)?))) {
             let (promised_cpu, promised_memory) = reserved_shares(member).unwrap_or_default();
-            let measured = LoadSample { cpu, memory, promised_cpu, promised_memory };
-            let writes = self.history.add(now, measured);
+            let sample = LoadSample { cpu, memory, promised_cpu, promised_memory };
+            let writes = self.history.add(now, sample);
             if let Some(file) = &self.file
                 && let Err(error) = file.write(&writes)
             {
-                tracing::warn!(%error, "the history of loads is not kept on disk any more");
+                tracing::warn!(%error, "the load history is no longer saved to disk");
                 self.file = None;
             }
         }
-        let fact = self.history.summary(now).filter(|fact| fact.newest != self.published)?;
-        self.published = fact.newest;
+        let fact = self.history.summary(now).filter(|fact| fact.newest != self.published_step)?;
+        self.published_step = fact.newest;
         Some(fact)
     }
 }
 
+/// Returns the promised shares of this node's CPU and memory, in thousandths.
 fn reserved_shares(member: &Member) -> Option<(u16, u16)> {
     let node = member.fact().node?;
-    let share = |all: f64, free: f64| thousandths((all - free) / all);
+    let share = |capacity: f64, free: f64| thousandths((capacity - free) / capacity);
     let cpu = share(node.capacity.cpu.as_f64(), node.free.cpu.as_f64())?;
     Some((cpu, share(node.capacity.memory.as_f64(), node.free.memory.as_f64())?))
 }
@@ -110,14 +113,14 @@ fn load_child(
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let period = Duration::from_millis(u64::from(config.load_step_ms) / FINE_PER_STEP).max(POLL_MIN);
-    let (meter, member) = (Arc::new(Mutex::new(LoadRecorder::new(config))), Arc::clone(member));
+    let (recorder, member) = (Arc::new(Mutex::new(LoadRecorder::new(config))), Arc::clone(member));
     periodic_child("load", policy, period, move || {
-        let (meter, member) = (Arc::clone(&meter), Arc::clone(&member));
+        let (recorder, member) = (Arc::clone(&recorder), Arc::clone(&member));
         async move {
             // Blocking is acceptable: reads of /proc and writes to the page cache are short, and the lock is
             // uncontended.
-            let news = meter.lock().unwrap_or_else(PoisonError::into_inner).sample(wall_now(), &member);
-            if let Some(fact) = news {
+            let changed = recorder.lock().unwrap_or_else(PoisonError::into_inner).sample(wall_now(), &member);
+            if let Some(fact) = changed {
                 member.shared_state.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
             }
             Ok(())
@@ -129,7 +132,7 @@ fn load_child(
 /// The newest model known to this node, either published by a hub or loaded from disk.
 struct ModelStore {
     path: PathBuf,
-    best: Option<ModelFact>,
+    newest: Option<ModelFact>,
 }
 
 impl ModelStore {
@@ -138,24 +141,24 @@ impl ModelStore {
             tracing::warn!(%why, "the model kept on disk is not used");
             None
         });
-        Self { path: path.to_owned(), best }
+        Self { path: path.to_owned(), newest: best }
     }
 
-    /// Returns the newest model; only hubs publish models. A corrupt model is returned, so that the judge
+    /// Returns the newest model; only hubs publish models. A corrupt model is returned, so that the evaluator
     /// reports it, but is not stored.
     fn refresh(&mut self, member: &Member) -> Option<ModelFact> {
-        let have = self.best.as_ref().map_or(0, |fact| fact.version);
+        let stored_version = self.newest.as_ref().map_or(0, |fact| fact.version);
         let newer = member.shared_state.with_views(|views| {
             let hubs = views.iter().filter(|view| view.identity.is_hub());
             let newest = hubs.filter_map(|view| view.model()).max_by_key(|model| model.version);
-            newest.filter(|model| model.version > have).cloned()
+            newest.filter(|model| model.version > stored_version).cloned()
         });
-        let Some(newer) = newer else { return self.best.clone() };
+        let Some(newer) = newer else { return self.newest.clone() };
         if codeco_actors::pdlc::forecaster::Forecaster::decode(&newer).is_ok() {
             if let Err(error) = save_model(&self.path, &newer) {
-                tracing::warn!(%error, "the model is not kept on disk");
+                tracing::warn!(%error, "the model is not saved to disk");
             }
-            self.best = Some(newer.clone());
+            self.newest = Some(newer.clone());
         }
         Some(newer)
     }
@@ -163,33 +166,34 @@ impl ModelStore {
 
 fn pdlc_child(
     config: &AgentConfig,
-    judge: ForecastEvaluator,
+    evaluator: ForecastEvaluator,
     member: &Arc<Member>,
-    seat: Arc<ElectorStatus>,
+    elector_status: Arc<ElectorStatus>,
     elector: ElectorRef,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     let step = Duration::from_millis(config.load_step_ms.into());
     let period = (step / 4).clamp(POLL_MIN, POLL_MAX);
-    let off = config.learning == Learning::Off;
-    let good_for = Micros::from(period).0 * ADVICE_POLLS;
-    let state = Arc::new(Mutex::new((judge, ModelStore::open(&config.state.join("model")))));
+    let is_off = config.learning == Learning::Off;
+    let validity_us = Micros::from(period).0 * ADVICE_POLLS;
+    let state = Arc::new(Mutex::new((evaluator, ModelStore::open(&config.state.join("model")))));
     let member = Arc::clone(member);
     periodic_child("pdlc", policy, period, move || {
         let (state, member, elector) = (Arc::clone(&state), Arc::clone(&member), elector.clone());
-        let leads = seat.leading_term().is_some();
+        let is_lead = elector_status.leading_term().is_some();
         async move {
             let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-            let (judge, shelf) = &mut *state;
-            let model = if off { None } else { shelf.refresh(&member) };
-            if leads {
-                let advice = advise(judge, model.as_ref(), &member, good_for.max(ADVICE_MIN.0));
+            let (evaluator, store) = &mut *state;
+            let model = if is_off { None } else { store.refresh(&member) };
+            if is_lead {
+                let advice = advise(evaluator, model.as_ref(), &member, validity_us.max(ADVICE_MIN.0));
                 // A restarting elector decides without advice until the next poll.
                 let _ = elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
                 let _ = elector
                     .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_actors::clock::wall_now())));
             } else {
-                // Another node is the lead and publishes this cluster's gate.
+                // Another node is the lead and publishes this cluster's gate: the verdict on whether to use
+                // the model.
                 member.shared_state.publish(|state| {
                     state.remove(&FactKey::Gate);
                 });
@@ -200,26 +204,28 @@ fn pdlc_child(
     })
 }
 
+/// Feeds the nodes' loads to the evaluator, publishes its verdict on the model, and returns advice for the
+/// lead.
 fn advise(
-    judge: &mut ForecastEvaluator,
+    evaluator: &mut ForecastEvaluator,
     model: Option<&ModelFact>,
     member: &Member,
-    good_for: u64,
+    validity_us: u64,
 ) -> Advice {
     let now = wall_now();
     let loads = summaries(member);
-    let seen: Vec<NodeLoadSummary<'_>> =
+    let observed: Vec<NodeLoadSummary<'_>> =
         loads.iter().map(|(node, name, fact)| NodeLoadSummary { node: *node, name, fact }).collect();
-    for (kind, message) in judge.observe(now, &seen, model) {
+    for (kind, message) in evaluator.observe(now, &observed, model) {
         record_event(member, kind, message);
     }
-    member.shared_state.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(judge.fact())));
-    let peaks = judge.peaks(now);
+    member.shared_state.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(evaluator.fact())));
+    let peaks = evaluator.peaks(now);
     Advice {
-        model: judge.label(),
+        model: evaluator.label(),
         active: peaks.is_some(),
         peaks: peaks.unwrap_or_default(),
-        until: boot_now() + Micros(good_for),
+        until: boot_now() + Micros(validity_us),
     }
 }
 
@@ -227,12 +233,13 @@ fn advise(
 fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
     let shared_state = &member.shared_state;
     let mut loads: Vec<_> = shared_state.with_views(|views| {
-        let ours = views.iter().filter(|view| view.identity.cluster() == shared_state.own.cluster());
-        ours.filter_map(|view| {
-            let name = view.member().map_or_else(|| view.identity.to_string(), |fact| fact.name.clone());
-            Some((view.identity.id, name, view.load()?.clone()))
-        })
-        .collect()
+        let in_cluster = views.iter().filter(|view| view.identity.cluster() == shared_state.own.cluster());
+        in_cluster
+            .filter_map(|view| {
+                let name = view.member().map_or_else(|| view.identity.to_string(), |fact| fact.name.clone());
+                Some((view.identity.id, name, view.load()?.clone()))
+            })
+            .collect()
     });
     if let Some(Fact::Load(fact)) = shared_state.own_fact(&FactKey::Load) {
         loads.push((shared_state.own.id, member.name.clone(), *fact));

@@ -45,7 +45,7 @@ use tokio::sync::mpsc;
 
 use crate::replica::RuntimeEvent;
 use crate::runtime::{
-    ConnectError, GuardPlan, KubernetesError, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime,
+    ConnectError, GuardSettings, KubernetesError, KubernetesRuntime, ProcessOptions, ProcessRuntime, Runtime,
     SimulatedOptions, SimulatedRuntime,
 };
 use crate::scheduler::LeadScheduler;
@@ -110,10 +110,10 @@ pub struct Helpers {
     pub shim: Vec<OsString>,
 }
 
-/// Interval between MDM rounds.
+/// Interval between rounds of the Meta Data Manager (MDM).
 const MDM_PERIOD: Duration = Duration::from_secs(5);
 
-type Reports = mpsc::Receiver<RuntimeEvent>;
+type RuntimeEvents = mpsc::Receiver<RuntimeEvent>;
 
 /// The concrete runtime, for setup and shutdown steps that the `Runtime` trait does not cover.
 enum RuntimeHandle {
@@ -143,10 +143,10 @@ async fn run_until(
     config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     let _lock = lock_state(&config.state)?;
     let clock = TrustClock::system_off_by(config.wall_clock_off_by);
-    let time = ClockFile::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;
-    let began = time.began();
+    let clock_file = ClockFile::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;
+    let began = clock_file.began();
     let enrolled = credentials::enrol(&config, &clock).await?;
-    let (renewals, credentials) = Renewals::open(&config, clock.clone(), time, enrolled)?;
+    let (renewals, credentials) = Renewals::open(&config, clock.clone(), clock_file, enrolled)?;
     let Some(cluster) = credentials.identity().cluster().cloned() else {
         return Err(EnrolError::NotANode(config.state.display().to_string()).into());
     };
@@ -162,14 +162,16 @@ async fn run_until(
         renew: Some(Arc::clone(&renewals) as Arc<dyn RenewHandler>),
     };
     let member = Member::start(member_config, &credentials, clock.clone(), None).await?;
-    let (runtime, reports, engine) = start_runtime(&config, helpers).await?;
+    let (runtime, reports, handle) = start_runtime(&config, helpers).await?;
     let workloads = workloads::Workloads::new(runtime, Arc::clone(&member));
-    if let RuntimeHandle::Kubernetes(runtime) = &engine {
+    if let RuntimeHandle::Kubernetes(runtime) = &handle {
         // Configured labels take precedence over the Kubernetes node's labels.
-        let known =
-            runtime.labels().iter().filter(|(key, _)| !config.labels.iter().any(|(own, _)| own == key));
-        let known: Vec<(String, String)> = known.cloned().collect();
-        config.labels.extend(known);
+        let node_labels = runtime
+            .labels()
+            .iter()
+            .filter(|(key, _)| !config.labels.iter().any(|(configured, _)| configured == key));
+        let node_labels: Vec<(String, String)> = node_labels.cloned().collect();
+        config.labels.extend(node_labels);
         if let Some(reason) = runtime.unfenced_reason() {
             config.traits.unfenced = true;
             member.events.record(NewEvent {
@@ -181,13 +183,13 @@ async fn run_until(
             });
         }
         workloads.forward_capacity(runtime.watch_capacity());
-        let (names, wanted) = tokio::sync::watch::channel(None);
-        runtime.maintain_services(wanted);
+        let (names, names_receiver) = tokio::sync::watch::channel(None);
+        runtime.maintain_services(names_receiver);
         // Set once: there is one runtime.
         let _ = workloads.names.set(names);
         let _ = workloads.lead_scheduler.set(LeadScheduler::open(runtime.client()));
     }
-    if matches!(engine, RuntimeHandle::Process(_))
+    if matches!(handle, RuntimeHandle::Process(_))
         && let Err(why) = crate::guard::probe_namespaces()
     {
         member.events.record(NewEvent {
@@ -196,7 +198,7 @@ async fn run_until(
             object_kind: "Node",
             object: config.name.to_string(),
             message: format!(
-                "cannot make PID namespaces ({why}; it takes CAP_SYS_ADMIN): ends are proven by counting descendants, and \
+                "cannot make PID namespaces ({why}; that needs CAP_SYS_ADMIN): exits are proven by counting descendants, and \
                  children of a replica outlive it if its init and the guard are killed together"
             ),
         });
@@ -209,7 +211,7 @@ async fn run_until(
     let tokens = acm::tokens(&config.state)?;
     let energy = energy::Energy::open(&config);
     let tree = build_supervision_tree(&config, &cluster, &member, &workloads, &renewals, &tokens, &energy);
-    let (home, faults, leaves) = (tree.home, tree.faults, tree.leave_requested);
+    let (home, faults, leave_requested) = (tree.home, tree.faults, tree.leave_requested);
     tokio::spawn(Arc::clone(&workloads).forward_events(reports));
     tokio::spawn(Arc::clone(&workloads).maintain_hosts());
     tokio::spawn(report_supervision(tree.supervision, Arc::clone(&member)));
@@ -222,10 +224,10 @@ async fn run_until(
     let samples = samples(Arc::clone(&member), home, energy, refusals);
     let http_stopped = async { drop(http_stopped.await) }.boxed();
     let server = tokio::spawn(serve_health(http, member.readiness.clone(), samples, http_stopped));
-    tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent runs");
+    tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
     tokio::select! {
         () = shutdown => {}
-        () = leaves.notified() => tracing::info!("an operator has this node stop for good"),
+        () = leave_requested.notified() => tracing::info!("an operator is stopping this node permanently"),
     }
 
     tracing::info!("agent stops");
@@ -234,7 +236,7 @@ async fn run_until(
         reason: "AgentStopping",
         object_kind: "Node",
         object: config.name.to_string(),
-        message: "stops in order".into(),
+        message: "shuts down gracefully".into(),
     });
     // Finish in-flight API requests before stopping the actors that serve them.
     let _ = stop_api.send(true);
@@ -242,7 +244,7 @@ async fn run_until(
         let _ = tokio::time::timeout(Duration::from_secs(2), server).await;
     }
     root.stop().await;
-    if let (RuntimeHandle::Process(runtime), true) = (&engine, config.stop_workloads_on_exit)
+    if let (RuntimeHandle::Process(runtime), true) = (&handle, config.stop_workloads_on_exit)
         && let Err(error) = runtime.shutdown(true).await
     {
         tracing::warn!(%error, "not every replica is proven to be stopped");
@@ -256,18 +258,19 @@ async fn run_until(
 
 /// Locks the state folder, so that only one agent uses it. The lock is released when the process exits.
 fn lock_state(path: &Path) -> Result<File, AgentError> {
-    let state = |detail: String| AgentError::State { path: path.display().to_string(), detail };
-    std::fs::create_dir_all(path).map_err(|e| state(e.to_string()))?;
-    let lock = File::create(path.join("lock")).map_err(|e| state(e.to_string()))?;
-    rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| state("another agent uses it; stop that one first, or name another folder".into()))?;
+    let state_error = |detail: String| AgentError::State { path: path.display().to_string(), detail };
+    std::fs::create_dir_all(path).map_err(|e| state_error(e.to_string()))?;
+    let lock = File::create(path.join("lock")).map_err(|e| state_error(e.to_string()))?;
+    rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+        state_error("another agent uses it; stop that one first, or name another folder".into())
+    })?;
     Ok(lock)
 }
 
 async fn start_runtime(
     config: &AgentConfig,
     helpers: Helpers,
-) -> Result<(Arc<dyn Runtime>, Reports, RuntimeHandle), AgentError> {
+) -> Result<(Arc<dyn Runtime>, RuntimeEvents, RuntimeHandle), AgentError> {
     match config.runtime {
         RuntimeKind::Simulated => {
             let (runtime, reports) = SimulatedRuntime::new(SimulatedOptions::default());
@@ -278,7 +281,7 @@ async fn start_runtime(
                 let folder = config.state.join("guard");
                 let mut options = ProcessOptions::new(folder, config.name.clone(), helpers.guard, Vec::new());
                 options.cri = Some(socket);
-                GuardPlan { options, margin: config.lease.margin }
+                GuardSettings { options, margin: config.lease.margin }
             });
             let (runtime, reports) =
                 KubernetesRuntime::connect(&config.kubeconfig, config.name.as_str(), plan).await?;
@@ -308,7 +311,8 @@ struct AgentTree {
     leave_requested: Arc<tokio::sync::Notify>,
 }
 
-/// Builds the supervision tree: links, MDM, NetMA, identity, and SWM with elector, workloads and ledger.
+/// Builds the supervision tree: links, host facts (MDM), network measurements (NetMA), identity, and
+/// scheduling (SWM) with elector, workloads and ledger.
 fn build_supervision_tree(
     config: &AgentConfig,
     cluster: &ClusterName,
@@ -322,6 +326,7 @@ fn build_supervision_tree(
     let _ = member.hubs.set(config.hubs.clone());
     let policy = Policy::default();
     let (events, supervision) = mpsc::channel(1_024);
+    // The upper half of the member id gives each member its own seed.
     let seed = u64::try_from(member.shared_state.own.id.0 >> 64).unwrap_or(0);
     let supervisor = |name: &str, strategy, children| SupervisorSpec {
         name: name.to_owned(),
@@ -353,10 +358,11 @@ fn build_supervision_tree(
         published: std::sync::Mutex::default(),
     };
     let restore = swm::restore_ledger(config, member, workloads, find_lead);
-    let post = Arc::clone(&member.shared_state.router);
-    let (ledger, ledger_ref) = core_child(policy, restore, Arc::clone(&post), Arc::new(effects));
+    let router = Arc::clone(&member.shared_state.router);
+    let (ledger, ledger_ref) = core_child(policy, restore, Arc::clone(&router), Arc::new(effects));
     // Set once: this is the only tree of this process.
     let _ = workloads.ledger.set(ledger_ref.clone());
+    // If the workloads actor restarts, the ledger restarts with it.
     let node = supervisor("node", Strategy::RestForOne, vec![workloads_spec, ledger]);
 
     let mut faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
@@ -365,7 +371,7 @@ fn build_supervision_tree(
         .with("ledger", panic_by(&ledger_ref, || CoreMessage::Panic));
     let (acm_children, home_ref) = acm::children(config, member, tokens, seed, policy);
     faults = faults.with("home", panic_by(&home_ref, || CoreMessage::Panic));
-    let (drains, drained) = tokio::sync::watch::channel(0);
+    let (drain_sender, drain_receiver) = tokio::sync::watch::channel(0);
     let effects = swm::ElectorEffects {
         member: Arc::clone(member),
         cluster: cluster.clone(),
@@ -374,11 +380,11 @@ fn build_supervision_tree(
         elector_status: watcher.elector_status(),
         braked: std::sync::Mutex::default(),
         workloads: Arc::clone(workloads),
-        drained: drains,
+        drained: drain_sender,
         published: std::sync::Mutex::default(),
     };
     let restore = swm::restore_elector(config, member, cluster);
-    let (elector, elector_ref) = core_child(policy, restore, Arc::clone(&post), Arc::new(effects));
+    let (elector, elector_ref) = core_child(policy, restore, Arc::clone(&router), Arc::new(effects));
     faults = faults.with("elector", panic_by(&elector_ref, || CoreMessage::Panic));
     let rebalancer = Arc::new(rebalancing::Rebalancer::new(
         member,
@@ -387,7 +393,7 @@ fn build_supervision_tree(
         watcher.elector_status(),
         (config.rebalance_every, config.moves_per_hour),
     ));
-    let (rebalancing, rebalancer_ref) = rebalancer.child(policy, drained);
+    let (rebalancing, rebalancer_ref) = rebalancer.child(policy, drain_receiver);
     faults = faults.with("rebalancer", panic_by(&rebalancer_ref, || PeriodicMessage::Panic));
     let swm_children = vec![elector, node.into_child(policy), rebalancing];
     let cores = Cores {
@@ -395,7 +401,7 @@ fn build_supervision_tree(
         elector: Some(elector_ref.clone()),
         home: Some(home_ref.clone()),
     };
-    post.set_cores(cores);
+    router.set_cores(cores);
 
     let (mdm, mdm_ref) = mdm_child(config, member, workloads, &ledger_ref, policy);
     let (netma, netma_ref) = netma(member, &ledger_ref, config.membership.period, policy);
@@ -409,7 +415,7 @@ fn build_supervision_tree(
         faults = faults.with(name, panic_by(child, || PeriodicMessage::Panic));
     }
     let (energy, _) = energy::energy_child(config, energy, member, workloads, &ledger_ref, policy);
-    let leaves = Arc::new(tokio::sync::Notify::new());
+    let leave_requested = Arc::new(tokio::sync::Notify::new());
     let inspector = inspector::AgentInspector {
         sessions: exec::Sessions::default(),
         member: Arc::clone(member),
@@ -419,7 +425,7 @@ fn build_supervision_tree(
         elector: elector_ref.clone(),
         links: links_ref,
         rebalancer,
-        leave_requested: Arc::clone(&leaves),
+        leave_requested: Arc::clone(&leave_requested),
     };
     // Set once, as above.
     let _ = member.shared_state.inspector.set(Arc::new(inspector));
@@ -430,7 +436,7 @@ fn build_supervision_tree(
         vec![links, identity, mdm, energy, netma, swm.into_child(policy), acm.into_child(policy), follow];
     children.extend(learning.into_iter().map(|(_, (spec, _))| spec));
     let root = supervisor("agent", Strategy::OneForOne, children);
-    AgentTree { root, supervision, home: home_ref, faults, leave_requested: leaves }
+    AgentTree { root, supervision, home: home_ref, faults, leave_requested }
 }
 
 type Periodic =
@@ -460,8 +466,9 @@ fn mdm_child(
         let is_declared = workloads.reported_capacity().is_none();
         let input = LedgerInput::Capacity { capacity: capacity.clone(), foreign: Default::default() };
         let (ledger, member, looker) = (ledger.clone(), Arc::clone(&member), Arc::clone(&scanner));
-        let rounds = SCAN_SECONDS / u32::try_from(MDM_PERIOD.as_secs()).unwrap_or(1).max(1);
-        let is_scan_due = round.fetch_add(1, Ordering::Relaxed).is_multiple_of(rounds.max(1));
+        // Scan the host in the first round, and then every `SCAN_SECONDS`.
+        let rounds_per_scan = SCAN_SECONDS / u32::try_from(MDM_PERIOD.as_secs()).unwrap_or(1).max(1);
+        let is_scan_due = round.fetch_add(1, Ordering::Relaxed).is_multiple_of(rounds_per_scan.max(1));
         async move {
             if is_declared {
                 // A restarting ledger gets the capacity at startup, so a lost message is harmless.
@@ -512,8 +519,8 @@ fn identity_child(
             let lead = watcher.lead();
             // The lead may also certify the nodes of its cluster, because no other member could while the
             // hubs are unreachable.
-            let entitled = lead == Some(member.shared_state.own.id);
-            renewals.tick(&member, lead, entitled).await
+            let may_issue = lead == Some(member.shared_state.own.id);
+            renewals.tick(&member, lead, may_issue).await
         }
         .boxed()
     })

@@ -294,6 +294,7 @@ impl AgentOptions {
             Some(path) => Some((path.as_path(), load_file::<Self>(path)?)),
             None => None,
         };
+        // `join` is never serialized, so `resolve_options` would drop it. It is merged by hand.
         let join = self.join.clone().or_else(|| file.as_ref().and_then(|(_, options)| options.join.clone()));
         let mut merged = resolve_options(self, file)?;
         merged.join = join;
@@ -308,7 +309,7 @@ impl AgentOptions {
         let hostname = || rustix::system::uname().nodename().to_string_lossy().to_lowercase();
         let name_text = self.name.clone().unwrap_or_else(hostname);
         let name = NodeName::new(name_text)
-            .map_err(|e| invalid_value("name", &e.found, "a name of RFC 1123 with at most 63 characters"))?;
+            .map_err(|e| invalid_value("name", &e.found, "an RFC 1123 name with at most 63 characters"))?;
         let load_replay = self.load_replay.as_ref().map(|folder| folder.join(name.as_str()));
         let lease_ms = self.lease_ms.unwrap_or(2_000);
         if !(200..=600_000).contains(&lease_ms) {
@@ -370,6 +371,7 @@ impl AgentOptions {
         })
     }
 
+    /// Returns warnings about likely mistakes: `m` (milli) where `M` was meant, and an unusable load trace.
     fn warnings(&self, load_replay: Option<&Path>) -> Vec<String> {
         let rates = [("link", &self.link), ("uplink", &self.uplink)];
         let rates = rates.into_iter().filter_map(|(option, text)| {
@@ -418,20 +420,20 @@ fn invalid_value(field: &'static str, found: &str, expected: &str) -> ConfigErro
 /// Maximum number of configured relays.
 const RELAYS_MAX: usize = 16;
 
-fn relays(found: &[SocketAddr]) -> Result<Vec<SocketAddr>, ConfigError> {
-    if found.len() > RELAYS_MAX {
-        return Err(invalid_value("relay", &found.len().to_string(), "at most 16 of them"));
+fn relays(addresses: &[SocketAddr]) -> Result<Vec<SocketAddr>, ConfigError> {
+    if addresses.len() > RELAYS_MAX {
+        return Err(invalid_value("relay", &addresses.len().to_string(), "at most 16 of them"));
     }
-    match found.iter().find(|address| address.port() == 0 || address.ip().is_unspecified()) {
+    match addresses.iter().find(|address| address.port() == 0 || address.ip().is_unspecified()) {
         Some(address) => {
             Err(invalid_value("relay", &address.to_string(), "an address and a port that can be dialled"))
         }
-        None => Ok(found.to_vec()),
+        None => Ok(addresses.to_vec()),
     }
 }
 
-fn load_step_ms(found: Option<u32>) -> Result<u32, ConfigError> {
-    let step = found.unwrap_or(LOAD_STEP_MS_DEFAULT);
+fn load_step_ms(configured: Option<u32>) -> Result<u32, ConfigError> {
+    let step = configured.unwrap_or(LOAD_STEP_MS_DEFAULT);
     if !is_load_step(step) {
         let expected = format!("a multiple of 60 from {} to {}", LOAD_STEP_MS.start(), LOAD_STEP_MS.end());
         return Err(invalid_value("load-step-ms", &step.to_string(), &expected));
@@ -461,6 +463,7 @@ fn labels(field: &'static str, texts: &[String]) -> Result<Vec<(String, String)>
     for text in texts {
         match text.split(',').map(|part| pair(field, part)).collect::<Result<Vec<_>, _>>() {
             Ok(several) => all.extend(several),
+            // Not every part is a pair, so the commas belong to the value of a single label.
             Err(_) => all.push(pair(field, text)?),
         }
     }
@@ -469,7 +472,7 @@ fn labels(field: &'static str, texts: &[String]) -> Result<Vec<(String, String)>
 
 fn pair(field: &'static str, text: &str) -> Result<(String, String), ConfigError> {
     match text.split_once('=') {
-        Some((key, what)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), what.trim().to_owned())),
+        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
         _ => Err(invalid_value(field, text, "key=value")),
     }
 }
@@ -480,10 +483,11 @@ fn data_sources(texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> 
         return Err(invalid_value("data-source", &texts.len().to_string(), "at most 64 of them"));
     }
     let sources = texts.iter().map(|text| pair("data-source", text)).collect::<Result<Vec<_>, _>>()?;
-    for (name, what) in &sources {
-        let fine = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        if name.len() > 63 || !name.chars().all(fine) || what.len() > 200 {
-            let expected = "name=what: letters, digits, - _ . in at most 63 characters, and at most 200 more";
+    for (name, value) in &sources {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if name.len() > 63 || !name.chars().all(is_allowed) || value.len() > 200 {
+            let expected =
+                "name=value: a name of at most 63 letters, digits, - _ . and a value of at most 200 bytes";
             return Err(invalid_value("data-source", name, expected));
         }
     }
@@ -501,11 +505,16 @@ fn bandwidth(field: &'static str, text: &str) -> Result<BitsPerSecond, ConfigErr
 
 /// Parses a price into thousandths, exactly and without floating point.
 fn cost(text: &str) -> Result<u64, ConfigError> {
-    let (whole, part) = text.split_once('.').unwrap_or((text, ""));
-    let digits = |text: &str| text.chars().all(|c| c.is_ascii_digit());
-    let right = !whole.is_empty() && whole.len() <= 9 && part.len() <= 3 && digits(whole) && digits(part);
-    right
-        .then(|| format!("{whole}{part:0<3}").parse().ok())
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let is_digits = |text: &str| text.chars().all(|c| c.is_ascii_digit());
+    let is_valid = !whole.is_empty()
+        && whole.len() <= 9
+        && fraction.len() <= 3
+        && is_digits(whole)
+        && is_digits(fraction);
+    // Pad the fraction to three digits: `0.05` becomes `0050`.
+    is_valid
+        .then(|| format!("{whole}{fraction:0<3}").parse().ok())
         .flatten()
         .ok_or_else(|| invalid_value("cost", text, "a price with at most three decimals, such as 0.05"))
 }
@@ -535,10 +544,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_as_people_write_it_is_understood_or_its_slip_is_named() {
+    fn hand_written_file_is_parsed_and_its_mistakes_are_reported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent.toml");
         let read = |text: &str| {
+            // With a byte order mark and a CRLF, as Windows editors write them.
             std::fs::write(&path, format!("\u{feff}name = 'n'\r\n{text}")).unwrap();
             AgentOptions { config: Some(path.clone()), ..Default::default() }.layered()
         };
@@ -551,12 +561,12 @@ mod tests {
         let labels = [("zone", "north"), ("rack", "2"), ("row", "7")];
         assert_eq!(config.labels, labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         assert_eq!(config.warnings, ["link: 100m is 1 bit/s: m is a thousandth; did you mean 100M?"]);
-        let named = read("hub = ['hub.example:7300']").unwrap_err().to_string();
-        assert!(named.contains("names of hosts are not looked up"), "{named}");
+        let error = read("hub = ['hub.example:7300']").unwrap_err().to_string();
+        assert!(error.contains("names of hosts are not looked up"), "{error}");
     }
 
     #[test]
-    fn options_of_flags_win_over_the_file_and_wrong_ones_are_named() {
+    fn flags_override_the_file_and_invalid_options_are_named() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("agent.toml");
         std::fs::write(&path, "name = \"from-file\"\ncpu = \"2\"\nlease-ms = 900\n").unwrap();
@@ -581,13 +591,13 @@ mod tests {
         assert_eq!(config.traits.security, Some(Level::Good));
         assert_eq!(config.traits.compliance, None, "unknown, not none");
         assert_eq!((config.traits.cost, config.traits.link), (Some(50), Some(BitsPerSecond(1_000_000_000))));
-        for (bad, named) in [
+        for (bad, option) in [
             (AgentOptions { security: Some("best".into()), ..Default::default() }, "security"),
             (AgentOptions { cost: Some("1.2345".into()), ..Default::default() }, "cost"),
             (AgentOptions { uplink: Some("fast".into()), ..Default::default() }, "uplink"),
         ] {
             let error = bad.resolve().unwrap_err().to_string();
-            assert!(error.contains(named), "{error}");
+            assert!(error.contains(option), "{error}");
         }
 
         let bad = AgentOptions { cpu: Some("lots".into()), ..Default::default() };

@@ -18,8 +18,9 @@ pub(super) struct Registers(Vec<Register>);
 #[derive(Debug)]
 struct Register {
     name: String,
-    count: PathBuf,
-    largest: Option<MicroJoules>,
+    energy_file: PathBuf,
+    // The value at which the counter wraps.
+    max_range: Option<MicroJoules>,
 }
 
 impl Registers {
@@ -33,40 +34,45 @@ impl Registers {
             if !zone.starts_with("intel-rapl:") {
                 continue;
             }
-            let Some(part) = text(&entry.path().join("name")) else { continue };
+            let Some(domain) = read_short(&entry.path().join("name")) else { continue };
             let register = Register {
-                name: format!("{part} {zone}"),
-                count: entry.path().join("energy_uj"),
-                largest: max_energy_range(folder, &zone),
+                name: format!("{domain} {zone}"),
+                energy_file: entry.path().join("energy_uj"),
+                max_range: max_energy_range(folder, &zone),
             };
-            found.push((part, register));
+            found.push((domain, register));
         }
-        let whole = found.iter().any(|(part, _)| part == "psys");
-        // `core` and `uncore` are included in `package`, which is included in `psys`.
-        let counts =
-            |part: &str| if whole { part == "psys" } else { part.starts_with("package") || part == "dram" };
-        let mut registers: Vec<Register> =
-            found.into_iter().filter(|(part, _)| counts(part)).map(|(_, register)| register).collect();
+        let has_psys = found.iter().any(|(domain, _)| domain == "psys");
+        // `core` and `uncore` are included in `package`, which is included in `psys`, the whole platform.
+        let is_included = |domain: &str| {
+            if has_psys { domain == "psys" } else { domain.starts_with("package") || domain == "dram" }
+        };
+        let mut registers: Vec<Register> = found
+            .into_iter()
+            .filter(|(domain, _)| is_included(domain))
+            .map(|(_, register)| register)
+            .collect();
         registers.sort_by(|a, b| a.name.cmp(&b.name));
         if registers.is_empty() {
             return Err(format!("{}: no intel-rapl zone", folder.display()));
         }
         let registers = Self(registers);
+        // Read once, to fail early if the counters are not readable.
         registers.read()?;
         Ok(registers)
     }
 
     pub(super) fn read(&self) -> Result<Vec<Zone>, String> {
         let read = |register: &Register| {
-            let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", register.count.display());
-            let mut count = String::new();
-            let file = std::fs::File::open(&register.count).map_err(|e| failed(&e))?;
-            file.take(64).read_to_string(&mut count).map_err(|e| failed(&e))?;
-            let value = count.trim().parse().map_err(|_| failed(&"expected microjoules"))?;
+            let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", register.energy_file.display());
+            let mut contents = String::new();
+            let file = std::fs::File::open(&register.energy_file).map_err(|e| failed(&e))?;
+            file.take(64).read_to_string(&mut contents).map_err(|e| failed(&e))?;
+            let value = contents.trim().parse().map_err(|_| failed(&"expected microjoules"))?;
             Ok(Zone {
                 name: register.name.clone(),
                 value: MicroJoules(value),
-                kind: CounterKind::Register(register.largest),
+                kind: CounterKind::Register(register.max_range),
             })
         };
         self.0.iter().map(read).collect()
@@ -76,13 +82,14 @@ impl Registers {
 /// Returns the value at which a zone's counter wraps, if the kernel reports it. `zone` is validated because
 /// it may come from outside.
 pub(super) fn max_energy_range(folder: &Path, zone: &str) -> Option<MicroJoules> {
-    let fine = zone.starts_with("intel-rapl:")
+    let is_valid = zone.starts_with("intel-rapl:")
         && zone.chars().all(|c| c.is_ascii_alphanumeric() || "-:".contains(c));
-    let value = fine.then(|| text(&folder.join(zone).join("max_energy_range_uj"))).flatten()?;
+    let value = is_valid.then(|| read_short(&folder.join(zone).join("max_energy_range_uj"))).flatten()?;
     value.parse().ok().map(MicroJoules)
 }
 
-fn text(path: &Path) -> Option<String> {
+/// Reads the first 64 bytes of a file, trimmed.
+fn read_short(path: &Path) -> Option<String> {
     let mut text = String::new();
     std::fs::File::open(path).ok()?.take(64).read_to_string(&mut text).ok()?;
     Some(text.trim().to_owned())
@@ -92,7 +99,7 @@ fn text(path: &Path) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn zone(folder: &Path, zone: &str, name: &str, count: &str) {
+    fn write_zone(folder: &Path, zone: &str, name: &str, count: &str) {
         let zone = folder.join(zone);
         std::fs::create_dir_all(&zone).unwrap();
         std::fs::write(zone.join("name"), format!("{name}\n")).unwrap();
@@ -101,28 +108,29 @@ mod tests {
     }
 
     #[test]
-    fn registers_of_a_machine_are_read_and_none_twice() {
+    fn rapl_zones_are_read_without_double_counting() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         assert!(Registers::open(folder).unwrap_err().contains("no intel-rapl zone"));
-        zone(folder, "intel-rapl:0", "package-0", "100\n");
-        zone(folder, "intel-rapl:0:0", "core", "60\n");
-        zone(folder, "intel-rapl:0:1", "dram", "7\n");
-        zone(folder, "intel-rapl-mmio:0", "package-0", "100\n");
-        zone(folder, "intel-rapl:1", "package-1", "200\n");
+        write_zone(folder, "intel-rapl:0", "package-0", "100\n");
+        write_zone(folder, "intel-rapl:0:0", "core", "60\n");
+        write_zone(folder, "intel-rapl:0:1", "dram", "7\n");
+        write_zone(folder, "intel-rapl-mmio:0", "package-0", "100\n");
+        write_zone(folder, "intel-rapl:1", "package-1", "200\n");
         let registers = Registers::open(folder).unwrap();
-        let counts = |registers: &Registers| -> Vec<u64> {
+        let readings = |registers: &Registers| -> Vec<u64> {
             registers.read().unwrap().iter().map(|zone| zone.value.0).collect()
         };
-        assert_eq!(counts(&registers), [7, 100, 200]);
+        assert_eq!(readings(&registers), [7, 100, 200]);
         assert_eq!(
             registers.read().unwrap()[1].kind,
             CounterKind::Register(Some(MicroJoules(262_143_328_850)))
         );
-        zone(folder, "intel-rapl:2", "psys", "400\n");
-        assert_eq!(counts(&Registers::open(folder).unwrap()), [400]);
+        write_zone(folder, "intel-rapl:2", "psys", "400\n");
+        assert_eq!(readings(&Registers::open(folder).unwrap()), [400]);
         std::fs::write(folder.join("intel-rapl:0/energy_uj"), "much").unwrap();
         assert!(registers.read().unwrap_err().contains("expected microjoules"));
+        // A zone name that attempts path traversal is refused.
         assert_eq!(max_energy_range(folder, "../../etc"), None, "a name from elsewhere reads nothing else");
     }
 }

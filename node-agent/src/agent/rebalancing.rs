@@ -43,9 +43,9 @@ enum PlanReason {
     /// Nodes are drained.
     Drain,
     /// Some replicas do not fit on any node.
-    Room,
+    MakeRoom,
     /// A periodic check for better placements is due.
-    Better,
+    Improve,
 }
 
 /// Computes and starts rebalancing plans, one at a time.
@@ -66,19 +66,12 @@ impl Rebalancer {
         member: &Arc<Member>,
         cluster: ClusterName,
         elector: ChildRef<CoreMessage<Elector>>,
-        seat: Arc<ElectorStatus>,
+        elector_status: Arc<ElectorStatus>,
         (period, per_hour): (Micros, u32),
     ) -> Self {
-        let fresh = RebalanceTrigger::new(period, per_hour);
-        let alone = Mutex::new(fresh.clone());
-        Self {
-            member: Arc::clone(member),
-            cluster,
-            elector,
-            elector_status: seat,
-            initial: fresh,
-            current: alone,
-        }
+        let initial = RebalanceTrigger::new(period, per_hour);
+        let current = Mutex::new(initial.clone());
+        Self { member: Arc::clone(member), cluster, elector, elector_status, initial, current }
     }
 
     /// Builds the actor that evacuates drained nodes as soon as `drained` changes, and periodically checks
@@ -94,7 +87,7 @@ impl Rebalancer {
             async move {
                 // Not fatal: the next check retries, on this lead or its successor.
                 if let Err(why) = rebalancer.check().await {
-                    tracing::info!(%why, "better places were not looked for");
+                    tracing::info!(%why, "the search for better places was skipped");
                 }
                 Ok(())
             }
@@ -102,31 +95,33 @@ impl Rebalancer {
         })
     }
 
+    /// Runs the most urgent search that is due: for a drain, then to make room, then to improve the
+    /// placement.
     async fn check(&self) -> Result<(), String> {
-        let mut initiative = self.current.lock().await;
+        let mut trigger = self.current.lock().await;
         if self.elector_status.leading_term().is_none() {
-            initiative.clone_from(&self.initial);
+            trigger.clone_from(&self.initial);
             return Ok(());
         }
-        let is_due = initiative.is_due(boot_now());
-        let may_move = initiative.is_allowed();
+        let is_due = trigger.is_due(boot_now());
+        let may_move = trigger.is_allowed();
         let reply = self.ask(move |lead, now| {
-            let need = match (lead.needs_drain_plan(now), may_move && lead.needs_room(now)) {
+            let reason = match (lead.needs_drain_plan(now), may_move && lead.needs_room(now)) {
                 (true, _) => PlanReason::Drain,
-                (false, true) => PlanReason::Room,
-                (false, false) if is_due => PlanReason::Better,
+                (false, true) => PlanReason::MakeRoom,
+                (false, false) if is_due => PlanReason::Improve,
                 (false, false) => return None,
             };
             let survey = lead.survey(now);
-            if need != PlanReason::Better {
+            if reason != PlanReason::Improve {
                 lead.on_room_search(now);
             }
-            Some((need, survey))
+            Some((reason, survey))
         });
         match reply.await? {
             Some((PlanReason::Drain, survey)) => self.evacuate(survey).await,
-            Some((PlanReason::Room, survey)) => self.make_room(survey).await,
-            Some((PlanReason::Better, survey)) => self.improve(&mut initiative, survey).await,
+            Some((PlanReason::MakeRoom, survey)) => self.make_room(survey).await,
+            Some((PlanReason::Improve, survey)) => self.improve(&mut trigger, survey).await,
             None => Ok(()),
         }
     }
@@ -143,13 +138,15 @@ impl Rebalancer {
 
     /// Moves or preempts other replicas to make room for replicas that fit nowhere.
     async fn make_room(&self, survey: Survey) -> Result<(), String> {
-        let name = |waits: &UnplacedReplica| {
-            let (namespace, app) = &survey.services[waits.service].app;
-            format!("{namespace}/{app}/{}-{}", waits.replica.service, waits.replica.index)
+        let name = |unplaced: &UnplacedReplica| {
+            let (namespace, app) = &survey.services[unplaced.service].app;
+            format!("{namespace}/{app}/{}-{}", unplaced.replica.service, unplaced.replica.index)
         };
         let waiting: Vec<String> = survey.waiting.iter().map(name).collect();
-        let replicas: Vec<ReplicaId> = survey.waiting.iter().map(|waits| waits.replica.clone()).collect();
+        let replicas: Vec<ReplicaId> =
+            survey.waiting.iter().map(|unplaced| unplaced.replica.clone()).collect();
         let steps = search(move || evacuate(&survey)).await?;
+        // No moves can make room, so fall back to preemption.
         if steps.is_empty() {
             let preempt = move |lead: &mut Lead, now, out: &mut Vec<LeadOutput>| {
                 let copies = lead.preemptions(now, &replicas);
@@ -158,19 +155,19 @@ impl Rebalancer {
             return self.command(preempt).await;
         }
         let (transfers, moves) = (transfers(&steps), steps.len());
-        self.begin(transfers).await?;
+        self.start_moves(transfers).await?;
         self.record_event(format!("replicas that move to make room for {}: {moves}", waiting.join(", ")));
         Ok(())
     }
 
-    async fn improve(&self, initiative: &mut RebalanceTrigger, survey: Survey) -> Result<(), String> {
-        let Some((cause, most)) = initiative.check(boot_now(), &survey) else { return Ok(()) };
+    async fn improve(&self, trigger: &mut RebalanceTrigger, survey: Survey) -> Result<(), String> {
+        let Some((cause, moves_max)) = trigger.check(boot_now(), &survey) else { return Ok(()) };
         let replicas = survey.running.len();
-        let plan = search(move || plan(&survey, most, SEED, progress())).await?;
-        if initiative.evaluate(&plan, replicas) != RebalanceOutcome::Move {
+        let plan = search(move || plan(&survey, moves_max, SEED, progress())).await?;
+        if trigger.evaluate(&plan, replicas) != RebalanceOutcome::Move {
             return Ok(());
         }
-        self.begin(transfers(&plan.steps)).await?;
+        self.start_moves(transfers(&plan.steps)).await?;
         let why = match cause {
             Cause::Load => "a node has promised more than is safe, or will be busier",
             Cause::Delay => "a channel is slower than asked for",
@@ -178,7 +175,7 @@ impl Rebalancer {
         };
         let ((before, after), moves) = (plan.totals(), plan.steps.len());
         self.record_event(format!(
-            "{why}: {moves} of {replicas} replicas move, which lowers the total from {before:.3} to {after:.3}"
+            "{why}: {moves} of {replicas} replicas move, which lowers the total cost from {before:.3} to {after:.3}"
         ));
         Ok(())
     }
@@ -195,8 +192,9 @@ impl Rebalancer {
 
     /// Searches for at most `moves` moves, and starts them if `apply` is set.
     pub(super) async fn rebalance(&self, apply: bool, moves: u32) -> Result<RebalanceView, String> {
-        let alone = tokio::time::timeout(2 * SEARCH_BUDGET, self.current.lock()).await;
-        let _alone = alone.map_err(|_| "other plans are being made")?;
+        // Holding this lock keeps other searches out.
+        let lock = tokio::time::timeout(2 * SEARCH_BUDGET, self.current.lock()).await;
+        let _guard = lock.map_err(|_| "other plans are being made")?;
         let survey = self.ask(|lead, now| lead.is_ready().then(|| lead.survey(now))).await?;
         let survey = survey.ok_or("its lead has not heard of all nodes yet")?;
         let moves = usize::try_from(moves).unwrap_or(usize::MAX);
@@ -204,25 +202,26 @@ impl Rebalancer {
         let (survey, plan) = search.await?;
         let applied = apply && !plan.steps.is_empty();
         if applied {
-            self.begin(transfers(&plan.steps)).await?;
+            self.start_moves(transfers(&plan.steps)).await?;
         }
         Ok(self.view(&survey, plan, applied))
     }
 
-    async fn begin(&self, transfers: Vec<Transfer>) -> Result<(), String> {
-        let begun = self.ask(move |lead, now| lead.transfer(now, transfers)).await;
-        let begun: Result<(), TransferError> = begun.map_err(|e| {
+    async fn start_moves(&self, transfers: Vec<Transfer>) -> Result<(), String> {
+        let reply = self.ask(move |lead, now| lead.transfer(now, transfers)).await;
+        let reply: Result<(), TransferError> = reply.map_err(|e| {
+            // `NO_LEAD` proves that nothing was started. After any other error, the lead may have acted.
             if e == NO_LEAD { e } else { format!("it is not known whether the moves began: {e}") }
         })?;
-        begun.map_err(|e| e.to_string())
+        reply.map_err(|e| e.to_string())
     }
 
-    /// Runs `question` on the lead. Fails if this node is not the lead.
+    /// Runs `query` on the lead. Fails if this node is not the lead.
     async fn ask<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&mut Lead, BootTime) -> T + Send + 'static,
+        query: impl FnOnce(&mut Lead, BootTime) -> T + Send + 'static,
     ) -> Result<T, String> {
-        self.command(|lead, now, _| question(lead, now)).await
+        self.command(|lead, now, _| query(lead, now)).await
     }
 
     /// Like `ask`, but the closure may also emit outputs.
@@ -268,8 +267,8 @@ impl Rebalancer {
 async fn search<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
-    let found = tokio::task::spawn_blocking(work).await.map_err(|e| format!("the search failed: {e}"))?;
-    found.map_err(|e| e.to_string())
+    let result = tokio::task::spawn_blocking(work).await.map_err(|e| format!("the search failed: {e}"))?;
+    result.map_err(|e| e.to_string())
 }
 
 /// Returns a closure that yields the elapsed fraction of the search budget.

@@ -1,5 +1,5 @@
-//! Certificate renewal, with or without a hub. An agent that was granted an issuer also certifies the other
-//! nodes of its cluster.
+//! Certificate renewal, with or without a hub. An agent that was granted an issuer (an intermediate
+//! authority) also certifies the other nodes of its cluster.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ use super::options::AgentConfig;
 const ISSUER_FILE: &str = "issuer.pem";
 const TRUST_FILE: &str = "trust.bin";
 /// Maximum number of members asked in one round. Each request may take the transport's full timeout.
-const ASKED_MAX: usize = 4;
+const SOURCES_MAX: usize = 4;
 
 /// An error in the state for certificate renewal.
 #[derive(Debug, thiserror::Error)]
@@ -68,9 +68,9 @@ struct RenewalSource {
 struct State {
     issuer: Option<Arc<LocalIssuer>>,
     renewals: u32,
-    renewed: Option<WallTime>,
+    renewed_at: Option<WallTime>,
     backoff: Backoff,
-    next: Instant,
+    next_attempt: Instant,
     failure_reported: bool,
     clock_warning_reported: bool,
 }
@@ -79,14 +79,14 @@ struct State {
 pub(super) struct Renewals {
     folder: PathBuf,
     clock: TrustClock,
-    time: ClockFile,
+    clock_file: ClockFile,
     key: MemberKey,
     own: Identity,
     cluster: Option<ClusterName>,
     hubs: Vec<SocketAddr>,
     peers: Vec<SocketAddr>,
     trust: Trust,
-    keeper: TrustUpdater,
+    trust_updater: TrustUpdater,
     state: Mutex<State>,
 }
 
@@ -103,7 +103,7 @@ impl Renewals {
     pub(super) fn open(
         config: &AgentConfig,
         clock: TrustClock,
-        time: ClockFile,
+        clock_file: ClockFile,
         credentials: Credentials,
     ) -> Result<(Arc<Self>, Credentials), RenewalError> {
         let trust_path = config.state.join(TRUST_FILE);
@@ -116,9 +116,9 @@ impl Renewals {
         let state = State {
             issuer,
             renewals: 0,
-            renewed: None,
+            renewed_at: None,
             backoff: Backoff::new(bounds),
-            next: Instant::now(),
+            next_attempt: Instant::now(),
             failure_reported: false,
             clock_warning_reported: false,
         };
@@ -129,15 +129,15 @@ impl Renewals {
             cluster: credentials.identity().cluster().cloned(),
             hubs: config.hubs.clone(),
             peers: super::watch::remembered_peers(config),
-            keeper: TrustUpdater::new(&trust_path, trust.version()),
+            trust_updater: TrustUpdater::new(&trust_path, trust.version()),
             clock,
-            time,
+            clock_file,
             trust,
             state: Mutex::new(state),
         };
         let expired = credentials.validity().not_after <= renewals.clock.now();
-        let own = if expired { renewals.renew_locally() } else { None };
-        let fresh = match own {
+        let local_grant = if expired { renewals.renew_locally() } else { None };
+        let fresh = match local_grant {
             Some(grant) => {
                 let fresh = grant.credentials(&renewals.key)?;
                 fresh.save_certificates(&renewals.folder.join(CERTIFICATE_FILE))?;
@@ -169,23 +169,25 @@ impl Renewals {
         }
     }
 
-    /// Renews the certificate and the issuer if they are due. Call once a second.
+    /// Renews the certificate and the issuer if they are due. Call once a second. `may_hold_issuer` is `true`
+    /// on the lead.
     pub(super) async fn tick(
         &self,
         member: &Arc<Member>,
         lead: Option<MemberId>,
-        entitled: bool,
+        may_hold_issuer: bool,
     ) -> Result<(), String> {
-        self.time.persist_if_due().map_err(|e| e.to_string())?;
+        self.clock_file.persist_if_due().map_err(|e| e.to_string())?;
         self.report_clock_change(member);
-        let present = member.shared_state.transport.credentials();
+        let current = member.shared_state.transport.credentials();
         let now = self.clock.now();
-        let due = now >= present.renew_at() || present.ca_key_hash() != self.trust.active();
-        let hub = member.shared_state.links();
-        let hub = hub.values().find(|linked| linked.connection.identity().is_hub());
-        let wants_issuer = entitled && hub.is_some() && self.wants_issuer(now);
-        if (due || wants_issuer) && Instant::now() >= self.state().next {
-            self.renew(member, &present, lead, (due, wants_issuer)).await?;
+        // Renewal is also due as soon as another authority has become the active one.
+        let is_due = now >= current.renew_at() || current.ca_key_hash() != self.trust.active();
+        let links = member.shared_state.links();
+        let hub = links.values().find(|linked| linked.connection.identity().is_hub());
+        let wants_issuer = may_hold_issuer && hub.is_some() && self.wants_issuer(now);
+        if (is_due || wants_issuer) && Instant::now() >= self.state().next_attempt {
+            self.renew(member, &current, lead, (is_due, wants_issuer)).await?;
         }
         let state = {
             let state = self.state();
@@ -194,9 +196,9 @@ impl Renewals {
                 let serial = codeco_transport::identity::serial_of(issuer.issuer().certificate()).ok()?;
                 Some((serial, issuer.issuer().validity().not_after))
             });
-            IdentityState { renewals: state.renewals, renewed: state.renewed, issuer }
+            IdentityState { renewals: state.renewals, renewed: state.renewed_at, issuer }
         };
-        self.keeper.tick(member, state).await
+        self.trust_updater.tick(member, state).await
     }
 
     fn wants_issuer(&self, now: WallTime) -> bool {
@@ -209,15 +211,16 @@ impl Renewals {
         codeco_transport::identity::KeyHash::of_certificate(issuer.ca()) == Ok(self.trust.active())
     }
 
+    /// Records an event when the wall clock falls behind the last known time, and when it recovers.
     fn report_clock_change(&self, member: &Member) {
-        let behind = self.clock.is_behind();
-        if std::mem::replace(&mut self.state().clock_warning_reported, behind) == behind {
+        let is_behind = self.clock.is_behind();
+        if std::mem::replace(&mut self.state().clock_warning_reported, is_behind) == is_behind {
             return;
         }
-        let (kind, message) = if behind {
+        let (kind, message) = if is_behind {
             (
                 EventType::Warning,
-                "its wall clock shows a time before the last it has noted: the time is unknown, certificates are \
+                "its wall clock shows a time before the last recorded one: the time is unknown, certificates are \
                  judged by the last known time; set the clock",
             )
         } else {
@@ -241,9 +244,9 @@ impl Renewals {
     async fn renew(
         &self,
         member: &Arc<Member>,
-        present: &Credentials,
+        current: &Credentials,
         lead: Option<MemberId>,
-        (due, wants_issuer): (bool, bool),
+        (is_due, wants_issuer): (bool, bool),
     ) -> Result<(), String> {
         let mut issuer_key = None;
         let mut issuer_request = None;
@@ -257,30 +260,31 @@ impl Renewals {
         let mut errors = Vec::new();
         for source in self.connected_hubs(member) {
             match member.shared_state.transport.renew_at(source.address, source.expected, &request).await {
-                // The hub may not know yet that this node is the lead.
-                Ok(grant) if !due && grant.made_issuer.is_none() => {
+                // Only an issuer was needed, and none was granted. The hub may not know yet that this node is
+                // the lead.
+                Ok(grant) if !is_due && grant.granted_issuer.is_none() => {
                     self.back_off();
                     return Ok(());
                 }
-                Ok(grant) => return self.install_grant(member, present, &grant, issuer_key, "a hub"),
+                Ok(grant) => return self.install_grant(member, current, &grant, issuer_key, "a hub"),
                 Err(error) => errors.push(error.to_string()),
             }
         }
         if let Some(grant) = self.renew_locally().filter(|grant| self.is_active(grant)) {
-            return self.install_grant(member, present, &grant, None, "this node's own issuer");
+            return self.install_grant(member, current, &grant, None, "this node's own issuer");
         }
         // Ask concurrently, so that unresponsive members do not delay the others.
         let transport = &member.shared_state.transport;
         let ask =
             |source: RenewalSource| transport.renew_at(source.address, source.expected, &request).boxed();
-        let mut asked: FuturesUnordered<_> =
+        let mut responses: FuturesUnordered<_> =
             self.fallback_sources(member, lead).into_iter().map(ask).collect();
-        while let Some(answer) = asked.next().await {
+        while let Some(answer) = responses.next().await {
             match answer {
                 Ok(grant) => {
                     return self.install_grant(
                         member,
-                        present,
+                        current,
                         &grant,
                         issuer_key,
                         "the issuer of this cluster",
@@ -290,9 +294,12 @@ impl Renewals {
             }
         }
         self.back_off();
-        if due && !std::mem::replace(&mut self.state().failure_reported, true) {
-            let message =
-                format!("its certificate is due for renewal, but nobody gave one: {}", errors.join("; "));
+        // Report the failure only once, until a renewal succeeds.
+        if is_due && !std::mem::replace(&mut self.state().failure_reported, true) {
+            let message = format!(
+                "its certificate is due for renewal, but no issuer renewed it: {}",
+                errors.join("; ")
+            );
             self.record_event(member, EventType::Warning, "CertificateNotRenewed", message);
         }
         Ok(())
@@ -301,9 +308,10 @@ impl Renewals {
     fn back_off(&self) {
         let mut state = self.state();
         let wait = state.backoff.next_wait(&mut fastrand::Rng::new());
-        state.next = Instant::now() + wait;
+        state.next_attempt = Instant::now() + wait;
     }
 
+    /// Returns `true` if the grant comes from the active authority.
     fn is_active(&self, grant: &RenewGrant) -> bool {
         codeco_transport::identity::KeyHash::of_certificate(&grant.ca) == Ok(self.trust.active())
     }
@@ -316,7 +324,7 @@ impl Renewals {
             address: linked.connection.remote_addr(),
             expected: ExpectedPeer::Hub,
         };
-        hubs.map(source).take(ASKED_MAX).collect()
+        hubs.map(source).take(SOURCES_MAX).collect()
     }
 
     /// Returns the other sources: the cluster's known issuers and its lead. A node without any connection,
@@ -324,18 +332,18 @@ impl Renewals {
     /// peers.
     fn fallback_sources(&self, member: &Member, lead: Option<MemberId>) -> Vec<RenewalSource> {
         let Some(cluster) = self.cluster.clone() else { return Vec::new() };
-        let node = ExpectedPeer::NodeOf(cluster);
+        let node_of_cluster = ExpectedPeer::NodeOf(cluster);
         let links = member.shared_state.links();
         let mut addresses: Vec<(SocketAddr, ExpectedPeer)> = member.shared_state.with_views(|views| {
-            let certify = views.iter().filter(|view| {
-                let lead = lead == Some(view.identity.id);
-                lead || view.certificate().is_some_and(|fact| fact.issuer.is_some())
+            let issuers = views.iter().filter(|view| {
+                let is_lead = lead == Some(view.identity.id);
+                is_lead || view.certificate().is_some_and(|fact| fact.issuer.is_some())
             });
-            certify
+            issuers
                 .filter(|view| view.identity.cluster() == self.cluster.as_ref() && view.identity != self.own)
                 .filter_map(|view| {
                     let linked = links.get(&view.identity.id).map(|l| l.connection.remote_addr());
-                    Some((linked.or_else(|| view.member()?.address)?, node.clone()))
+                    Some((linked.or_else(|| view.member()?.address)?, node_of_cluster.clone()))
                 })
                 .collect()
         });
@@ -343,20 +351,20 @@ impl Renewals {
             addresses.extend(self.hubs.iter().map(|hub| (*hub, ExpectedPeer::Hub)));
             let mut peers = self.peers.clone();
             fastrand::shuffle(&mut peers);
-            addresses.extend(peers.into_iter().map(|peer| (peer, node.clone())));
+            addresses.extend(peers.into_iter().map(|peer| (peer, node_of_cluster.clone())));
         }
         let sources = addresses.into_iter().map(|(address, expected)| RenewalSource { address, expected });
-        sources.take(2 * ASKED_MAX).collect()
+        sources.take(2 * SOURCES_MAX).collect()
     }
 
     /// Saves and activates a new certificate. Running replicas and connections are not affected.
     fn install_grant(
         &self,
         member: &Member,
-        present: &Credentials,
+        current: &Credentials,
         grant: &RenewGrant,
         issuer_key: Option<MemberKey>,
-        from: &str,
+        source_name: &str,
     ) -> Result<(), String> {
         if let Some(signed) = &grant.trust {
             // Update the trust list first: the certificate may come from an authority that has just become
@@ -364,13 +372,13 @@ impl Renewals {
             self.trust.adopt(signed).map_err(|e| e.to_string())?;
         }
         let fresh = grant.credentials(&self.key).map_err(|e| e.to_string())?;
-        if fresh.identity() != present.identity() {
-            return Err(format!("{from} answered with a certificate for {}", fresh.identity()));
+        if fresh.identity() != current.identity() {
+            return Err(format!("{source_name} answered with a certificate for {}", fresh.identity()));
         }
         let chain: Vec<Vec<u8>> = fresh.chain().iter().map(|der| der.to_vec()).collect();
         self.trust
             .key_of(&chain)
-            .map_err(|why| format!("{from} answered with what nobody believes: {why}"))?;
+            .map_err(|why| format!("{source_name} answered with an untrusted certificate: {why}"))?;
         fresh.save_certificates(&self.folder.join(CERTIFICATE_FILE)).map_err(|e| e.to_string())?;
         if let Some(key) = issuer_key
             && let Some(issuer) = LocalIssuer::granted(key, grant).map_err(|e| e.to_string())?
@@ -388,7 +396,7 @@ impl Renewals {
         {
             let mut state = self.state();
             state.renewals = state.renewals.saturating_add(1);
-            state.renewed = Some(now);
+            state.renewed_at = Some(now);
             state.failure_reported = false;
             state.backoff.reset();
         }
@@ -396,7 +404,7 @@ impl Renewals {
             member,
             EventType::Normal,
             "CertificateRenewed",
-            format!("has a fresh certificate from {from}"),
+            format!("has a fresh certificate from {source_name}"),
         );
         Ok(())
     }
@@ -405,12 +413,12 @@ impl Renewals {
 #[async_trait]
 impl RenewHandler for Renewals {
     /// Certifies a node of this cluster, if this node has been granted an issuer.
-    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
+    async fn renew(&self, requester: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
         let issuer = self.state().issuer.clone().filter(|issuer| self.may_issue(issuer));
         let issuer = issuer.ok_or("this node certifies nobody: ask a hub or the lead of the cluster")?;
-        if self.trust.is_member_revoked(asker.identity().id) {
+        if self.trust.is_member_revoked(requester.identity().id) {
             return Err("this member was revoked".to_owned());
         }
-        issuer.renew(&request.signing_request, asker.identity(), self.clock.now(), self.trust.signed())
+        issuer.renew(&request.signing_request, requester.identity(), self.clock.now(), self.trust.signed())
     }
 }

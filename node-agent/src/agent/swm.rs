@@ -42,7 +42,7 @@ pub(super) fn restore_ledger(
     config: &AgentConfig,
     member: &Arc<Member>,
     workloads: &Arc<Workloads>,
-    lead: Arc<dyn Fn() -> Option<codeco_protocol::ids::MemberId> + Send + Sync>,
+    find_lead: Arc<dyn Fn() -> Option<codeco_protocol::ids::MemberId> + Send + Sync>,
 ) -> Restore<Ledger> {
     let path = config.state.join("ledger.journal");
     let ledger_config = LedgerConfig {
@@ -56,7 +56,7 @@ pub(super) fn restore_ledger(
     };
     let (capacity, workloads) = (config.capacity.clone(), Arc::clone(workloads));
     Arc::new(move || {
-        let (path, workloads, lead) = (path.clone(), Arc::clone(&workloads), Arc::clone(&lead));
+        let (path, workloads, find_lead) = (path.clone(), Arc::clone(&workloads), Arc::clone(&find_lead));
         let mut ledger_config = ledger_config.clone();
         let capacity = capacity.clone();
         async move {
@@ -64,11 +64,11 @@ pub(super) fn restore_ledger(
             ledger_config.first_nonce = boot_now().0 << 8;
             let opened = open(path).await?;
             let (ledger, outputs) = Ledger::recover(ledger_config, &opened.records, Incarnation::random());
-            let room =
+            let node_capacity =
                 workloads.reported_capacity().unwrap_or(NodeCapacity { capacity, ..NodeCapacity::default() });
-            let mut inputs = Vec::from(capacity_inputs(room));
+            let mut inputs = Vec::from(capacity_inputs(node_capacity));
             inputs.extend(workloads.startup_inputs(&ledger).await?);
-            inputs.extend(lead().map(LedgerInput::LeadIs));
+            inputs.extend(find_lead().map(LedgerInput::LeadIs));
             Ok(RestoredCore { core: ledger, journal: opened.journal, outputs, inputs })
         }
         .boxed()
@@ -90,6 +90,7 @@ pub(super) fn restore_elector(
     lead_config.uplink = config.uplink;
     lead_config.moves_per_second = config.moves_per_second;
     lead_config.plan_within = PLAN_WITHIN;
+    // The wall time at which this machine booted, in milliseconds.
     lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
     Arc::new(move || {
@@ -195,15 +196,15 @@ impl Effects<Ledger> for LedgerEffects {
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
         let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
-        let news = published.updates(ledger, |replica, token| {
+        let updates = published.updates(ledger, |replica, token| {
             let run = self.workloads.run_of(replica, token)?;
             Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
         });
-        for fact in news.iter().filter_map(|(_, fact)| fact.as_ref()) {
+        for fact in updates.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.app);
         }
-        let news = self.member.shared_state.publish(|state| published.publish(state, news));
-        if news {
+        let has_changed = self.member.shared_state.publish(|state| published.publish(state, updates));
+        if has_changed {
             self.member.shared_state.flush_facts_soon();
         }
     }
@@ -214,7 +215,7 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
         LedgerNote::SlotsExhausted => (
             EventType::Warning,
             "SlotsExhausted",
-            "the table of replicas is full: an order was not answered".into(),
+            "the table of replicas is full: a request from the lead was ignored".into(),
         ),
         LedgerNote::UnknownWorkload(replica, token) => (
             EventType::Warning,
@@ -235,26 +236,30 @@ fn ledger_note(member: &Member, note: LedgerNote) -> NewEvent {
             (EventType::Warning, "StaleOrder", format!("an order of term {term} was refused"))
         }
         LedgerNote::Maintenance(Maintenance::Open) => {
-            (EventType::Normal, "Opened", "an operator lets work come to this node again".into())
+            (EventType::Normal, "Opened", "an operator has uncordoned this node".into())
         }
-        LedgerNote::Maintenance(Maintenance::Cordoned) => {
-            (EventType::Normal, "Cordoned", "an operator keeps new work away from this node".into())
-        }
-        LedgerNote::Maintenance(Maintenance::Draining) => {
-            (EventType::Normal, "Draining", "an operator has the work of this node moved elsewhere".into())
-        }
+        LedgerNote::Maintenance(Maintenance::Cordoned) => (
+            EventType::Normal,
+            "Cordoned",
+            "an operator has cordoned this node: it takes no new replicas".into(),
+        ),
+        LedgerNote::Maintenance(Maintenance::Draining) => (
+            EventType::Normal,
+            "Draining",
+            "an operator is draining this node: its replicas move elsewhere".into(),
+        ),
         LedgerNote::WaitsOutEarlierLife(wait) => (
             EventType::Normal,
             "CopiesVanished",
             format!(
-                "fenced replicas of its journal do not run here: they start anew in {wait}, in case this disk is a copy"
+                "fenced replicas of its journal do not run here: they start anew in {wait}, in case this disk is a clone"
             ),
         ),
-        LedgerNote::ForeignJournal(former) => (
+        LedgerNote::ForeignJournal(previous_member) => (
             EventType::Warning,
             "JournalDisowned",
             format!(
-                "its journal is that of member {former}: all that it promises is stopped before this node takes work"
+                "its journal belongs to member {previous_member}: all that it promises is stopped before this node takes work"
             ),
         ),
         LedgerNote::LeaseEnded => (
@@ -276,14 +281,14 @@ pub(super) struct ElectorEffects {
     /// Boot time and wall time at which the current brake engaged.
     pub(super) braked: Mutex<Option<(BootTime, WallTime)>>,
     pub(super) workloads: Arc<Workloads>,
-    /// Changes while replicas on drained nodes wait for a plan.
+    /// Wakes the rebalancer: its value changes while replicas on drained nodes wait for a plan.
     pub(super) drained: tokio::sync::watch::Sender<u64>,
-    /// The last published summary and the time of its publication.
+    /// The last published digest and the time of its publication.
     pub(super) published: Mutex<Option<(BootTime, LeadDigest)>>,
 }
 
-/// Interval for publishing values outside the summary, such as free resources. Computing them scans every
-/// node, and the lead receives several messages per node each second.
+/// Interval for publishing values that are not in the digest, such as free resources. Computing them scans
+/// every node, and the lead receives several messages per node each second.
 const FULL_PUBLISH_INTERVAL: Micros = Micros::from_millis(250);
 
 impl Effects<Elector> for ElectorEffects {
@@ -305,11 +310,11 @@ impl Effects<Elector> for ElectorEffects {
 
     fn observe(&self, elector: &Elector) {
         let now = boot_now();
-        let office = elector.elected_lead();
-        if self.elector_status.set(office.map(Lead::term), elector.peers().collect()) {
+        let elected = elector.elected_lead();
+        if self.elector_status.set(elected.map(Lead::term), elector.peers().collect()) {
             self.member.shared_state.notify_fleet_change();
         }
-        match office {
+        match elected {
             // A lead whose lease has expired publishes nothing. Other members see its last facts together
             // with their age.
             Some(lead) if elector.is_leading(now) => {
@@ -318,19 +323,20 @@ impl Effects<Elector> for ElectorEffects {
                 }
                 let digest = LeadDigest::of(lead, elector);
                 let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
-                let known = published
+                let is_up_to_date = published
                     .is_some_and(|(at, known)| known == digest && now.since(at) < FULL_PUBLISH_INTERVAL);
-                if !known {
+                if !is_up_to_date {
                     *published = Some((now, digest));
                     self.publish(lead, elector, now);
                 }
             }
             Some(_) => {}
+            // This node is not the lead, so it withdraws everything that a lead publishes.
             None => {
                 *self.published.lock().unwrap_or_else(PoisonError::into_inner) = None;
                 self.update_service_names(None);
-                if let Some(office) = self.workloads.lead_scheduler.get() {
-                    office.set(None);
+                if let Some(scheduler) = self.workloads.lead_scheduler.get() {
+                    scheduler.set(None);
                 }
                 self.member.shared_state.publish(|state| {
                     for key in &FactKey::OF_A_LEAD {
@@ -345,13 +351,13 @@ impl Effects<Elector> for ElectorEffects {
 impl ElectorEffects {
     /// Holds the capacity reserved for a replica, so that foreign pods are not scheduled into it.
     fn hold_capacity(&self, decision: &Decision) {
-        let (Some(office), Some(node), Some(token)) =
+        let (Some(scheduler), Some(node), Some(token)) =
             (self.workloads.lead_scheduler.get(), &decision.chosen, decision.token)
         else {
             return;
         };
         let (replica, resources) = (decision.replica.clone(), decision.resources.clone());
-        office.hold(CapacityHold { node: node.clone(), replica, token, resources });
+        scheduler.hold(CapacityHold { node: node.clone(), replica, token, resources });
     }
 
     /// Updates the services that need network names. A lead that is not ready yet has incomplete knowledge
@@ -359,23 +365,26 @@ impl ElectorEffects {
     fn update_service_names(&self, lead: Option<&Lead>) {
         let Some(names) = self.workloads.names.get() else { return };
         let lead = lead.filter(|lead| lead.is_ready());
-        names.send_if_modified(|known| {
+        names.send_if_modified(|current| {
             let mandates = || lead.into_iter().flat_map(Lead::mandates);
             let key = |replica: &ReplicaId, m: &Mandate| {
                 (m.context.namespace.clone(), m.context.name.clone(), replica.service.clone())
             };
+            // Compare the generations first, to avoid cloning the pod specs when nothing has changed.
             let generations: BTreeMap<_, u64> =
                 mandates().map(|(replica, m)| (key(replica, m), m.spec.generation)).collect();
-            let same =
-                known.as_ref().map(|known| known.iter().map(|(key, (generation, _))| (key, generation)));
-            if same.is_some_and(|same| same.eq(&generations)) && lead.is_some() {
+            let current_generations =
+                current.as_ref().map(|known| known.iter().map(|(key, (generation, _))| (key, generation)));
+            if current_generations.is_some_and(|current_generations| current_generations.eq(&generations))
+                && lead.is_some()
+            {
                 return false;
             }
             let specs = mandates()
                 .map(|(replica, m)| (key(replica, m), (m.spec.generation, m.spec.pod_spec_json.clone())));
-            let now = lead.map(|_| specs.collect());
-            let changed = *known != now;
-            *known = now;
+            let desired = lead.map(|_| specs.collect());
+            let changed = *current != desired;
+            *current = desired;
             changed
         });
     }
@@ -386,14 +395,14 @@ impl ElectorEffects {
             self.member.learn_app(replica.app, &mandate.context.name);
         }
         let fact = cluster_fact(&self.cluster, &self.name, &self.labels, lead);
-        if let Some(office) = self.workloads.lead_scheduler.get() {
-            office.set(Some(&fact).filter(|fact| fact.ready));
+        if let Some(scheduler) = self.workloads.lead_scheduler.get() {
+            scheduler.set(Some(&fact).filter(|fact| fact.ready));
         }
         let shared_state = &self.member.shared_state;
         let before = shared_state.own_fact(&FactKey::Cluster);
-        let known = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
+        let is_unchanged = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
         shared_state.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
-        if !known {
+        if !is_unchanged {
             // Publish at once: members have no lead until they receive this fact.
             shared_state.flush_facts();
         }
@@ -412,8 +421,9 @@ impl ElectorEffects {
             }
             return;
         };
+        // Keep the wall time of a brake that was already published. A new brake gets the current time.
         let since = match *braked {
-            Some((known, wall)) if known == brake.since => wall,
+            Some((engaged_at, wall)) if engaged_at == brake.since => wall,
             _ => wall_now(),
         };
         *braked = Some((brake.since, since));
@@ -442,7 +452,7 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
         ElectorNote::SteppedDown(term, why) => (
             EventType::Warning,
             "Resigned",
-            format!("{} leads no longer, term {}: {why}", member.name, term.number),
+            format!("{} is no longer the lead, term {}: {why}", member.name, term.number),
         ),
         ElectorNote::ElectorateChanged { electorate, added, removed } => {
             let added = added.map(|voter| format!("{} votes now; ", name(voter.member)));
@@ -458,7 +468,7 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
         ElectorNote::BadSnapshot(why) => (
             EventType::Warning,
             "BadSnapshot",
-            format!("records of the lead cannot be read and were not taken: {why}"),
+            format!("records of the lead cannot be read and were ignored: {why}"),
         ),
     };
     NewEvent { kind, reason, object_kind: "Cluster", object: cluster.to_string(), message }
@@ -466,21 +476,21 @@ fn elector_note(member: &Member, cluster: &ClusterName, note: ElectorNote) -> Ne
 
 fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent {
     use EventType::{Normal, Warning};
-    let of_cluster = |kind, reason, message| NewEvent {
+    let cluster_event = |kind, reason, message| NewEvent {
         kind,
         reason,
         object_kind: "Cluster",
         object: cluster.to_string(),
         message,
     };
-    let of_node = |kind, reason, name: &NodeName, message: String| NewEvent {
+    let node_event = |kind, reason, name: &NodeName, message: String| NewEvent {
         kind,
         reason,
         object_kind: "Node",
         object: name.to_string(),
         message,
     };
-    let of_replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| NewEvent {
+    let replica_event = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| NewEvent {
         kind,
         reason,
         object_kind: "Replica",
@@ -489,112 +499,112 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent
     };
     match note {
         LeadNote::TermStarted(term) => {
-            of_cluster(Normal, "TookOffice", format!("a lead took office, term {term}"))
+            cluster_event(Normal, "TookOffice", format!("a new lead has started, term {term}"))
         }
-        LeadNote::Ready(term) => of_cluster(
+        LeadNote::Ready(term) => cluster_event(
             Normal,
             "LeadReady",
-            format!("every node has reported to term {term} or was waited out; decisions are made"),
+            format!("every node has reported to term {term} or was waited out; placement can begin"),
         ),
-        LeadNote::Enrolled(name) => of_node(Normal, "NodeJoined", &name, format!("joined cluster {cluster}")),
-        LeadNote::NodeLost(name) => of_node(
+        LeadNote::Enrolled(name) => node_event(Normal, "NodeJoined", &name, format!("joined cluster {cluster}")),
+        LeadNote::NodeLost(name) => node_event(
             Warning,
             "NodeLost",
             &name,
             "does not answer and its lease has ended: its replicas are placed elsewhere".into(),
         ),
         LeadNote::Forgotten(name) => {
-            of_node(Normal, "NodeForgotten", &name, "was removed from the cluster by an operator".into())
+            node_event(Normal, "NodeForgotten", &name, "was removed from the cluster by an operator".into())
         }
-        LeadNote::NodeBack(name) => of_node(Normal, "NodeBack", &name, "answers again".into()),
+        LeadNote::NodeBack(name) => node_event(Normal, "NodeBack", &name, "answers again".into()),
         LeadNote::Unplaceable(replica, why) => {
-            of_replica(Warning, "Unplaceable", &replica, format!("no node can run it: {why}"))
+            replica_event(Warning, "Unplaceable", &replica, format!("no node can run it: {why}"))
         }
         LeadNote::Placed(replica, node, token) => {
-            of_replica(Normal, "Placed", &replica, format!("promised by node {node} under token {token}"))
+            replica_event(Normal, "Placed", &replica, format!("promised by node {node} under token {token}"))
         }
-        LeadNote::Overlaps(replica, node, token) => of_replica(
+        LeadNote::Overlaps(replica, node, token) => replica_event(
             Normal,
             "Replacing",
             &replica,
-            format!("the copy on node {node} under token {token} serves on until the next one is ready"),
+            format!("the copy on node {node} under token {token} keeps serving until the next one is ready"),
         ),
-        LeadNote::Preempted(replica, node, other) => of_replica(
+        LeadNote::Preempted(replica, node, other) => replica_event(
             Normal,
             "Preempted",
             &replica,
             format!("the copy on node {node} is to give way to {other}, which is of a higher class and fits nowhere"),
         ),
         LeadNote::MoveSkipped(replica, node, why) => {
-            of_replica(Normal, "Stays", &replica, format!("it does not move to node {node} as planned: {why}"))
+            replica_event(Normal, "Stays", &replica, format!("it does not move to node {node} as planned: {why}"))
         }
-        LeadNote::Revoked(replica, node, token) => of_replica(
+        LeadNote::Revoked(replica, node, token) => replica_event(
             Normal,
             "Revoked",
             &replica,
             format!("the copy on node {node} under token {token} is stopped: another one took its place"),
         ),
-        LeadNote::Adopted(replica, node, token) => of_replica(
+        LeadNote::Adopted(replica, node, token) => replica_event(
             Normal,
             "Adopted",
             &replica,
             format!("runs on node {node} under token {token}, and is kept"),
         ),
         LeadNote::HandedBack(replica, why) => {
-            of_replica(Normal, "HandedBack", &replica, format!("the mandate went back to its home: {why}"))
+            replica_event(Normal, "HandedBack", &replica, format!("the mandate went back to its home: {why}"))
         }
-        LeadNote::HomeLost(replica) => of_replica(
+        LeadNote::HomeLost(replica) => replica_event(
             Warning,
             "HomeLost",
             &replica,
             "its home has been silent for lostAfter: it is stopped here before it may start elsewhere".into(),
         ),
-        LeadNote::AwaitsHome(replica) => of_replica(
+        LeadNote::AwaitsHome(replica) => replica_event(
             Warning,
             "AwaitsHome",
             &replica,
-            "its cluster was off, and it may have moved meanwhile: it starts when its home is heard (`coldStart`)".into(),
+            "its cluster was off, and it may have moved meanwhile: it starts when its home responds (`coldStart`)".into(),
         ),
-        LeadNote::AwaitsNode(replica, node) => of_replica(
+        LeadNote::AwaitsNode(replica, node) => replica_event(
             Warning,
             "AwaitsNode",
             &replica,
             format!("node {node} may run it as `autonomous`: `fence` waits for that node, or for `codeco node forget {cluster}/{node}`"),
         ),
         LeadNote::HomeBack(replica) => {
-            of_replica(Normal, "HomeHeard", &replica, "its home is heard again: it may run here".into())
+            replica_event(Normal, "HomeHeard", &replica, "its home responds again: it may run here".into())
         }
-        LeadNote::Rehomed(replica, home) => of_replica(
+        LeadNote::Rehomed(replica, home) => replica_event(
             Normal,
             "Rehomed",
             &replica,
-            format!("{} speaks for it now, under epoch {}; what runs is left alone", home.owner, home.number),
+            format!("{} is its home now, under epoch {}; what runs is left alone", home.owner, home.number),
         ),
-        LeadNote::BrakeEngaged(missing) => of_cluster(
+        LeadNote::BrakeEngaged(missing) => cluster_event(
             Warning,
             "BrakeEngaged",
             format!(
-                "{} of {} nodes went missing at once: what was left behind there waits for them, until enough are back \
-                 or an operator says `codeco brake release {cluster}`",
+                "{} of {} nodes went missing at once: their replicas are not replaced until enough are back \
+                 or an operator runs `codeco brake release {cluster}`",
                 missing.silent, missing.total
             ),
         ),
-        LeadNote::BrakeReleased { by_operator } => of_cluster(
+        LeadNote::BrakeReleased { by_operator } => cluster_event(
             Normal,
             "BrakeReleased",
             if by_operator {
-                "by an operator's word the nodes that are missing are gone: what was left behind there is placed anew"
+                "by an operator's word the nodes that are missing are gone: their replicas are placed anew"
             } else {
-                "enough nodes are back: what is still missing is placed anew"
+                "enough nodes are back: the replicas that are still missing are placed anew"
             }
             .into(),
         ),
-        LeadNote::Unassured(replica, link) => of_replica(
+        LeadNote::Unassured(replica, link) => replica_event(
             Warning,
             "Unassured",
             &replica,
             format!("runs on without the bandwidth of its ASSURED channels: {link}"),
         ),
-        LeadNote::Ignored(what) => of_cluster(Warning, "MessageIgnored", what),
+        LeadNote::Ignored(message) => cluster_event(Warning, "MessageIgnored", message),
     }
 }

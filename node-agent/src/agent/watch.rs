@@ -33,7 +33,7 @@ pub(super) struct AgentWatcher {
     name: NodeName,
     peers_file: PathBuf,
     elector_status: Arc<ElectorStatus>,
-    known: Mutex<HighestTerm>,
+    highest: Mutex<HighestTerm>,
 }
 
 /// The highest known term, cached with the version of the shared state in which it was found.
@@ -43,7 +43,8 @@ struct HighestTerm {
     checked_version: Option<u64>,
 }
 
-/// The state of this process's elector, shared with other actors.
+/// The state of this process's elector, shared with other actors: the term in which it is leading, and its
+/// peers.
 #[derive(Debug, Default)]
 pub(super) struct ElectorStatus(Mutex<(Option<Term>, Vec<MemberId>)>);
 
@@ -51,9 +52,9 @@ impl ElectorStatus {
     /// Sets the term in which the elector is leading, and its peers: the members whose votes it may need, or
     /// that may need its vote. Returns `true` if anything changed.
     pub(super) fn set(&self, leading_term: Option<Term>, peers: Vec<MemberId>) -> bool {
-        let mut seat = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = *seat != (leading_term, peers.clone());
-        *seat = (leading_term, peers);
+        let mut status = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let changed = *status != (leading_term, peers.clone());
+        *status = (leading_term, peers);
         changed
     }
 
@@ -74,7 +75,7 @@ impl AgentWatcher {
             name: config.name.clone(),
             peers_file: config.state.join(PEERS_FILE),
             elector_status: Arc::new(ElectorStatus::default()),
-            known: Mutex::default(),
+            highest: Mutex::default(),
         }
     }
 
@@ -93,9 +94,9 @@ impl AgentWatcher {
 pub(super) fn remembered_peers(config: &AgentConfig) -> Vec<SocketAddr> {
     let mut peers = config.peers.clone();
     if let Ok(text) = std::fs::read_to_string(config.state.join(PEERS_FILE))
-        && let Ok(known) = serde_json::from_str::<Vec<SocketAddr>>(&text)
+        && let Ok(saved) = serde_json::from_str::<Vec<SocketAddr>>(&text)
     {
-        peers.extend(known.into_iter().take(PEERS_MAX));
+        peers.extend(saved.into_iter().take(PEERS_MAX));
     }
     peers
 }
@@ -110,21 +111,22 @@ impl AgentWatcher {
 impl LinksObserver for AgentWatcher {
     /// Returns the member that claims to lead this cluster in the highest known term.
     fn lead(&self) -> Option<MemberId> {
-        let (own, office) = (self.member.shared_state.own.id, self.elector_status.leading_term());
-        let number = self.member.shared_state.fleet_change_count();
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.checked_version != Some(number) {
-            known.term = known.term.max(self.highest_published_term());
-            known.checked_version = Some(number);
+        let (own, leading_term) = (self.member.shared_state.own.id, self.elector_status.leading_term());
+        let change_count = self.member.shared_state.fleet_change_count();
+        let mut highest = self.highest.lock().unwrap_or_else(PoisonError::into_inner);
+        if highest.checked_version != Some(change_count) {
+            highest.term = highest.term.max(self.highest_published_term());
+            highest.checked_version = Some(change_count);
         }
-        known.term = known.term.max(office);
-        known.term.map(|term| term.owner).filter(|lead| *lead != own || office.is_some())
+        highest.term = highest.term.max(leading_term);
+        // If the highest term is this node's own but it no longer leads, there is no known lead.
+        highest.term.map(|term| term.owner).filter(|lead| *lead != own || leading_term.is_some())
     }
 
     fn pinned_members(&self) -> Vec<MemberId> {
-        let mut kept = self.elector_status.peers();
-        kept.extend(self.lead());
-        kept
+        let mut pinned = self.elector_status.peers();
+        pinned.extend(self.lead());
+        pinned
     }
 
     fn on_liveness_change(&self, member: &Identity, liveness: Liveness) {
@@ -152,10 +154,10 @@ impl LinksObserver for AgentWatcher {
         let (kind, message) = if cut_off {
             (
                 EventType::Warning,
-                "hears no other member: it is cut off, and decides and runs on as far as it may",
+                "hears no other member: it is cut off, and keeps working as far as policies allow",
             )
         } else {
-            (EventType::Normal, "hears other members again")
+            (EventType::Normal, "reaches other members again")
         };
         self.member.events.record(NewEvent {
             kind,
@@ -194,8 +196,8 @@ pub(super) fn follow_lead(
     let (ledger, elector) = (ledger.clone(), elector.clone());
     let last_sent = Arc::new(Mutex::new(None));
     let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
-    let follows = vec![member.shared_state.subscribe_fleet_changes()];
-    change_driven_child("follow-lead", policy, interval, follows, move || {
+    let triggers = vec![member.shared_state.subscribe_fleet_changes()];
+    change_driven_child("follow-lead", policy, interval, triggers, move || {
         let (watcher, member) = (Arc::clone(&watcher), Arc::clone(&member));
         let (ledger, elector, last_sent) = (ledger.clone(), elector.clone(), Arc::clone(&last_sent));
         async move {
@@ -203,6 +205,8 @@ pub(super) fn follow_lead(
             if let Some(lead) = lead {
                 member.shared_state.router.set_lead(lead);
             }
+            // Record a new lead only once the ledger has been notified, so that a failed send is retried in
+            // the next round.
             if member.fact().lead != lead
                 && lead
                     .is_none_or(|lead| ledger.try_send(CoreMessage::Input(LedgerInput::LeadIs(lead))).is_ok())
@@ -210,8 +214,8 @@ pub(super) fn follow_lead(
                 member.update(|fact| fact.lead = lead);
             }
             let electorate = watcher.electorate();
-            let mut told = last_sent.lock().unwrap_or_else(PoisonError::into_inner);
-            if *told != electorate
+            let mut sent = last_sent.lock().unwrap_or_else(PoisonError::into_inner);
+            if *sent != electorate
                 && let Some((term, voters)) = electorate.clone()
                 && elector
                     .try_send(CoreMessage::Input(ElectorInput::GossipedElectorate {
@@ -220,7 +224,7 @@ pub(super) fn follow_lead(
                     }))
                     .is_ok()
             {
-                *told = electorate;
+                *sent = electorate;
             }
             Ok(())
         }

@@ -75,7 +75,7 @@ pub(super) struct Workloads {
     pub(super) ledger: OnceLock<ChildRef<CoreMessage<Ledger>>>,
     /// Runtime inputs that are batched for the ledger.
     ledger_inputs: InputBatcher<Ledger>,
-    room: OnceLock<watch::Receiver<NodeCapacity>>,
+    capacity: OnceLock<watch::Receiver<NodeCapacity>>,
     /// The services that need network names.
     pub(super) names: OnceLock<watch::Sender<Option<DesiredServices>>>,
     /// The scheduler that the lead runs in a Kubernetes cluster.
@@ -85,9 +85,9 @@ pub(super) struct Workloads {
     /// Notified when a probation starts without a runtime event.
     probation_started: Notify,
     /// Notified when a copy with peers starts.
-    has_peers: Notify,
+    peer_copy_started: Notify,
     hosts: tokio::sync::Mutex<hosts::HostsByApp>,
-    starts: tokio::sync::Semaphore,
+    start_permits: tokio::sync::Semaphore,
     /// Stops in progress. The ledger repeats its orders, but each stop runs only once.
     stops: Mutex<BTreeSet<(ReplicaId, Token)>>,
 }
@@ -99,15 +99,15 @@ impl Workloads {
             member,
             ledger: OnceLock::new(),
             ledger_inputs: InputBatcher::default(),
-            room: OnceLock::new(),
+            capacity: OnceLock::new(),
             names: OnceLock::new(),
             lead_scheduler: OnceLock::new(),
             runs: Mutex::default(),
             wanted: DesiredCopies::default(),
             probation_started: Notify::new(),
-            has_peers: Notify::new(),
+            peer_copy_started: Notify::new(),
             hosts: tokio::sync::Mutex::default(),
-            starts: tokio::sync::Semaphore::new(STARTS_MAX),
+            start_permits: tokio::sync::Semaphore::new(STARTS_MAX),
             stops: Mutex::default(),
         })
     }
@@ -141,16 +141,16 @@ impl Workloads {
 
     /// Sets up the parts of a workload that the runtime does not handle: probation length and hosts file.
     async fn prepare(&self, workload: &Workload) {
-        let (span, has_peers) = (
+        let (min_ready, has_peers) = (
             workload.spec.min_ready(self.runtime.default_min_ready()),
             workload.spec.peers().next().is_some(),
         );
         self.update_run(&workload.replica, workload.token, |run| {
-            (run.probation.span, run.has_peers) = (span, has_peers);
+            (run.probation.span, run.has_peers) = (min_ready, has_peers);
         });
         if has_peers {
             self.write_hosts().await;
-            self.has_peers.notify_one();
+            self.peer_copy_started.notify_one();
         }
     }
 
@@ -172,17 +172,20 @@ impl Workloads {
         }
     }
 
+    /// Makes one attempt to start a copy. Returns the workload and the new number of tries if it must be
+    /// retried.
     async fn start(&self, workload: Workload, tries: u32) -> Option<(Workload, u32)> {
         let (replica, token) = (workload.replica.clone(), workload.token);
         let gate = self.wanted.gate_of(&replica, token)?;
-        let _under_way = gate.lock().await;
+        let _start_lock = gate.lock().await;
         // The semaphore is never closed.
-        let _permit = self.starts.acquire().await.ok()?;
+        let _permit = self.start_permits.acquire().await.ok()?;
+        // Check again, because a stop order may have arrived while waiting.
         self.wanted.gate_of(&replica, token)?;
         if self.has_expired_run(&replica, token).await
             && let Err(error) = self.runtime.stop(&replica, token).await
         {
-            tracing::warn!(%replica, %error, "an ended run could not be cleared away");
+            tracing::warn!(%replica, %error, "an expired run could not be removed");
         }
         self.prepare(&workload).await;
         match self.runtime.start(workload.clone()).await {
@@ -252,10 +255,10 @@ impl Workloads {
     }
 
     /// Stops a copy, retrying until the stop is confirmed, and then reports it to the ledger.
-    async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, starts: Option<StartGate>) {
-        if let Some(starts) = starts {
+    async fn stop(self: Arc<Self>, replica: ReplicaId, token: Token, gate: Option<StartGate>) {
+        if let Some(gate) = gate {
             // Wait for any start in progress.
-            let _ended = starts.lock().await;
+            let _start_lock = gate.lock().await;
         }
         loop {
             match self.runtime.stop(&replica, token).await {
@@ -295,17 +298,17 @@ impl Workloads {
 
     /// Returns the node's capacity as reported by the runtime, or `None` if the runtime does not report it.
     pub(super) fn reported_capacity(&self) -> Option<NodeCapacity> {
-        self.room.get().map(|room| room.borrow().clone())
+        self.capacity.get().map(|capacity| capacity.borrow().clone())
     }
 
     /// Forwards each change in the node's capacity, foreign usage and taints to the ledger.
-    pub(super) fn forward_capacity(self: &Arc<Self>, mut room: watch::Receiver<NodeCapacity>) {
+    pub(super) fn forward_capacity(self: &Arc<Self>, mut capacity: watch::Receiver<NodeCapacity>) {
         // Set once: there is one runtime.
-        let _ = self.room.set(room.clone());
+        let _ = self.capacity.set(capacity.clone());
         let shared = Arc::clone(self);
         tokio::spawn(async move {
-            while room.changed().await.is_ok() {
-                let inputs = capacity_inputs(room.borrow_and_update().clone());
+            while capacity.changed().await.is_ok() {
+                let inputs = capacity_inputs(capacity.borrow_and_update().clone());
                 if let Some(ledger) = shared.ledger.get()
                     && let Some(running) = ledger.running().await
                 {
@@ -329,8 +332,8 @@ fn refused_start_fact(refusal: &StartError) -> RuntimeFact {
 }
 
 /// Converts a node's capacity and taints to ledger inputs.
-pub(super) fn capacity_inputs(room: NodeCapacity) -> [LedgerInput; 2] {
-    let NodeCapacity { capacity, foreign, taints } = room;
+pub(super) fn capacity_inputs(node_capacity: NodeCapacity) -> [LedgerInput; 2] {
+    let NodeCapacity { capacity, foreign, taints } = node_capacity;
     [LedgerInput::Capacity { capacity, foreign }, LedgerInput::Taints(taints)]
 }
 
@@ -366,11 +369,11 @@ impl Actor for WorkloadsActor {
                 });
             }
             WorkloadsMessage::Stop(replica, token) => {
-                let starts = self.shared.wanted.remove(&replica, token);
+                let gate = self.shared.wanted.remove(&replica, token);
                 // Register here and not in the spawned task: only the first order holds the gate of the
                 // starts in progress.
                 if self.shared.register_stop(&replica, token) {
-                    tokio::spawn(Arc::clone(&self.shared).stop(replica, token, starts));
+                    tokio::spawn(Arc::clone(&self.shared).stop(replica, token, gate));
                 }
             }
             WorkloadsMessage::Lease(until) => {
@@ -402,7 +405,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn start_refused_for_want_of_a_lease_is_no_failure_however_long_the_node_is_cut_off() {
+    fn start_without_a_lease_is_fenced_and_not_failed() {
         let service = ServiceName::new("s").unwrap();
         let replica = || ReplicaId { app: AppUid(1), service: service.clone(), index: 0 };
         let no_lease = StartError::NoLease { replica: replica(), lease_until: BootTime(0) };

@@ -26,6 +26,7 @@ const READ_MAX: u64 = REFERENCE_BYTES_MAX as u64 + 64;
 /// Returns the folder of one run. Each run has its own, so that files of an earlier run are never mistaken
 /// for its own.
 fn folder(state_folder: &Path, replica: &ReplicaId, token: Token) -> PathBuf {
+    // A token's text omits the owners of its epoch and term, so they are added to keep the name unique.
     let owners = token.epoch.owner.0 ^ token.term.owner.0;
     super::logs::folder_of(state_folder, replica).join("left").join(format!("{token}.{owners:x}"))
 }
@@ -47,21 +48,21 @@ fn committed_folder(run: &Path) -> PathBuf {
 /// created now, because the disk may be full later.
 pub(super) fn prepare(file: &Path) -> io::Result<()> {
     let (Some(run), Some(name)) = (file.parent(), file.file_name()) else { return Ok(()) };
-    let (Some(all), kept) = (run.parent(), committed_folder(run)) else { return Ok(()) };
-    for entry in fs::read_dir(all).into_iter().flatten().flatten() {
-        if entry.path() != run && entry.path() != kept {
+    let (Some(runs_folder), committed) = (run.parent(), committed_folder(run)) else { return Ok(()) };
+    for entry in fs::read_dir(runs_folder).into_iter().flatten().flatten() {
+        if entry.path() != run && entry.path() != committed {
             // Another container of this replica may have removed it already.
             let _ = fs::remove_dir_all(entry.path());
         }
     }
-    for (folder, file) in [(run, file.to_owned()), (kept.as_path(), kept.join(name))] {
+    for (folder, file) in [(run, file.to_owned()), (committed.as_path(), committed.join(name))] {
         fs::create_dir_all(folder)?;
         match fs::remove_file(file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
     }
-    touch(all)
+    touch(runs_folder)
 }
 
 /// Commits the file of a container that has exited successfully.
@@ -76,19 +77,19 @@ pub(super) fn commit(file: &Path) -> io::Result<()> {
 
 /// Commits the file on a new thread. If no thread can be started, there is no checkpoint.
 pub(super) fn commit_in_background(file: PathBuf) -> Option<JoinHandle<()>> {
-    let keep = move || {
+    let commit_file = move || {
         if let Err(error) = commit(&file) {
-            guard_log!("{} cannot be kept: {error}", file.display());
+            guard_log!("{} cannot be committed: {error}", file.display());
         }
     };
-    let thread = thread::Builder::new().name("left".into()).stack_size(STACK_LEN).spawn(keep);
-    thread.inspect_err(|error| guard_log!("what a container has left cannot be kept: {error}")).ok()
+    let thread = thread::Builder::new().name("left".into()).stack_size(STACK_LEN).spawn(commit_file);
+    thread.inspect_err(|error| guard_log!("a container's checkpoint cannot be committed: {error}")).ok()
 }
 
 /// Updates the modification time of the replica's folder, because the least recently used folders are pruned
 /// with their logs.
-fn touch(all: &Path) -> io::Result<()> {
-    all.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.set_modified(SystemTime::now()))
+fn touch(runs_folder: &Path) -> io::Result<()> {
+    runs_folder.parent().map_or(Ok(()), |folder| fs::File::open(folder)?.set_modified(SystemTime::now()))
 }
 
 /// Reads the checkpoint of a run. If several containers left one, the first by name is used.
@@ -102,20 +103,20 @@ pub(crate) fn read(
 ) -> Result<Option<Reference>, String> {
     let entries = match fs::read_dir(committed_folder(&folder(state_folder, replica, token))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(format!("what it has left cannot be looked for: {error}")),
+        Err(error) => return Err(format!("what it has left as a checkpoint cannot be read: {error}")),
         Ok(entries) => entries,
     };
     let mut files: Vec<PathBuf> = entries.flatten().take(CONTAINER_COUNT_MAX).map(|e| e.path()).collect();
     files.sort();
     for file in files {
-        let wrong = |why: String| {
+        let invalid = |why: String| {
             let container = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
             format!("{ENV_CHECKPOINT_FILE} of container {container}: {why}")
         };
-        match Reference::read(&content(&file).map_err(|error| wrong(error.to_string()))?) {
+        match Reference::read(&content(&file).map_err(|error| invalid(error.to_string()))?) {
             Err(ReferenceError::Empty) => {}
             Ok(reference) => return Ok(Some(reference)),
-            Err(error) => return Err(wrong(error.to_string())),
+            Err(error) => return Err(invalid(error.to_string())),
         }
     }
     Ok(None)
@@ -142,36 +143,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn left_is_read_of_its_own_run_only_and_what_is_no_reference_is_named() {
+    fn checkpoint_is_read_only_from_its_own_run_and_validated() {
         let state = tempfile::tempdir().unwrap();
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
         let token = |attempt| Token { attempt: Attempt(attempt), ..Token::default() };
-        let place = |attempt, container| file(state.path(), &replica, token(attempt), container);
-        let found = |attempt| read(state.path(), &replica, token(attempt));
-        assert_eq!(found(1), Ok(None), "nothing was ever there");
-        prepare(&place(1, "a")).unwrap();
-        prepare(&place(1, "b")).unwrap();
-        fs::write(place(1, "a"), "\n").unwrap();
-        fs::write(place(1, "b"), "7\n").unwrap();
-        assert_eq!(found(1), Ok(None), "they may be killed before they have written all of it");
-        let ends = |attempt| ["a", "b"].map(|container| commit(&place(attempt, container)).unwrap());
-        ends(1);
-        assert_eq!(found(1), Ok(Some(Reference::read(b"7").unwrap())));
-        assert_eq!(found(2), Ok(None), "another run");
-        prepare(&place(1, "b")).unwrap();
-        assert_eq!(found(1), Ok(None), "what starts again has left nothing yet");
+        let path_of = |attempt, container| file(state.path(), &replica, token(attempt), container);
+        let checkpoint = |attempt| read(state.path(), &replica, token(attempt));
+        assert_eq!(checkpoint(1), Ok(None), "nothing was ever there");
+        prepare(&path_of(1, "a")).unwrap();
+        prepare(&path_of(1, "b")).unwrap();
+        fs::write(path_of(1, "a"), "\n").unwrap();
+        fs::write(path_of(1, "b"), "7\n").unwrap();
+        assert_eq!(checkpoint(1), Ok(None), "they may be killed before they have written all of it");
+        let commit_all = |attempt| ["a", "b"].map(|container| commit(&path_of(attempt, container)).unwrap());
+        commit_all(1);
+        assert_eq!(checkpoint(1), Ok(Some(Reference::read(b"7").unwrap())));
+        assert_eq!(checkpoint(2), Ok(None), "another run");
+        // Restarting a container removes its earlier checkpoint.
+        prepare(&path_of(1, "b")).unwrap();
+        assert_eq!(checkpoint(1), Ok(None), "what starts again has left nothing yet");
 
-        let wrong = |attempt| {
-            ends(attempt);
-            found(attempt).unwrap_err()
+        let commit_error = |attempt| {
+            commit_all(attempt);
+            checkpoint(attempt).unwrap_err()
         };
-        fs::write(place(1, "a"), vec![b'x'; 5_000_000]).unwrap();
-        assert!(wrong(1).starts_with("CODECO_CHECKPOINT_FILE of container a: it is longer than 1024 bytes"));
-        prepare(&place(2, "a")).unwrap();
-        assert_eq!(found(1), Ok(None), "gone with the next run");
-        std::os::unix::fs::symlink("/etc/hostname", place(2, "a")).unwrap();
-        assert!(wrong(2).contains("container a"), "{}", wrong(2));
-        rustix::fs::mkfifoat(rustix::fs::CWD, place(2, "a"), rustix::fs::Mode::RUSR).unwrap();
-        assert!(wrong(2).ends_with("it is no file"), "and nobody waits for a writer: {}", wrong(2));
+        fs::write(path_of(1, "a"), vec![b'x'; 5_000_000]).unwrap();
+        assert!(
+            commit_error(1)
+                .starts_with("CODECO_CHECKPOINT_FILE of container a: it is longer than 1024 bytes")
+        );
+        prepare(&path_of(2, "a")).unwrap();
+        assert_eq!(checkpoint(1), Ok(None), "gone with the next run");
+        std::os::unix::fs::symlink("/etc/hostname", path_of(2, "a")).unwrap();
+        assert!(commit_error(2).contains("container a"), "{}", commit_error(2));
+        // Opening a FIFO would block until a writer appears, so it must be refused at once.
+        rustix::fs::mkfifoat(rustix::fs::CWD, path_of(2, "a"), rustix::fs::Mode::RUSR).unwrap();
+        assert!(
+            commit_error(2).ends_with("it is no file"),
+            "and nobody waits for a writer: {}",
+            commit_error(2)
+        );
     }
 }

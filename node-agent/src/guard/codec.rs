@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_arriving_byte_by_byte_is_one_message_at_its_last_byte() {
+    fn frame_is_decoded_only_when_complete() {
         let frame = encode(&lease(1)).unwrap();
         let mut buffer = Vec::new();
         for byte in &frame[..frame.len() - 1] {
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn frame_announcing_too_much_is_refused_before_it_arrives() {
+    fn oversized_frame_is_refused_by_its_header() {
         let mut buffer = u32::MAX.to_le_bytes().to_vec();
         assert!(matches!(decode::<Request>(&mut buffer), Err(CodecError::TooLarge { .. })));
     }

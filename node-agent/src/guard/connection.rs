@@ -45,7 +45,10 @@ impl Connection {
 
     /// Reads the available input, at most one chunk.
     pub(super) fn fill(&mut self) -> Result<(), ConnectionError> {
-        debug_assert!(self.input.len() <= FRAME_LEN_MAX + HEADER_LEN, "complete frames are taken out before");
+        debug_assert!(
+            self.input.len() <= FRAME_LEN_MAX + HEADER_LEN,
+            "complete frames must be decoded first"
+        );
         let mut chunk = [0; CHUNK_LEN];
         match self.stream.read(&mut chunk) {
             Ok(0) => Err(ConnectionError::Closed),
@@ -61,6 +64,7 @@ impl Connection {
     /// Returns the next complete message.
     pub(super) fn next<T: Decode<()>>(&mut self) -> Result<Option<T>, ConnectionError> {
         let message = decode(&mut self.input)?;
+        // Release the buffer's memory.
         if self.input.is_empty() {
             self.input = Vec::new();
         }
@@ -90,6 +94,7 @@ impl Connection {
             }
         }
         self.output.drain(..written);
+        // Release the buffer's memory.
         if self.output.is_empty() {
             self.output = Vec::new();
         }

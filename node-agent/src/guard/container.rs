@@ -25,16 +25,16 @@ const CHECK_INTERVAL_MAX: Micros = Micros::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Container {
     init: Pid,
-    process: OwnedFd,
-    line: InitSocket,
+    pidfd: OwnedFd,
+    socket: InitSocket,
     needs_lease: bool,
-    started: bool,
-    exited: bool,
+    has_started: bool,
+    has_exited: bool,
     /// Set once the init is reaped: the time of the next check, and the current check interval.
     draining: Option<(BootTime, Micros)>,
     /// True if the init died before its children. They are reparented to the guard, unless a PID namespace
     /// has killed them.
-    orphaned: bool,
+    has_orphans: bool,
     /// The checkpoint file that the container writes for the next copy.
     checkpoint: Option<PathBuf>,
     /// Thread that saves the checkpoint, so that a slow disk delays only the confirmation of this stop.
@@ -43,8 +43,8 @@ pub(super) struct Container {
 
 impl Container {
     pub(super) fn new(spawned: SpawnedInit) -> io::Result<Self> {
-        let SpawnedInit { init, line, checkpoint: left, needs_lease } = spawned;
-        let process = pidfd_open(init, PidfdFlags::empty()).inspect_err(|_| {
+        let SpawnedInit { init, socket: line, checkpoint, needs_lease } = spawned;
+        let pidfd = pidfd_open(init, PidfdFlags::empty()).inspect_err(|_| {
             // The init must not run unwatched. It is an unreaped child, so its pid cannot have been reused.
             let _ = process::kill_process(init, process::Signal::KILL);
             let _ = waitpid(Some(init), WaitOptions::empty());
@@ -52,14 +52,14 @@ impl Container {
         let (started, exited, orphaned) = (false, false, false);
         Ok(Self {
             init,
-            process,
-            line,
+            pidfd,
+            socket: line,
             needs_lease,
-            started,
-            exited,
+            has_started: started,
+            has_exited: exited,
             draining: None,
-            orphaned,
-            checkpoint: left,
+            has_orphans: orphaned,
+            checkpoint,
             checkpoint_saver: None,
         })
     }
@@ -71,12 +71,12 @@ impl Container {
 
     /// Returns a descriptor that becomes readable when the init exits, or `None` once it is reaped.
     pub(super) fn end_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.draining.is_none().then(|| self.process.as_fd())
+        self.draining.is_none().then(|| self.pidfd.as_fd())
     }
 
     /// Returns a descriptor that becomes readable when the init sends a report.
     pub(super) fn report_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.line.fd()
+        self.socket.fd()
     }
 
     /// Time of the next call of [`is_gone`](Self::is_gone).
@@ -86,61 +86,65 @@ impl Container {
 
     pub(super) fn signal(&mut self, signal: Signal) {
         match signal {
-            Signal::Terminate => self.line.send(&Order::Terminate),
-            Signal::Kill => self.line.hang_up(),
+            Signal::Terminate => self.socket.send(&Order::Terminate),
+            Signal::Kill => self.socket.hang_up(),
         }
         // An init that has not reported yet may be blocked on a file and cannot read orders, so kill it
         // directly. Otherwise send SIGCONT, so that a suspended init reads the order.
-        let needs_sigkill = signal == Signal::Kill && !self.started;
+        let needs_sigkill = signal == Signal::Kill && !self.has_started;
         let _ = pidfd_send_signal(
-            &self.process,
+            &self.pidfd,
             if needs_sigkill { process::Signal::KILL } else { process::Signal::CONT },
         );
     }
 
     pub(super) fn extend_lease(&mut self, until: BootTime) {
         if self.needs_lease {
-            self.line.send(&Order::Lease(until));
+            self.socket.send(&Order::Lease(until));
         }
     }
 
     /// Reads the init's reports.
-    pub(super) fn read_reports(&mut self, slot: &Slot, news: &mut Vec<ContainerEvent>) {
-        while let Some(report) = self.line.receive() {
-            self.handle_report(slot, report, news);
+    pub(super) fn read_reports(&mut self, slot: &Slot, events: &mut Vec<ContainerEvent>) {
+        while let Some(report) = self.socket.receive() {
+            self.handle_report(slot, report, events);
         }
     }
 
-    fn handle_report(&mut self, slot: &Slot, report: Report, news: &mut Vec<ContainerEvent>) {
-        if !std::mem::replace(&mut self.started, true) {
+    fn handle_report(&mut self, slot: &Slot, report: Report, events: &mut Vec<ContainerEvent>) {
+        // The first report of any kind completes the start.
+        if !std::mem::replace(&mut self.has_started, true) {
             let pid = if let Report::Running(pid) | Report::Started(pid) = report { pid } else { None };
-            news.push(ContainerEvent::Started(slot.clone(), pid));
+            events.push(ContainerEvent::Started(slot.clone(), pid));
         }
         match report {
-            Report::Running(_) => news.push(ContainerEvent::Running(slot.clone())),
+            Report::Running(_) => events.push(ContainerEvent::Running(slot.clone())),
             Report::Started(_) => {}
-            Report::Unready(why) => news.push(ContainerEvent::Unready(slot.clone(), why)),
-            Report::NotRunnable(why) => news.push(ContainerEvent::NotRunnable(slot.clone(), why)),
+            Report::Unready(why) => events.push(ContainerEvent::Unready(slot.clone(), why)),
+            Report::NotRunnable(why) => events.push(ContainerEvent::NotRunnable(slot.clone(), why)),
             Report::Exited(exit) => {
-                self.exited = true;
+                self.has_exited = true;
+                // Only a successful exit leaves a valid checkpoint.
                 self.checkpoint.take_if(|_| !exit.success());
-                news.push(ContainerEvent::Exited(slot.clone(), exit));
+                events.push(ContainerEvent::Exited(slot.clone(), exit));
             }
         }
     }
 
     /// Reaps the init if it has exited.
-    pub(super) fn reap(&mut self, now: BootTime, slot: &Slot, news: &mut Vec<ContainerEvent>) {
+    pub(super) fn reap(&mut self, now: BootTime, slot: &Slot, events: &mut Vec<ContainerEvent>) {
         let Some(init) = self.init() else { return };
         let exit = match waitpid(Some(init), WaitOptions::NOHANG) {
             Ok(Some((_, status))) => exit_of(status),
             Ok(None) | Err(Errno::INTR) => return,
+            // The exit status is unavailable, so assume a kill.
             Err(_) => Exit::Signal(9),
         };
-        if !self.exited {
-            self.handle_report(slot, Report::Exited(exit), news);
+        if !self.has_exited {
+            self.handle_report(slot, Report::Exited(exit), events);
         }
-        self.orphaned = !exit.success();
+        // An init exits successfully only after all its descendants are gone.
+        self.has_orphans = !exit.success();
         self.draining = Some((now, CHECK_INTERVAL_MIN));
         self.checkpoint_saver = self.checkpoint.take().and_then(checkpoint_files::commit_in_background);
     }
@@ -148,16 +152,16 @@ impl Container {
     /// Returns `true` if no process of the container is left. Children of the guard other than `inits` are
     /// orphans and are killed.
     pub(super) fn is_gone(&mut self, now: BootTime, inits: &[Pid]) -> bool {
-        let Some((_, pause)) = self.draining.filter(|(at, _)| now >= *at) else { return false };
-        if self.orphaned {
+        let Some((_, interval)) = self.draining.filter(|(at, _)| now >= *at) else { return false };
+        if self.has_orphans {
             let orphans = procfs::kill_descendants(inits);
-            self.orphaned = !orphans.is_empty();
+            self.has_orphans = !orphans.is_empty();
             for pid in orphans {
                 // A process that is not dead yet, or not reparented yet, is found by the next check.
                 let _ = waitpid(Some(pid), WaitOptions::NOHANG);
             }
         }
-        self.draining = Some((now + pause, Micros(pause.0 * 2).min(CHECK_INTERVAL_MAX)));
-        !self.orphaned && self.checkpoint_saver.as_ref().is_none_or(JoinHandle::is_finished)
+        self.draining = Some((now + interval, Micros(interval.0 * 2).min(CHECK_INTERVAL_MAX)));
+        !self.has_orphans && self.checkpoint_saver.as_ref().is_none_or(JoinHandle::is_finished)
     }
 }

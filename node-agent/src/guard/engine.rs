@@ -30,7 +30,8 @@ pub(super) enum ContainerEvent {
 /// The progress of [`Engine::spawn`].
 #[derive(Debug)]
 pub(super) enum SpawnProgress {
-    Made,
+    // The container was started at once.
+    Done,
     /// [`ContainerEvent::Started`] follows.
     Pending,
 }
@@ -68,7 +69,7 @@ pub(super) trait Engine: Sized {
     /// Handles a source that has become ready.
     fn on_ready(&mut self, source: &Source, now: BootTime) -> Vec<ContainerEvent>;
 
-    /// Returns the latest time at which [`tick`](Self::look) must be called.
+    /// Returns the latest time at which `tick` must be called.
     fn deadline(&self) -> Option<BootTime>;
 
     /// Performs the work that is due.

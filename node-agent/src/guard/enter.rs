@@ -55,9 +55,9 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
 
 /// Waits until the command or the container exits, or the agent closes standard input.
 fn wait_for_exit(child: &Child, container: &impl std::os::fd::AsFd) -> io::Result<()> {
-    let (own, stdin) = (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin());
-    let mut fds =
-        [own.as_fd(), container.as_fd(), stdin.as_fd()].map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
+    let (child_pidfd, stdin) = (pidfd_open(Pid::from_child(child), PidfdFlags::empty())?, io::stdin());
+    let mut fds = [child_pidfd.as_fd(), container.as_fd(), stdin.as_fd()]
+        .map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN));
     while poll(&mut fds, None) == Err(Errno::INTR) {}
     Ok(())
 }
@@ -67,8 +67,8 @@ fn wait_for_exit(child: &Child, container: &impl std::os::fd::AsFd) -> io::Resul
 fn enter_environment(process: &Path, command: &mut Command) -> io::Result<()> {
     let environ = fs::read(process.join("environ"))?;
     let variables = environ.split(|byte| *byte == 0).filter_map(|entry| {
-        let at = entry.iter().position(|byte| *byte == b'=')?;
-        Some((OsStr::from_bytes(&entry[..at]), OsStr::from_bytes(&entry[at + 1..])))
+        let separator = entry.iter().position(|byte| *byte == b'=')?;
+        Some((OsStr::from_bytes(&entry[..separator]), OsStr::from_bytes(&entry[separator + 1..])))
     });
     command.env_clear().envs(variables);
     let status = fs::read_to_string(process.join("status"))?;
@@ -78,13 +78,14 @@ fn enter_environment(process: &Path, command: &mut Command) -> io::Result<()> {
     let (uid, gid) = id("Uid:").zip(id("Gid:")).ok_or(io::ErrorKind::InvalidData)?;
     command.uid(uid).gid(gid);
     let folder = File::open(process.join("cwd"))?;
-    let mut spaces = Vec::new();
+    let mut namespaces = Vec::new();
     for name in ["ns/pid", "ns/mnt"] {
-        let space = File::open(process.join(name))?;
-        if space.metadata()?.ino() != fs::metadata(Path::new("/proc/self").join(name))?.ino() {
-            spaces.push(space);
+        let namespace = File::open(process.join(name))?;
+        // Join only the namespaces that differ from this process's.
+        if namespace.metadata()?.ino() != fs::metadata(Path::new("/proc/self").join(name))?.ino() {
+            namespaces.push(namespace);
         }
     }
-    spaces.iter().try_for_each(|space| move_into_link_name_space(space.as_fd(), None))?;
+    namespaces.iter().try_for_each(|namespace| move_into_link_name_space(namespace.as_fd(), None))?;
     Ok(fchdir(folder)?)
 }

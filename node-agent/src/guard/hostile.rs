@@ -22,8 +22,8 @@ pub fn guard_stream(bytes: &[u8]) {
 fn read<T: Decode<()> + Encode + PartialEq + std::fmt::Debug>(bytes: &[u8]) {
     let mut buffer = bytes.to_vec();
     while let Ok(Some(message)) = decode::<T>(&mut buffer) {
-        let Ok(mut again) = encode(&message) else { continue };
-        assert_eq!(decode::<T>(&mut again), Ok(Some(message)), "a message is written as it was read");
+        let Ok(mut encoded) = encode(&message) else { continue };
+        assert_eq!(decode::<T>(&mut encoded), Ok(Some(message)), "a message is written as it was read");
     }
 }
 

@@ -43,7 +43,7 @@ const REAP_PAUSE: Micros = Micros::from_secs(2);
 /// Maximum pause between rounds of killing.
 const KILL_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// `__WNOTHREAD` of wait(2): leaves the children of probes to be reaped by their own threads.
-const OWN_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
+const WAIT_OWN_THREAD_ONLY: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 
 /// The program to run. Inits of the next version must be able to decode this, because the binary may be
 /// upgraded while a guard is running.
@@ -97,7 +97,9 @@ fn serve() -> io::Result<()> {
     // Resume a suspended init when the guard dies, so that it notices the closed socket.
     set_parent_process_death_signal(Some(Signal::CONT))?;
     let mut guard = InitSocket::new(io::stdin().as_fd().try_clone_to_owned()?.into())?;
+    // Open /proc before a private one is mounted over it. It translates pids to the guard's namespace.
     let ((launch, setup), timer, outer_proc) = (read_launch()?, Timer::new()?, File::open("/proc")?);
+    // As pid 1, this process is the first of a new PID namespace.
     if getpid().is_init() {
         namespace::set_up()?;
     }
@@ -120,7 +122,7 @@ fn serve() -> io::Result<()> {
         }
     };
     let process = pidfd_open(main, PidfdFlags::empty())?;
-    let probes = Probes::new(boot_now(), prepared.probes, prepared.surroundings)?;
+    let probes = Probes::new(boot_now(), prepared.probes, prepared.environment)?;
     let pid = procfs::pid_in_namespace(&outer_proc, &process);
     guard.send(&if probes.is_ready() { Report::Running(pid) } else { Report::Started(pid) });
     let mut init = Init { guard, main: Some(main), lease, probes, grace: setup.grace, unhealthy_until: None };
@@ -135,7 +137,7 @@ fn may_start(guard: &mut InitSocket, lease: &mut Option<BootTime>) -> bool {
     let now = boot_now();
     while let Some(order) = guard.receive() {
         match order {
-            Order::Lease(until) => *lease = lease.map(|known| known.max(until)),
+            Order::Lease(until) => *lease = lease.map(|current| current.max(until)),
             Order::Terminate => return false,
         }
     }
@@ -151,18 +153,20 @@ fn read_launch() -> io::Result<(Launch, Setup)> {
 
 /// Starts the program. The inner error is the program's fault, the outer error the machine's.
 fn start(prepared: &PreparedContainer) -> io::Result<Result<Pid, String>> {
-    let mut words: Vec<OsString> = Vec::new();
+    let mut command_line: Vec<OsString> = Vec::new();
     if !getpid().is_init() {
         // Without a PID namespace, only the shim can make the program die with this process.
-        words.extend(std::env::args_os().take_while(|word| word != ARGUMENT));
-        words.extend([getpid().to_string().into(), "--".into()]);
+        command_line.extend(std::env::args_os().take_while(|word| word != ARGUMENT));
+        command_line.extend([getpid().to_string().into(), "--".into()]);
     }
-    words.extend(prepared.command.iter().map(OsString::from));
-    let (program, arguments) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-    let (mut refusal, refuser) = io::pipe()?;
-    let stdin = (!getpid().is_init()).then_some(refuser).map_or_else(Stdio::null, Stdio::from);
+    command_line.extend(prepared.command.iter().map(OsString::from));
+    let (program, arguments) = command_line.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    // The shim writes to this pipe, its standard input, why it cannot run the program. End of file without
+    // data means success.
+    let (mut error_reader, error_writer) = io::pipe()?;
+    let stdin = (!getpid().is_init()).then_some(error_writer).map_or_else(Stdio::null, Stdio::from);
     let spawned = prepared
-        .surroundings
+        .environment
         .command(program)
         .args(arguments)
         .envs(prepared.checkpoint.iter().map(|file| (ENV_CHECKPOINT_FILE, file)))
@@ -177,7 +181,7 @@ fn start(prepared: &PreparedContainer) -> io::Result<Result<Pid, String>> {
         Err(error) => return Ok(Err(shim::log_error(shim::not_runnable(program, &error)))),
     };
     let mut why = String::new();
-    if refusal.read_to_string(&mut why)? == 0 {
+    if error_reader.read_to_string(&mut why)? == 0 {
         return Ok(Ok(Pid::from_child(&child)));
     }
     child.wait()?;
@@ -203,21 +207,25 @@ impl Init {
             let now = boot_now();
             while let Some(order) = self.guard.receive() {
                 match order {
-                    Order::Lease(until) => self.lease = self.lease.map(|known| known.max(until)),
+                    Order::Lease(until) => self.lease = self.lease.map(|current| current.max(until)),
                     Order::Terminate => {
                         self.probes.stop();
                         self.signal(Signal::TERM);
                     }
                 }
             }
-            self.reap(OWN_THREAD);
-            let end = self.lease.map_or(BootTime(u64::MAX), |until| until + LEASE_SLACK);
-            if self.main.is_some() && now < end {
+            self.reap(WAIT_OWN_THREAD_ONLY);
+            let kill_at = self.lease.map_or(BootTime(u64::MAX), |until| until + LEASE_SLACK);
+            if self.main.is_some() && now < kill_at {
                 self.run_probes(now);
             }
-            let end = self.unhealthy_until.map_or(end, |until| until.min(end));
-            let Some(guard) = self.guard.fd().filter(|_| self.main.is_some() && now < end) else { return };
-            let next = self.probes.deadline().map_or(end, |due| due.min(end));
+            let kill_at = self.unhealthy_until.map_or(kill_at, |until| until.min(kill_at));
+            // Stop supervising if the guard has closed its socket, the program has exited, or the deadline
+            // has passed.
+            let Some(guard) = self.guard.fd().filter(|_| self.main.is_some() && now < kill_at) else {
+                return;
+            };
+            let next = self.probes.deadline().map_or(kill_at, |due| due.min(kill_at));
             if timer.set(Some(next.min(now + REAP_PAUSE))).is_err() {
                 return;
             }

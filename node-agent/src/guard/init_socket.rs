@@ -14,18 +14,18 @@ use super::{decode, encode};
 pub(super) struct InitSocket {
     socket: UnixStream,
     received: Vec<u8>,
-    ended: bool,
+    is_closed: bool,
 }
 
 impl InitSocket {
     pub(super) fn new(socket: UnixStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        Ok(Self { socket, received: Vec::new(), ended: false })
+        Ok(Self { socket, received: Vec::new(), is_closed: false })
     }
 
     /// Returns a descriptor that becomes readable with the next message, or `None` once the socket is closed.
     pub(super) fn fd(&self) -> Option<BorrowedFd<'_>> {
-        (!self.ended).then(|| self.socket.as_fd())
+        (!self.is_closed).then(|| self.socket.as_fd())
     }
 
     /// Sends a message. It is lost only if the peer is gone or has hundreds of unread messages.
@@ -38,16 +38,16 @@ impl InitSocket {
     /// Returns the next message, if one has arrived.
     pub(super) fn receive<T: Decode<()>>(&mut self) -> Option<T> {
         let mut chunk = [0; 1_024];
-        while !self.ended {
+        while !self.is_closed {
             match decode(&mut self.received) {
                 Ok(Some(message)) => return Some(message),
                 Ok(None) => match self.socket.read(&mut chunk) {
                     Ok(len @ 1..) => self.received.extend_from_slice(&chunk[..len]),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
                     Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                    Ok(0) | Err(_) => self.ended = true,
+                    Ok(0) | Err(_) => self.is_closed = true,
                 },
-                Err(_) => self.ended = true,
+                Err(_) => self.is_closed = true,
             }
         }
         None

@@ -45,6 +45,7 @@ impl Limit {
         }
     }
 
+    /// Returns the control file and its content. `unified` selects cgroup version 2.
     fn file_and_text(self, unified: bool) -> (&'static str, String) {
         let quota = |cpu: MilliCpu| cpu.0.saturating_mul(PERIOD / 1_000).max(QUOTA_MIN);
         match (self, unified) {
@@ -61,25 +62,27 @@ impl Limit {
 struct Group {
     folder: PathBuf,
     /// The group of this process.
-    own: PathBuf,
+    own_folder: PathBuf,
     unified: bool,
 }
 
 impl Group {
-    /// `membership` is the text of /proc/self/cgroup.
+    /// Locates the group for `controller`. `membership` is the text of /proc/self/cgroup.
     fn find(root: &Path, membership: &str, controller: &str, name: &str) -> Option<Self> {
+        // Each line is `ID:CONTROLLERS:/PATH`. The line of version 2 lists no controllers.
         let lines = || membership.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
         let name = format!("{PREFIX}{name}");
-        if let Some((list, path)) = lines().find(|(list, _)| list.split(',').any(|known| known == controller))
+        if let Some((controllers, path)) =
+            lines().find(|(list, _)| list.split(',').any(|known| known == controller))
         {
-            let own = root.join(list).join(path);
-            return Some(Self { folder: own.join(name), own, unified: false });
+            let own_folder = root.join(controllers).join(path);
+            return Some(Self { folder: own_folder.join(name), own_folder, unified: false });
         }
         // In version 2, a non-root group with processes cannot delegate controllers to children, so use a
         // sibling group.
-        let path = Path::new(lines().find(|(list, _)| list.is_empty())?.1);
+        let path = Path::new(lines().find(|(controllers, _)| controllers.is_empty())?.1);
         let parent = root.join(path.parent().unwrap_or(path));
-        Some(Self { folder: parent.join(name), own: root.join(path), unified: true })
+        Some(Self { folder: parent.join(name), own_folder: root.join(path), unified: true })
     }
 
     fn limit(&self, limit: Limit) -> io::Result<()> {
@@ -94,8 +97,9 @@ impl Group {
         write(&self.folder.join(file), &text)
     }
 
+    /// Creates the group, after removing stale groups beside it.
     fn make(&self) -> io::Result<()> {
-        for other in fs::read_dir(self.folder.parent().unwrap_or(&self.own))?.flatten() {
+        for other in fs::read_dir(self.folder.parent().unwrap_or(&self.own_folder))?.flatten() {
             let is_old = || {
                 other
                     .metadata()
@@ -130,6 +134,8 @@ impl Groups {
         for limit in limits {
             let group = Group::find(Path::new(ROOT), &membership, limit.controller(), &name)
                 .ok_or(io::ErrorKind::Unsupported)?;
+            // In version 2, both limits share one group. Record the group even if setting the limit fails, so
+            // that it is removed on drop.
             if !groups.0.contains(&group) {
                 group.make()?;
             }
@@ -144,11 +150,12 @@ impl Groups {
 
     /// Calls `spawn` while this process is inside the groups, so that its children start there.
     pub(super) fn inside<T>(&self, spawn: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        // Writing 0 moves the calling process.
         let go_to = |folder: &Path| write(&folder.join("cgroup.procs"), "0");
         let spawned = self.0.iter().try_for_each(|group| go_to(&group.folder)).and_then(|()| spawn());
         for group in &self.0 {
             // If the init cannot leave the group, it merely shares the limits.
-            let _ = go_to(&group.own);
+            let _ = go_to(&group.own_folder);
         }
         spawned
     }

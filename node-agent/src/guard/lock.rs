@@ -25,14 +25,14 @@ pub(super) enum LockError {
 }
 
 /// Locks the folder, creating it with owner-only access if needed. The lock is held while the returned file
-/// is open. With `waits`, blocks until another guard releases the lock.
-pub(super) fn lock(folder: &Path, waits: bool) -> Result<File, LockError> {
+/// is open. With `blocking`, waits until another guard releases the lock.
+pub(super) fn lock(folder: &Path, blocking: bool) -> Result<File, LockError> {
     let failed = |source| LockError::Folder { folder: folder.display().to_string(), source };
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed)?;
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(folder.join(LOCK_FILE)).map_err(failed)?;
-    if waits {
+    if blocking {
         return file.lock().map(|()| file).map_err(failed);
     }
     match file.try_lock() {
@@ -58,10 +58,10 @@ pub(super) fn mark(folder: &Path) -> Result<Uuid, LockError> {
 }
 
 fn write_durably(folder: &Path, file: &Path, text: &str) -> io::Result<()> {
-    let draft = file.with_extension("new");
-    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
+    let temporary = file.with_extension("new");
+    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     out.write_all(text.as_bytes())?;
     out.sync_all()?;
-    fs::rename(&draft, file)?;
+    fs::rename(&temporary, file)?;
     File::open(folder)?.sync_all()
 }

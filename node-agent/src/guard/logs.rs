@@ -46,13 +46,13 @@ pub(crate) fn tail(
     len: usize,
 ) -> io::Result<Option<Vec<u8>>> {
     let Some((current, older)) = files(state_folder, replica, container) else { return Ok(None) };
-    let (Some(mut newest), before) = (tail_of(&current, len)?, tail_of(&older, len)?) else {
+    let (Some(mut current_bytes), older_bytes) = (tail_of(&current, len)?, tail_of(&older, len)?) else {
         return Ok(None);
     };
-    let mut all = before.unwrap_or_default();
-    all.append(&mut newest);
-    all.drain(..all.len().saturating_sub(len));
-    Ok(Some(all))
+    let mut bytes = older_bytes.unwrap_or_default();
+    bytes.append(&mut current_bytes);
+    bytes.drain(..bytes.len().saturating_sub(len));
+    Ok(Some(bytes))
 }
 
 fn tail_of(file: &Path, len: usize) -> io::Result<Option<Vec<u8>>> {
@@ -77,14 +77,15 @@ pub(super) fn copy_in_background(
     from: PipeReader,
     running: BTreeSet<String>,
 ) -> io::Result<()> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the container's name is no RFC 1123 label");
+    let invalid =
+        || io::Error::new(io::ErrorKind::InvalidInput, "the container's name is not an RFC 1123 label");
     let (current, older) = files(state_folder, replica, container).ok_or_else(invalid)?;
     let state_folder = state_folder.to_path_buf();
-    let copy = move || {
+    let work = move || {
         prune(&logs_folder(&state_folder), &running);
         Log { current, older, file: None, len: 0 }.copy(from);
     };
-    std::thread::Builder::new().name("log".into()).stack_size(STACK_LEN).spawn(copy)?;
+    std::thread::Builder::new().name("log".into()).stack_size(STACK_LEN).spawn(work)?;
     Ok(())
 }
 
@@ -125,13 +126,13 @@ impl Log {
         }
         let file = match &mut self.file {
             Some(file) => file,
-            none => {
+            empty_slot => {
                 if let Some(folder) = self.current.parent() {
                     fs::create_dir_all(folder)?;
                 }
                 let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&self.current)?;
                 self.len = file.metadata()?.len();
-                none.insert(file)
+                empty_slot.insert(file)
             }
         };
         self.len = self.len.saturating_add(added);
@@ -141,17 +142,17 @@ impl Log {
 
 /// Removes the oldest log folders beyond the limit.
 fn prune(folder: &Path, running: &BTreeSet<String>) {
-    let age = |entry: &fs::DirEntry| entry.metadata().and_then(|data| data.modified());
-    let mut found: Vec<(SystemTime, PathBuf)> = fs::read_dir(folder)
+    let modified = |entry: &fs::DirEntry| entry.metadata().and_then(|data| data.modified());
+    let mut folders: Vec<(SystemTime, PathBuf)> = fs::read_dir(folder)
         .into_iter()
         .flatten()
         .flatten()
         .filter(|entry| !entry.file_name().to_str().is_some_and(|name| running.contains(name)))
-        .map(|entry| (age(&entry).unwrap_or(SystemTime::UNIX_EPOCH), entry.path()))
+        .map(|entry| (modified(&entry).unwrap_or(SystemTime::UNIX_EPOCH), entry.path()))
         .collect();
-    found.sort();
-    let surplus = found.len().saturating_sub(FOLDER_COUNT_MAX);
-    for (_, path) in found.into_iter().take(surplus) {
+    folders.sort();
+    let surplus = folders.len().saturating_sub(FOLDER_COUNT_MAX);
+    for (_, path) in folders.into_iter().take(surplus) {
         if let Err(error) = fs::remove_dir_all(&path) {
             guard_log!("the old log {} cannot be removed: {error}", path.display());
         }

@@ -31,7 +31,7 @@ pub enum OptionsError {
     )]
     Unknown(OsString),
     /// The option's value is missing or not usable.
-    #[error("the guard's option {0} needs a value that it can use")]
+    #[error("the guard's option {0} needs a valid value")]
     Value(&'static str),
 }
 
@@ -112,8 +112,8 @@ mod tests {
         let options =
             GuardOptions::new("a b/c".into(), "edge-1".into(), vec!["codeco".into(), "shim".into()]);
         assert_eq!(GuardOptions::parse(options.to_args()).unwrap(), options);
-        let of_pods = GuardOptions { cri: Some("/run/c.sock".into()), standby: true, ..options };
-        assert_eq!(GuardOptions::parse(of_pods.to_args()).unwrap(), of_pods);
+        let for_pods = GuardOptions { cri: Some("/run/c.sock".into()), standby: true, ..options };
+        assert_eq!(GuardOptions::parse(for_pods.to_args()).unwrap(), for_pods);
     }
 
     #[test]

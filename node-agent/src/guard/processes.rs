@@ -31,7 +31,7 @@ pub(super) struct Processes {
     options: GuardOptions,
     /// The state folder, kept open so that it can be found after a move.
     folder: File,
-    setting: spawn::SpawnSettings,
+    settings: spawn::SpawnSettings,
     containers: BTreeMap<Slot, Container>,
     /// Output pipe of each container. It is kept across restarts, so that one log thread serves all of them.
     outputs: BTreeMap<Slot, PipeWriter>,
@@ -50,7 +50,7 @@ impl Engine for Processes {
         let engine = Self {
             options: options.clone(),
             folder,
-            setting: spawn::SpawnSettings {
+            settings: spawn::SpawnSettings {
                 mark,
                 lease: BootTime::default(),
                 namespaces: namespace::probe().is_ok(),
@@ -72,8 +72,8 @@ impl Engine for Processes {
             let name = &spec.name;
             move |error: io::Error| SpawnFailure::Transient(format!("container {name:?}: {what}: {error}"))
         };
-        let again = self.outputs.contains_key(slot);
-        if !again {
+        let is_restart = self.outputs.contains_key(slot);
+        if !is_restart {
             let (reader, writer) = io::pipe().map_err(transient("no pipe for its output"))?;
             let running = self.outputs.keys().chain([slot]);
             let running = running.map(|slot| logs::folder_name(&slot.replica)).collect();
@@ -85,9 +85,16 @@ impl Engine for Processes {
         let Some(output) = self.outputs.get(slot) else {
             return Err(SpawnFailure::Transient("no pipe for its output".into()));
         };
-        let scratch = self.scratch.of(&self.options.state_folder, workload);
-        let spawned =
-            spawn::spawn(&self.options, self.setting, workload, spec, output, again, scratch.as_deref())?;
+        let scratch = self.scratch.folder_for(&self.options.state_folder, workload);
+        let spawned = spawn::spawn(
+            &self.options,
+            self.settings,
+            workload,
+            spec,
+            output,
+            is_restart,
+            scratch.as_deref(),
+        )?;
         let container = Container::new(spawned).map_err(transient("its process cannot be watched"))?;
         self.containers.insert(slot.clone(), container);
         Ok(SpawnProgress::Pending)
@@ -107,7 +114,7 @@ impl Engine for Processes {
     }
 
     fn extend_lease(&mut self, until: BootTime) {
-        self.setting.lease = self.setting.lease.max(until);
+        self.settings.lease = self.settings.lease.max(until);
         self.containers.values_mut().for_each(|container| container.extend_lease(until));
     }
 
@@ -117,23 +124,23 @@ impl Engine for Processes {
                 sources.add(Source::Report(slot.clone()), fd, false);
             }
             if let Some(fd) = container.end_fd() {
-                sources.add(Source::End(slot.clone()), fd, false);
+                sources.add(Source::Exit(slot.clone()), fd, false);
             }
         }
     }
 
     fn on_ready(&mut self, source: &Source, now: BootTime) -> Vec<ContainerEvent> {
-        let mut news = Vec::new();
-        if let Source::Report(slot) | Source::End(slot) = source
+        let mut events = Vec::new();
+        if let Source::Report(slot) | Source::Exit(slot) = source
             && let Some(container) = self.containers.get_mut(slot)
         {
             // Read an init's reports before handling its exit.
-            container.read_reports(slot, &mut news);
-            if matches!(source, Source::End(_)) {
-                container.reap(now, slot, &mut news);
+            container.read_reports(slot, &mut events);
+            if matches!(source, Source::Exit(_)) {
+                container.reap(now, slot, &mut events);
             }
         }
-        news
+        events
     }
 
     fn deadline(&self) -> Option<BootTime> {
@@ -159,8 +166,8 @@ impl Processes {
     /// Updates the path of the state folder after a move. The next agent expects logs and checkpoints at the
     /// new location.
     fn refresh_folder_path(&mut self) {
-        let found = fs::read_link(format!("/proc/self/fd/{}", self.folder.as_raw_fd()));
-        if let Some(folder) = found.ok().filter(|folder| folder.is_dir()) {
+        let current_path = fs::read_link(format!("/proc/self/fd/{}", self.folder.as_raw_fd()));
+        if let Some(folder) = current_path.ok().filter(|folder| folder.is_dir()) {
             self.options.state_folder = folder;
         }
     }
@@ -169,7 +176,7 @@ impl Processes {
 /// Kills all processes with this folder's mark, and waits for the inits of an earlier guard, which kill their
 /// descendants and then exit.
 fn sweep(mark: Uuid) -> Result<(), OpenError> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut clean_scans = 0;
     loop {
         let count =
@@ -178,7 +185,7 @@ fn sweep(mark: Uuid) -> Result<(), OpenError> {
         if clean_scans == procfs::CLEAN_SCANS {
             return Ok(());
         }
-        if begun.elapsed() > SWEEP_TIME_MAX {
+        if started.elapsed() > SWEEP_TIME_MAX {
             return Err(OpenError::Leftovers { count });
         }
         thread::sleep(Duration::from_millis(2));

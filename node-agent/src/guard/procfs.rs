@@ -15,7 +15,7 @@ const ENVIRON_LEN_MAX: u64 = 4 * 1024 * 1024;
 /// Returns all other processes that have all `marks` (`NAME=value`) in their environment. Zombies have no
 /// environment and are not found.
 pub(super) fn marked(marks: &[String]) -> Vec<Pid> {
-    pids().filter(|pid| *pid != getpid() && carries(*pid, marks)).collect()
+    pids().filter(|pid| *pid != getpid() && has_marks(*pid, marks)).collect()
 }
 
 /// Number of consecutive empty scans, with pauses in between, needed to conclude that no process is left. A
@@ -28,7 +28,7 @@ pub(super) fn kill_marked(marks: &[String]) -> usize {
     for pid in &found {
         // The pid may have been reused: open a pidfd, then check again.
         if let Ok(process) = pidfd_open(*pid, PidfdFlags::empty())
-            && carries(*pid, marks)
+            && has_marks(*pid, marks)
             && let Err(error) = pidfd_send_signal(&process, Signal::KILL)
             && error != rustix::io::Errno::SRCH
         {
@@ -52,7 +52,8 @@ pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
         for pid in children.remove(&parent).unwrap_or_default() {
             // The pid may have been reused: open a pidfd, then check again.
             if let Ok(process) = pidfd_open(pid, PidfdFlags::empty())
-                && parent_of(pid).is_some_and(|now| now == parent || now == getpid())
+                && parent_of(pid)
+                    .is_some_and(|current_parent| current_parent == parent || current_parent == getpid())
             {
                 // A survivor is found again by the next call.
                 let _ = pidfd_send_signal(&process, Signal::KILL);
@@ -80,7 +81,7 @@ fn pids() -> impl Iterator<Item = Pid> {
     entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
-fn carries(pid: Pid, marks: &[String]) -> bool {
+fn has_marks(pid: Pid, marks: &[String]) -> bool {
     let mut environ = Vec::new();
     let Ok(file) = fs::File::open(Path::new("/proc").join(pid.to_string()).join("environ")) else {
         return false;
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn process_with_all_marks_is_found_and_one_with_some_is_not() {
+    fn process_is_found_only_with_all_marks() {
         let mut child = Command::new("cat")
             .env("MARK_A", "1")
             .env("MARK_B", "2")

@@ -18,13 +18,13 @@ pub(super) struct Scratch(BTreeMap<ReplicaId, Uuid>);
 impl Scratch {
     /// Removes the folders that an earlier guard has left.
     pub(super) fn open(state_folder: &Path) -> Self {
-        let left = fs::read_dir(state_folder.join(FOLDER)).into_iter().flatten().flatten();
-        remove_in_background(left.map(|entry| entry.path()).collect());
+        let leftovers = fs::read_dir(state_folder.join(FOLDER)).into_iter().flatten().flatten();
+        remove_in_background(leftovers.map(|entry| entry.path()).collect());
         Self(BTreeMap::new())
     }
 
     /// Returns the folder of a run, if it may need one. The run's init creates it.
-    pub(super) fn of(&mut self, state_folder: &Path, workload: &Workload) -> Option<PathBuf> {
+    pub(super) fn folder_for(&mut self, state_folder: &Path, workload: &Workload) -> Option<PathBuf> {
         let name = workload
             .spec
             .pod_spec_json
@@ -39,7 +39,7 @@ impl Scratch {
     }
 }
 
-/// A folder that cannot be removed is left to the next guard.
+/// Removes folders on a new thread. A folder that cannot be removed is left to the next guard.
 fn remove_in_background(folders: Vec<PathBuf>) {
     if !folders.is_empty() {
         let _ = thread::Builder::new()

@@ -91,13 +91,13 @@ impl<E: Engine> Server<E> {
             // Handle deadlines first in every round: nothing may delay lease enforcement.
             self.feed(Supervisor::handle_time);
             let now = boot_now();
-            let news = self.engine.tick(now);
-            self.dispatch(news);
+            let events = self.engine.tick(now);
+            self.dispatch(events);
             if self.is_done(now) {
                 break;
             }
             if let Err(error) = self.timer.set(self.deadline(now)) {
-                guard_log!("the alarm cannot be set: {error}");
+                guard_log!("the timer cannot be set: {error}");
             }
             let ready = self.wait(now);
             // After a pause, inits may have killed containers whose lease expired. Handle the time first, so
@@ -133,7 +133,7 @@ impl<E: Engine> Server<E> {
         match source {
             Source::Timer => {}
             Source::Listener => match self.listener.accept() {
-                Ok((stream, _)) => self.agents.welcome(stream),
+                Ok((stream, _)) => self.agents.accept(stream),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => {
                     guard_log!("a connection cannot be accepted: {error}");
@@ -142,17 +142,17 @@ impl<E: Engine> Server<E> {
             },
             Source::Newcomer => self.agents.on_newcomer_ready(),
             Source::Agent => self.on_agent_ready(),
-            Source::Report(_) | Source::End(_) | Source::Pods => {
-                let news = self.engine.on_ready(source, boot_now());
-                self.dispatch(news);
+            Source::Report(_) | Source::Exit(_) | Source::Pods => {
+                let events = self.engine.on_ready(source, boot_now());
+                self.dispatch(events);
             }
         }
     }
 
     /// Passes container events to the supervisor.
-    fn dispatch(&mut self, news: Vec<ContainerEvent>) {
-        for news in news {
-            match news {
+    fn dispatch(&mut self, events: Vec<ContainerEvent>) {
+        for event in events {
+            match event {
                 ContainerEvent::Started(slot, pid) => {
                     self.feed(|supervisor, now, out| supervisor.handle_spawned(now, &slot, pid, out));
                 }
@@ -178,13 +178,13 @@ impl<E: Engine> Server<E> {
     }
 
     /// Passes an input to the supervisor and carries out the resulting actions.
-    fn feed(&mut self, note: impl FnOnce(&mut Supervisor, BootTime, &mut Vec<Action>)) {
+    fn feed(&mut self, input: impl FnOnce(&mut Supervisor, BootTime, &mut Vec<Action>)) {
         let mut out = Vec::new();
-        note(&mut self.supervisor, boot_now(), &mut out);
-        let mut todo = VecDeque::from(out);
-        while let Some(action) = todo.pop_front() {
+        input(&mut self.supervisor, boot_now(), &mut out);
+        let mut actions = VecDeque::from(out);
+        while let Some(action) = actions.pop_front() {
             match action {
-                Action::Spawn(slot) => todo.extend(self.spawn(&slot)),
+                Action::Spawn(slot) => actions.extend(self.spawn(&slot)),
                 Action::Signal(slot, signal) => self.engine.signal(&slot, signal),
                 Action::Event(event) => {
                     self.engine.observe(&event);
@@ -197,12 +197,12 @@ impl<E: Engine> Server<E> {
 
     fn spawn(&mut self, slot: &Slot) -> Vec<Action> {
         let mut out = Vec::new();
-        let made = match self.supervisor.workload(slot) {
+        let result = match self.supervisor.workload(slot) {
             Some(workload) => self.engine.spawn(slot, workload),
             None => Err(SpawnFailure::Permanent("its specification is gone".into())),
         };
-        match made {
-            Ok(SpawnProgress::Made) => self.supervisor.handle_spawned(boot_now(), slot, None, &mut out),
+        match result {
+            Ok(SpawnProgress::Done) => self.supervisor.handle_spawned(boot_now(), slot, None, &mut out),
             Ok(SpawnProgress::Pending) => {}
             Err(failure) => {
                 let (SpawnFailure::Permanent(message) | SpawnFailure::Transient(message)) = &failure;
@@ -218,6 +218,8 @@ impl<E: Engine> Server<E> {
         workload.and_then(|workload| workload.spec.containers.get(slot.container)).map_or("", |c| &c.name)
     }
 
+    /// Returns `true` if the guard should exit: nothing runs, and it was asked to exit or has been idle for
+    /// too long.
     fn is_done(&mut self, now: BootTime) -> bool {
         if self.supervisor.is_active() {
             self.idle_since = None;

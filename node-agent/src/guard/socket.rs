@@ -20,11 +20,12 @@ pub(crate) fn short_path(folder: &Path) -> io::Result<(OwnedFd, PathBuf)> {
 
 /// Listens for agents, replacing the socket of any earlier guard. The caller must hold the lock.
 pub(super) fn listen(folder: &Path) -> io::Result<UnixListener> {
-    let (_open, path) = short_path(folder)?;
+    let (_folder_fd, path) = short_path(folder)?;
     remove(folder)?;
-    let before = umask(Mode::XUSR | Mode::RWXG | Mode::RWXO);
+    // Create the socket with owner-only access.
+    let previous_umask = umask(Mode::XUSR | Mode::RWXG | Mode::RWXO);
     let listener = UnixListener::bind(path);
-    umask(before);
+    umask(previous_umask);
     let listener = listener?;
     listener.set_nonblocking(true)?;
     Ok(listener)

@@ -16,7 +16,7 @@ pub(super) enum Source {
     /// A connection that has not sent a hello yet.
     Newcomer,
     /// The exit of an init.
-    End(Slot),
+    Exit(Slot),
     /// A report from an init.
     Report(Slot),
     /// An update from the thread that watches pods.

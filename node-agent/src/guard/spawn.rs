@@ -68,20 +68,20 @@ pub(super) struct SpawnSettings {
 #[derive(Debug)]
 pub(super) struct SpawnedInit {
     pub(super) init: Pid,
-    pub(super) line: InitSocket,
+    pub(super) socket: InitSocket,
     pub(super) needs_lease: bool,
     /// Path of the checkpoint file that the container writes for the next copy.
     pub(super) checkpoint: Option<PathBuf>,
 }
 
-/// Starts the init of a container. `again` is true for a restart.
+/// Starts the init of a container.
 pub(super) fn spawn(
     options: &GuardOptions,
-    setting: SpawnSettings,
+    settings: SpawnSettings,
     workload: &Workload,
     container: &ContainerSpec,
     output: &PipeWriter,
-    again: bool,
+    is_restart: bool,
     scratch: Option<&Path>,
 ) -> Result<SpawnedInit, SpawnFailure> {
     let transient = |what: &'static str| {
@@ -89,22 +89,22 @@ pub(super) fn spawn(
             SpawnFailure::Transient(format!("container {:?}: {what}: {error}", container.name))
         }
     };
-    let (ours, theirs) = UnixStream::pair().map_err(transient("no socket"))?;
-    let line = InitSocket::new(ours).map_err(transient("no socket"))?;
+    let (guard_end, init_end) = UnixStream::pair().map_err(transient("no socket"))?;
+    let socket = InitSocket::new(guard_end).map_err(transient("no socket"))?;
     let Some((shim, shim_args)) = options.shim_command.split_first() else {
         return Err(SpawnFailure::Permanent("the guard was started without a shim".into()));
     };
     let needs_lease = workload.spec.partition == PartitionPolicy::Fence;
     // Only replicas that run at most once have checkpoints: with two concurrent copies, neither checkpoint is
     // the latest.
-    let left = needs_lease.then(|| {
+    let checkpoint = needs_lease.then(|| {
         checkpoint_files::file(&options.state_folder, &workload.replica, workload.token, &container.name)
     });
     let launch = Launch {
         command: container.command.iter().chain(&container.args).cloned().collect(),
-        environment: environment(options, setting.mark, workload, container, again),
-        checkpoint: left.as_deref().map(bytes_of),
-        lease: needs_lease.then_some(setting.lease),
+        environment: environment(options, settings.mark, workload, container, is_restart),
+        checkpoint: checkpoint.as_deref().map(bytes_of),
+        lease: needs_lease.then_some(settings.lease),
     };
     let setup = Setup {
         pod_spec_json: workload.spec.pod_spec_json.clone(),
@@ -119,8 +119,8 @@ pub(super) fn spawn(
         .args(shim_args)
         .arg(init::ARGUMENT)
         .env_clear()
-        .env(ENV_INIT, setting.mark.to_string())
-        .stdin(OwnedFd::from(theirs))
+        .env(ENV_INIT, settings.mark.to_string())
+        .stdin(OwnedFd::from(init_end))
         .stdout(in_memory(&launch, &setup).map_err(transient("no file in memory"))?)
         .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)
         .process_group(0);
@@ -133,10 +133,10 @@ pub(super) fn spawn(
     {
         command.current_dir(folder);
     }
-    let own_namespace = setting.namespaces && !shares_pids(&workload.spec.pod_spec_json);
+    let own_namespace = settings.namespaces && !shares_pids(&workload.spec.pod_spec_json);
     let child = if own_namespace { namespace::spawn(&mut command) } else { command.spawn() };
-    let init = Pid::from_child(&child.map_err(transient("its process cannot be made"))?);
-    Ok(SpawnedInit { init, line, needs_lease, checkpoint: left })
+    let init = Pid::from_child(&child.map_err(transient("its process cannot be started"))?);
+    Ok(SpawnedInit { init, socket, needs_lease, checkpoint })
 }
 
 fn bytes_of(path: &Path) -> Vec<u8> {
@@ -162,7 +162,7 @@ fn shares_pids(pod_spec_json: &str) -> bool {
 pub(super) fn check(container: &ContainerSpec) -> Result<(), SpawnFailure> {
     let name = &container.name;
     let problem = if ServiceName::new(name.as_str()).is_err() {
-        format!("container {name:?}: its name is no RFC 1123 label (1 to 63 of a-z, 0-9, '-')")
+        format!("container {name:?}: its name is not an RFC 1123 label (1 to 63 of a-z, 0-9, '-')")
     } else if container.command.first().is_none_or(String::is_empty) {
         format!(
             "container {name:?} has no command: the process runtime does not pull images (found image {:?}), \
@@ -171,7 +171,7 @@ pub(super) fn check(container: &ContainerSpec) -> Result<(), SpawnFailure> {
         )
     } else if container.command.iter().chain(&container.args).any(|part| part.contains('\0')) {
         format!("container {name:?}: `command` and `args` must not hold NUL bytes")
-    } else if let Some((key, _)) = container.env.iter().find(|(key, value)| !is_env(key, value)) {
+    } else if let Some((key, _)) = container.env.iter().find(|(key, value)| !is_valid_variable(key, value)) {
         format!("container {name:?}: environment variable {key:?} needs a name without '=' and no NUL bytes")
     } else {
         return Ok(());
@@ -185,7 +185,7 @@ fn truncate_message(mut message: String) -> String {
     message
 }
 
-fn is_env(key: &str, value: &str) -> bool {
+fn is_valid_variable(key: &str, value: &str) -> bool {
     !key.is_empty() && !key.contains(['=', '\0']) && !value.contains('\0')
 }
 
@@ -194,12 +194,12 @@ fn environment(
     mark: Uuid,
     workload: &Workload,
     container: &ContainerSpec,
-    again: bool,
+    is_restart: bool,
 ) -> Vec<(String, String)> {
-    let mut all: BTreeMap<&str, String> = BTreeMap::from([("PATH", PATH.to_owned())]);
-    all.extend(container.env.iter().map(|(key, value)| (key.as_str(), value.clone())));
+    let mut variables: BTreeMap<&str, String> = BTreeMap::from([("PATH", PATH.to_owned())]);
+    variables.extend(container.env.iter().map(|(key, value)| (key.as_str(), value.clone())));
     // Set the guard's variables last, so that a manifest cannot override them.
-    all.extend([
+    variables.extend([
         ("CODECO_GUARD", mark.to_string()),
         (ENV_REPLICA, replica_label(&workload.replica)),
         ("CODECO_CONTAINER", container.name.clone()),
@@ -207,9 +207,9 @@ fn environment(
         ("CODECO_FENCING_TOKEN", workload.token.to_string()),
         (ENV_NODE, options.node.clone()),
     ]);
-    if again && let Some(fresh) = all.get_mut(ENV_CHECKPOINT_FRESH) {
+    if is_restart && let Some(fresh) = variables.get_mut(ENV_CHECKPOINT_FRESH) {
         // On a restart the checkpoint is no longer fresh, because the container has run since.
         "false".clone_into(fresh);
     }
-    all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }

@@ -20,13 +20,13 @@ impl Timer {
 
     /// Sets the timer to fire at `at`, or immediately if that has passed. `None` disarms it.
     pub(super) fn set(&self, at: Option<BootTime>) -> io::Result<()> {
-        let span = |micros: u64| Timespec {
+        let timespec = |micros: u64| Timespec {
             tv_sec: i64::try_from(micros / 1_000_000).unwrap_or(i64::MAX),
             tv_nsec: i64::try_from(micros % 1_000_000).unwrap_or(0) * 1_000,
         };
         // A value of zero would disarm the timer.
-        let value = at.map_or(span(0), |at| span(at.0.max(1)));
-        let alarm = Itimerspec { it_interval: span(0), it_value: value };
+        let value = at.map_or(timespec(0), |at| timespec(at.0.max(1)));
+        let alarm = Itimerspec { it_interval: timespec(0), it_value: value };
         timerfd_settime(&self.0, TimerfdTimerFlags::ABSTIME, &alarm)?;
         Ok(())
     }

@@ -7,7 +7,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 /// The runtime could not be reached.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
-#[error("the runtime of this node does not answer: {reason}; what it runs is unknown, ask again")]
+#[error("the runtime of this node does not answer: {reason}; the state of its replicas is unknown, retry")]
 pub struct Unavailable {
     /// Description of the failure.
     pub reason: String,
@@ -39,7 +39,9 @@ pub enum StartError {
         known: Box<Token>,
     },
     /// A `fence` replica needs a lease.
-    #[error("{replica} was not started: it is fenced and this node holds no lease; extend the lease first")]
+    #[error(
+        "{replica} was not started: it has the `fence` policy and this node holds no lease; extend the lease first"
+    )]
     NoLease {
         /// The replica.
         replica: ReplicaId,
@@ -56,9 +58,9 @@ pub enum StartError {
         /// Number of replicas in the runtime, including ended ones.
         count: u32,
     },
-    /// The specification exceeds a limit of the runtime.
+    /// The specification is outside the runtime's limits, such as its size or number of containers.
     #[error("{replica} was not started: {reason}")]
-    Refused {
+    InvalidSpec {
         /// The replica.
         replica: ReplicaId,
         /// The limit and the value found.
@@ -93,7 +95,7 @@ pub enum StopError {
     /// trying.
     #[error(
         "{replica} is not proven to be stopped after {waited}: a process of it survives SIGKILL (most likely it \
-         hangs in the kernel); its resources stay taken, ask again"
+         hangs in the kernel); its resources stay reserved, retry"
     )]
     NotProven {
         /// The replica.

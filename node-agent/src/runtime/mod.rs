@@ -21,7 +21,7 @@ use codeco_protocol::workload::Workload;
 use crate::replica::{LogsError, ReplicaPhase, RunningReplica, StartError, StopError, Unavailable};
 
 pub(crate) use kubernetes::run_of;
-pub use kubernetes::{DesiredServices, GuardPlan, KubernetesError, KubernetesRuntime, NodeCapacity};
+pub use kubernetes::{DesiredServices, GuardSettings, KubernetesError, KubernetesRuntime, NodeCapacity};
 pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};
 
@@ -34,8 +34,9 @@ pub const LOG_TAIL_BYTES_MAX: usize = 512 * 1024;
 
 /// Starts, watches and stops replicas.
 ///
-/// Constructors return the runtime together with the receiver of its [`RuntimeEvent`](crate::replica::RuntimeEvent)s. Terminal events
-/// (`Finished`, `Failed`, `LeaseExpired`, `Stopped`) guarantee that no process of the replica is left.
+/// Constructors return the runtime together with the receiver of its
+/// [`RuntimeEvent`](crate::replica::RuntimeEvent)s. Terminal events (`Finished`, `Failed`, `LeaseExpired`,
+/// `Stopped`) guarantee that no process of the replica is left.
 #[async_trait]
 pub trait Runtime: Send + Sync {
     /// Starts a replica and reports its progress as events. Idempotent for a replica and token, even if that

@@ -62,7 +62,7 @@ struct State {
     transitions: BTreeMap<(BootTime, Slot), ContainerTransition>,
     waiters: BTreeMap<u64, oneshot::Sender<()>>,
     waiter_count: u64,
-    /// Events that found the queue full, oldest first; bounded by the number of replicas.
+    /// Events that found the queue full: the newest one of each replica.
     unsent: BTreeMap<ReplicaId, RuntimeEvent>,
 }
 
@@ -135,13 +135,13 @@ impl Shared {
         let mut out = Vec::new();
         state.supervisor.handle_time(now, &mut out);
         self.carry_out(&mut state, now, out);
-        while let Some(((at, slot), fate)) = state.transitions.pop_first() {
+        while let Some(((at, slot), transition)) = state.transitions.pop_first() {
             if at > now {
-                state.transitions.insert((at, slot), fate);
+                state.transitions.insert((at, slot), transition);
                 break;
             }
             let mut out = Vec::new();
-            match fate {
+            match transition {
                 ContainerTransition::Runs => state.supervisor.handle_running(&slot, &mut out),
                 ContainerTransition::Ends(exit) => {
                     state.transitions.retain(|(_, other), _| *other != slot);
@@ -154,8 +154,8 @@ impl Shared {
         self.send_unsent(&mut state);
         // A full queue does not signal when it has room again, so retry shortly.
         let retry = (!state.unsent.is_empty()).then(|| now + Micros::from_millis(50));
-        let fate = state.transitions.first_key_value().map(|((at, _), _)| *at);
-        [state.supervisor.deadline(), fate, retry].into_iter().flatten().min()
+        let next_transition = state.transitions.first_key_value().map(|((at, _), _)| *at);
+        [state.supervisor.deadline(), next_transition, retry].into_iter().flatten().min()
     }
 
     fn carry_out(&self, state: &mut State, now: BootTime, mut out: Vec<Action>) {
@@ -183,7 +183,7 @@ impl Shared {
                     Action::Event(event) => self.emit(state, event),
                     Action::StopProven(waiter) => {
                         if let Some(waiter) = state.waiters.remove(&waiter) {
-                            // The caller has given up.
+                            // Sending fails only if the caller has given up.
                             let _ = waiter.send(());
                         }
                     }
@@ -194,8 +194,9 @@ impl Shared {
 
     fn emit(&self, state: &mut State, event: RuntimeEvent) {
         self.send_unsent(state);
-        let older_waits = state.unsent.contains_key(&event.replica);
-        if older_waits || self.events.try_send(event.clone()).is_err() && !self.events.is_closed() {
+        // An event must not overtake an unsent one of the same replica.
+        let has_unsent = state.unsent.contains_key(&event.replica);
+        if has_unsent || self.events.try_send(event.clone()).is_err() && !self.events.is_closed() {
             // Keep only the newest event of each replica, because only the latest phase matters.
             state.unsent.insert(event.replica.clone(), event);
         }
@@ -213,11 +214,12 @@ impl Shared {
         }
     }
 
-    fn feed<T>(&self, note: impl FnOnce(&mut Supervisor, BootTime, &mut Vec<Action>) -> T) -> T {
+    /// Passes an input to the supervisor, carries out its actions, and wakes the background task.
+    fn feed<T>(&self, input: impl FnOnce(&mut Supervisor, BootTime, &mut Vec<Action>) -> T) -> T {
         let now = self.now();
         let mut state = self.state();
         let mut out = Vec::new();
-        let result = note(&mut state.supervisor, now, &mut out);
+        let result = input(&mut state.supervisor, now, &mut out);
         self.carry_out(&mut state, now, out);
         drop(state);
         self.changed.notify_one();
@@ -267,15 +269,15 @@ impl Runtime for SimulatedRuntime {
         tail_bytes: usize,
     ) -> Result<Vec<u8>, LogsError> {
         let state = self.shared.state();
-        let known = state
+        let running = state
             .supervisor
             .list()
             .find(|known| known.workload.replica == *replica)
             .filter(|known| known.workload.spec.containers.iter().any(|spec| spec.name == container));
-        let Some(known) = known else {
+        let Some(running) = running else {
             return Err(LogsError::NotFound { replica: replica.clone(), container: container.to_owned() });
         };
-        let text = format!("simulated: {container} of {replica} is {}\n", known.phase);
+        let text = format!("simulated: {container} of {replica} is {}\n", running.phase);
         let len = tail_bytes.min(LOG_TAIL_BYTES_MAX).min(text.len());
         Ok(text.as_bytes()[text.len() - len..].to_vec())
     }

@@ -12,13 +12,13 @@ pub(super) enum CallError {
     #[error("{1}")]
     Refused(u16, String),
     /// The request may or may not have been executed.
-    #[error("the API server cannot be asked: {0}")]
+    #[error("the API server cannot be reached: {0}")]
     Unknown(String),
 }
 
 /// Awaits a request to the API server with a timeout.
-pub(super) async fn call<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
+pub(super) async fn call<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(kube::Error::Api(status))) => Err(CallError::Refused(status.code, status.message.clone())),
         Ok(Err(error)) => Err(CallError::Unknown(error.to_string())),

@@ -26,7 +26,7 @@ pub(super) struct VolumeConstraints {
     /// For each volume, the nodes that can reach it.
     pub(super) volumes: Vec<Vec<NodeTerm>>,
     /// Claims that only one pod at a time may use.
-    pub(super) sole_claims: Vec<String>,
+    pub(super) exclusive_claims: Vec<String>,
     /// Claims whose volume waits for the pod's node.
     pub(super) waiting: Vec<PendingClaim>,
 }
@@ -59,7 +59,7 @@ pub(super) enum VolumeError {
 
 /// Computes the constraints that a pod's volumes put on its node.
 pub(super) async fn volume_constraints(client: &Client, pod: &Pod) -> Result<VolumeConstraints, VolumeError> {
-    let mut reach = VolumeConstraints::default();
+    let mut constraints = VolumeConstraints::default();
     let namespace = pod.namespace().unwrap_or_default();
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &namespace);
     for name in read::claims(pod) {
@@ -67,25 +67,28 @@ pub(super) async fn volume_constraints(client: &Client, pod: &Pod) -> Result<Vol
         let claim = call(claims.get_opt(&name)).await?.ok_or_else(missing)?;
         let spec = claim.spec.clone().unwrap_or_default();
         if spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod") {
-            reach.sole_claims.push(name.clone());
+            constraints.exclusive_claims.push(name.clone());
         }
         if let Some(volume) = spec.volume_name.as_ref().filter(|name| !name.is_empty()) {
             let gone = || VolumeError::Waits(format!("persistentvolume \"{volume}\" not found"));
             let volume = call(Api::<PersistentVolume>::all(client.clone()).get_opt(volume)).await?;
-            reach.volumes.extend(node_terms_of(&volume.ok_or_else(gone)?));
+            constraints.volumes.extend(node_terms_of(&volume.ok_or_else(gone)?));
             continue;
         }
         let unbound = || VolumeError::Waits("pod has unbound immediate PersistentVolumeClaims".to_owned());
         let class = spec.storage_class_name.clone().filter(|class| !class.is_empty()).ok_or_else(unbound)?;
-        let known =
+        let storage_class =
             call(Api::<StorageClass>::all(client.clone()).get_opt(&class)).await?.ok_or_else(unbound)?;
-        if known.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
+        if storage_class.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
             return Err(unbound());
         }
-        let is_made = known.provisioner != NO_PROVISIONER;
-        let candidates = if is_made { Vec::new() } else { available_volumes(client, &claim, &class).await? };
-        if is_made {
-            let allowed = known.allowed_topologies.unwrap_or_default();
+        let is_dynamic = storage_class.provisioner != NO_PROVISIONER;
+        let candidates =
+            if is_dynamic { Vec::new() } else { available_volumes(client, &claim, &class).await? };
+        // A provisioned volume can be anywhere in the class's allowed topologies. A manual one is wherever a
+        // candidate is.
+        if is_dynamic {
+            let allowed = storage_class.allowed_topologies.unwrap_or_default();
             let terms = allowed.iter().map(|term| NodeTerm {
                 labels: (term.match_label_expressions.iter().flatten())
                     .map(|e| (e.key.clone(), LabelCondition::In(e.values.iter().cloned().collect())))
@@ -93,13 +96,13 @@ pub(super) async fn volume_constraints(client: &Client, pod: &Pod) -> Result<Vol
                 ..NodeTerm::default()
             });
             let terms: Vec<NodeTerm> = terms.collect();
-            reach.volumes.extend((!terms.is_empty()).then_some(terms));
+            constraints.volumes.extend((!terms.is_empty()).then_some(terms));
         } else {
-            reach.volumes.push(candidates.iter().flat_map(|(_, terms)| terms.clone()).collect());
+            constraints.volumes.push(candidates.iter().flat_map(|(_, terms)| terms.clone()).collect());
         }
-        reach.waiting.push(PendingClaim { claim: name, candidates, is_dynamic: is_made });
+        constraints.waiting.push(PendingClaim { claim: name, candidates, is_dynamic });
     }
-    Ok(reach)
+    Ok(constraints)
 }
 
 /// Returns the nodes that can reach a volume, or `None` if all can.
@@ -125,26 +128,27 @@ async fn available_volumes(
         Bytes::parse_quantity(&amount?.0).ok()
     };
     let spec = claim.spec.clone().unwrap_or_default();
-    let wanted = size(spec.resources.as_ref().and_then(|r| r.requests.as_ref())).unwrap_or_default();
+    let requested = size(spec.resources.as_ref().and_then(|r| r.requests.as_ref())).unwrap_or_default();
     let modes = spec.access_modes.unwrap_or_default();
-    let all = call(Api::<PersistentVolume>::all(client.clone()).list(&ListParams::default())).await?;
-    let fitting = all.items.into_iter().filter_map(|volume| {
+    let volumes = call(Api::<PersistentVolume>::all(client.clone()).list(&ListParams::default())).await?;
+    let fitting = volumes.items.into_iter().filter_map(|volume| {
         let phase = volume.status.as_ref().and_then(|status| status.phase.as_deref());
-        let own = volume.spec.as_ref()?;
-        let has = size(own.capacity.as_ref())?;
-        let offered = own.access_modes.as_deref().unwrap_or_default();
-        let is_free = phase == Some("Available") && own.claim_ref.is_none();
-        let fits = own.storage_class_name.as_deref() == Some(class)
-            && has >= wanted
+        let volume_spec = volume.spec.as_ref()?;
+        let capacity = size(volume_spec.capacity.as_ref())?;
+        let offered = volume_spec.access_modes.as_deref().unwrap_or_default();
+        let is_free = phase == Some("Available") && volume_spec.claim_ref.is_none();
+        let fits = volume_spec.storage_class_name.as_deref() == Some(class)
+            && capacity >= requested
             && modes.iter().all(|mode| offered.contains(mode));
         let terms = node_terms_of(&volume).unwrap_or_else(anywhere);
-        (is_free && fits).then(|| (has, volume.name_any(), terms))
+        (is_free && fits).then(|| (capacity, volume.name_any(), terms))
     });
     let mut fitting: Vec<_> = fitting.collect();
     fitting.sort_by_key(|(size, ..)| *size);
     Ok(fitting.into_iter().map(|(_, name, terms)| (name, terms)).collect())
 }
 
+/// Returns a term that matches every node, because every node has a name.
 fn anywhere() -> Vec<NodeTerm> {
     let fields = [("metadata.name".to_owned(), LabelCondition::Exists)].into_iter().collect();
     vec![NodeTerm { fields, ..NodeTerm::default() }]
@@ -160,8 +164,8 @@ pub(super) async fn bind_volumes(
 ) -> Result<bool, CallError> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let mut all_bound = true;
-    for waiting in waiting {
-        let claim = call(claims.get(&waiting.claim)).await?;
+    for pending in waiting {
+        let claim = call(claims.get(&pending.claim)).await?;
         if claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound")) {
             // Another party may have bound the claim in the meantime, to a volume that this node cannot
             // reach.
@@ -174,14 +178,14 @@ pub(super) async fn bind_volumes(
             continue;
         }
         all_bound = false;
-        if waiting.is_dynamic {
+        if pending.is_dynamic {
             if claim.annotations().get(SELECTED_NODE) != Some(&node.name) {
                 let patch = json!({ "metadata": { "annotations": { SELECTED_NODE: node.name } } });
-                call(claims.patch(&waiting.claim, &PatchParams::default(), &Patch::Merge(&patch))).await?;
+                call(claims.patch(&pending.claim, &PatchParams::default(), &Patch::Merge(&patch))).await?;
             }
             continue;
         }
-        claim_volume(client, namespace, waiting, &claim, node).await?;
+        claim_volume(client, namespace, pending, &claim, node).await?;
     }
     Ok(all_bound)
 }
@@ -190,13 +194,14 @@ pub(super) async fn bind_volumes(
 async fn claim_volume(
     client: &Client,
     namespace: &str,
-    waiting: &PendingClaim,
+    pending: &PendingClaim,
     claim: &PersistentVolumeClaim,
     node: &codeco_placement::pods::NodeSpec,
 ) -> Result<(), CallError> {
     let volumes = Api::<PersistentVolume>::all(client.clone());
-    let near = waiting.candidates.iter().filter(|(_, terms)| terms.iter().any(|term| term.matches(node)));
-    for (name, _) in near {
+    let reachable =
+        pending.candidates.iter().filter(|(_, terms)| terms.iter().any(|term| term.matches(node)));
+    for (name, _) in reachable {
         let Some(volume) = call(volumes.get_opt(name)).await? else { continue };
         match volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref()) {
             Some(reference) if reference.uid == claim.uid() => return Ok(()),
@@ -204,11 +209,11 @@ async fn claim_volume(
             None => {}
         }
         let reference = json!({ "kind": "PersistentVolumeClaim", "apiVersion": "v1", "namespace": namespace,
-                                "name": waiting.claim, "uid": claim.uid() });
+                                "name": pending.claim, "uid": claim.uid() });
         // The resource version makes the patch fail if the volume has changed since it was read.
         let patch = json!({ "metadata": { "resourceVersion": volume.resource_version() },
                             "spec": { "claimRef": reference } });
         return call(volumes.patch(name, &PatchParams::default(), &Patch::Merge(&patch))).await.map(drop);
     }
-    Err(CallError::Refused(409, "others have taken the volumes near its node".to_owned()))
+    Err(CallError::Refused(409, "other claims have taken the volumes that its node can reach".to_owned()))
 }

@@ -33,7 +33,7 @@ struct QueuedEvent {
 }
 
 pub(super) struct PodEventWriter {
-    notes: mpsc::Sender<QueuedEvent>,
+    queue: mpsc::Sender<QueuedEvent>,
     /// The last reason reported for each unschedulable pod.
     last_reasons: BTreeMap<String, String>,
 }
@@ -45,6 +45,7 @@ pub(super) fn why(choice: &Choice) -> String {
         // Writing into a String cannot fail.
         let _ = write!(text, " {name} {part:.2} x {weight},");
     }
+    // Drop the trailing comma or colon.
     text.truncate(text.len() - 1);
     text
 }
@@ -56,16 +57,16 @@ pub(super) fn assigned(node: &str, why: &str) -> String {
 
 impl PodEventWriter {
     pub(super) fn new(client: Client) -> Self {
-        let (notes, queue) = mpsc::channel(EVENTS_MAX);
+        let (sender, queue) = mpsc::channel(EVENTS_MAX);
         tokio::spawn(write(client, queue));
-        Self { notes, last_reasons: BTreeMap::new() }
+        Self { queue: sender, last_reasons: BTreeMap::new() }
     }
 
-    pub(super) fn assigned(&mut self, pod: &PodSpec, words: &str) {
-        if self.notes.max_capacity() - self.notes.capacity() > SCHEDULED_BACKLOG_MAX {
+    pub(super) fn assigned(&mut self, pod: &PodSpec, placement: &str) {
+        if self.queue.max_capacity() - self.queue.capacity() > SCHEDULED_BACKLOG_MAX {
             return;
         }
-        let text = format!("Successfully assigned {}/{} {words}", pod.namespace, pod.name);
+        let text = format!("Successfully assigned {}/{} {placement}", pod.namespace, pod.name);
         self.enqueue(pod, EventType::Normal, "Scheduled", text, None);
     }
 
@@ -109,23 +110,23 @@ impl PodEventWriter {
             uid: Some(pod.uid.clone()),
             ..ObjectReference::default()
         };
-        if self.notes.try_send(QueuedEvent { pod, event, unscheduled }).is_err() {
-            tracing::debug!("an event was left out: too many wait to be written");
+        if self.queue.try_send(QueuedEvent { pod, event, unscheduled }).is_err() {
+            tracing::debug!("an event was left out: the queue is full");
         }
     }
 }
 
-async fn write(client: Client, mut notes: mpsc::Receiver<QueuedEvent>) {
+async fn write(client: Client, mut queue: mpsc::Receiver<QueuedEvent>) {
     let reporter = Reporter { controller: "codeco".to_owned(), instance: None };
     let recorder = Recorder::new(client.clone(), reporter);
-    while let Some(QueuedEvent { pod, event, unscheduled }) = notes.recv().await {
-        let written = call(recorder.publish(&event, &pod)).await.err();
-        let condition = match unscheduled {
+    while let Some(QueuedEvent { pod, event, unscheduled }) = queue.recv().await {
+        let event_error = call(recorder.publish(&event, &pod)).await.err();
+        let condition_error = match unscheduled {
             Some((why, node)) => call(mark_unschedulable(&client, &pod, &why, node)).await.err(),
             None => None,
         };
-        if let Some(error) = written.or(condition) {
-            tracing::debug!(%error, pod = pod.name, "what was decided about a pod was not written down");
+        if let Some(error) = event_error.or(condition_error) {
+            tracing::debug!(%error, pod = pod.name, "the decision about a pod was not saved to the API server");
         }
     }
 }

@@ -47,7 +47,7 @@ pub struct LeadScheduler {
 struct EdgeClusterState {
     generation: i64,
     authority: Authority,
-    is_there: bool,
+    exists: bool,
 }
 
 impl LeadScheduler {
@@ -55,18 +55,18 @@ impl LeadScheduler {
     #[must_use]
     pub fn open(client: Client) -> Self {
         let (fact, leadership) = watch::channel(None);
-        let (holds, held) = mpsc::channel(HOLDS_MAX);
+        let (holds, hold_receiver) = mpsc::channel(HOLDS_MAX);
         let (reports, shadow) = watch::channel(None);
-        tokio::spawn(run_while_leading(client, leadership, held, reports));
+        tokio::spawn(run_while_leading(client, leadership, hold_receiver, reports));
         Self { fact, holds, shadow }
     }
 
     /// Sets the cluster's state while this agent is the lead, or `None` when it is not.
     pub fn set(&self, fact: Option<&ClusterFact>) {
-        self.fact.send_if_modified(|known| {
-            let changed = known.as_ref() != fact;
+        self.fact.send_if_modified(|current| {
+            let changed = current.as_ref() != fact;
             if changed {
-                *known = fact.cloned();
+                *current = fact.cloned();
             }
             changed
         });
@@ -92,12 +92,13 @@ async fn run_while_leading(
     mut holds: mpsc::Receiver<CapacityHold>,
     shadow_view: watch::Sender<Option<ShadowView>>,
 ) {
+    // Each round serves one term, until the term changes or the leadership ends.
     while let Ok(fact) = leadership.wait_for(Option::is_some).await.map(|fact| fact.clone()) {
         let Some(fact) = fact else { continue };
-        let mut left = leadership.clone();
+        let mut term_watch = leadership.clone();
         tokio::select! {
             () = serve(&client, &fact, &leadership, &mut holds, &shadow_view) => {}
-            left = left.wait_for(|now| now.as_ref().map(|now| now.term) != Some(fact.term)) => if left.is_err() { return },
+            left = term_watch.wait_for(|now| now.as_ref().map(|now| now.term) != Some(fact.term)) => if left.is_err() { return },
         }
         shadow_view.send_replace(None);
     }
@@ -114,40 +115,41 @@ async fn serve(
     let objects: Api<DynamicObject> = Api::all_with(client.clone(), &resource());
     let name = fact.cluster.as_str();
     let (object_sender, object_state) = watch::channel(EdgeClusterState::default());
-    let (allow, allowed) = watch::channel(Authority::Observe);
+    let (authority_sender, effective_authority) = watch::channel(Authority::Observe);
     let (report, reports) = watch::channel(ShadowReport::default());
-    let (hold, held) = watch::channel(None);
+    let (lease_sender, lease_state) = watch::channel(None);
     // The Lease is never released: the next lead takes it over as soon as it is elected.
-    let (_keeps, never) = watch::channel(false);
-    let wants = Candidacy {
+    let (_release_sender, never_released) = watch::channel(false);
+    let candidacy = Candidacy {
         name: format!("codeco-lead-{name}"),
         holder: fact.lead.to_string(),
         term: Some(fact.term),
         duration_seconds: LEASE_SECONDS,
         impact: "pods of others are only observed",
     };
-    let judge = async {
-        let (mut word, mut held) = (object_state.clone(), held.clone());
+    // The authority that the object requests applies only while this lead holds the Lease.
+    let update_authority = async {
+        let (mut object, mut lease_state) = (object_state.clone(), lease_state.clone());
         loop {
-            let (is_held, asked) = (held.borrow_and_update().is_some(), word.borrow_and_update().authority);
-            let now = if is_held { asked } else { Authority::Observe };
-            allow.send_if_modified(|known| std::mem::replace(known, now) != now);
-            let changed =
-                tokio::select! { changed = word.changed() => changed, changed = held.changed() => changed };
+            let (is_held, requested) =
+                (lease_state.borrow_and_update().is_some(), object.borrow_and_update().authority);
+            let authority = if is_held { requested } else { Authority::Observe };
+            authority_sender.send_if_modified(|current| std::mem::replace(current, authority) != authority);
+            let changed = tokio::select! { changed = object.changed() => changed, changed = lease_state.changed() => changed };
             if changed.is_err() {
                 return;
             }
         }
     };
     let schedule = async {
-        let mut allowed = allowed.clone();
+        let mut effective_authority = effective_authority.clone();
         loop {
-            let authority = *allowed.borrow_and_update();
-            tracing::info!(cluster = name, %authority, "looks after pods of others");
+            let authority = *effective_authority.borrow_and_update();
+            tracing::info!(cluster = name, %authority, "scheduler starts for pods of others");
             let options = SchedulerOptions { names: SCHEDULER_NAMES.map(str::to_owned).to_vec(), authority };
             let changed = async {
                 // The channel stays open while this future runs.
-                let _ = allowed.wait_for(|now| *now != authority).await;
+                let _ = effective_authority.wait_for(|now| *now != authority).await;
             };
             super::run(client.clone(), options, report.clone(), holds, changed.boxed()).await;
         }
@@ -155,17 +157,17 @@ async fn serve(
     let publish = async {
         let mut reports = reports.clone();
         while reports.changed().await.is_ok() {
-            let (report, authority) = (reports.borrow_and_update().clone(), *allowed.borrow());
+            let (report, authority) = (reports.borrow_and_update().clone(), *effective_authority.borrow());
             shadow_view.send_replace(Some(ShadowView { cluster: fact.cluster.clone(), authority, report }));
         }
     };
     tokio::join!(
-        lease::keep(client.clone(), wants, hold, never),
-        judge,
+        lease::keep(client.clone(), candidacy, lease_sender, never_released),
+        update_authority,
         schedule,
         publish,
         watch_object(&objects, name, &object_sender),
-        write_status(&objects, name, leadership, &object_state, &allowed, &reports)
+        write_status(&objects, name, leadership, &object_state, &effective_authority, &reports)
     );
 }
 
@@ -178,9 +180,9 @@ fn resource() -> ApiResource {
 
 /// Watches the `EdgeCluster` object, and creates it if it is missing.
 async fn watch_object(objects: &Api<DynamicObject>, name: &str, state: &watch::Sender<EdgeClusterState>) {
-    let own = watcher::Config::default().fields(&format!("metadata.name={name}"));
+    let by_name = watcher::Config::default().fields(&format!("metadata.name={name}"));
     let mut events =
-        std::pin::pin!(watcher(objects.clone(), own).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX)));
+        std::pin::pin!(watcher(objects.clone(), by_name).backoff(WatchBackoff::within(WATCH_BACKOFF_MAX)));
     let mut found = false;
     while let Some(event) = events.next().await {
         match event {
@@ -190,10 +192,10 @@ async fn watch_object(objects: &Api<DynamicObject>, name: &str, state: &watch::S
                 let spec = object.data.get("spec").cloned().unwrap_or_default();
                 let spec: EdgeClusterSpec = serde_json::from_value(spec).unwrap_or_default();
                 let generation = object.metadata.generation.unwrap_or_default();
-                let now = EdgeClusterState { generation, authority: spec.authority, is_there: true };
-                state.send_if_modified(|known| {
-                    *known != now && {
-                        *known = now;
+                let latest = EdgeClusterState { generation, authority: spec.authority, exists: true };
+                state.send_if_modified(|current| {
+                    *current != latest && {
+                        *current = latest;
                         true
                     }
                 });
@@ -222,17 +224,17 @@ async fn write_status(
     name: &str,
     leadership: &watch::Receiver<Option<ClusterFact>>,
     object_state: &watch::Receiver<EdgeClusterState>,
-    allowed: &watch::Receiver<Authority>,
+    effective_authority: &watch::Receiver<Authority>,
     reports: &watch::Receiver<ShadowReport>,
 ) {
     let mut last: Option<EdgeClusterStatus> = None;
     loop {
         tokio::time::sleep(STATUS_INTERVAL).await;
-        let state = EdgeClusterState { authority: *allowed.borrow(), ..*object_state.borrow() };
+        let state = EdgeClusterState { authority: *effective_authority.borrow(), ..*object_state.borrow() };
         let (fact, shadow) = (leadership.borrow().clone(), reports.borrow().clone());
-        let Some(fact) = fact.filter(|_| state.is_there) else { continue };
-        let since = last.as_ref().and_then(|last| last.conditions.first());
-        let status = status(state, &fact, shadow, since);
+        let Some(fact) = fact.filter(|_| state.exists) else { continue };
+        let previous = last.as_ref().and_then(|last| last.conditions.first());
+        let status = status(state, &fact, shadow, previous);
         if last.as_ref() == Some(&status) {
             continue;
         }
@@ -248,7 +250,7 @@ fn status(
     state: EdgeClusterState,
     fact: &ClusterFact,
     shadow: ShadowReport,
-    before: Option<&StatusCondition>,
+    previous: Option<&StatusCondition>,
 ) -> EdgeClusterStatus {
     let nodes = format!("{}/{}", fact.nodes_ready, fact.nodes);
     let (status, reason) =
@@ -258,8 +260,9 @@ fn status(
         message += &format!("; {lost} does not answer");
     }
     let now = codeco_protocol::api::rfc3339(codeco_actors::clock::wall_now());
-    let since =
-        before.filter(|before| before.status == status).map(|before| before.last_transition_time.clone());
+    let since = previous
+        .filter(|previous| previous.status == status)
+        .map(|previous| previous.last_transition_time.clone());
     let ready = StatusCondition {
         kind: "Ready".to_owned(),
         status: status.to_owned(),

@@ -99,16 +99,12 @@ impl CapacityHold {
     }
 
     fn pod(&self) -> PodSpec {
-        let mut wants = Amounts::default();
-        wants.common[..2].copy_from_slice(&[self.resources.cpu.0, self.resources.memory.0]);
-        wants.common[COMMON.len() - 1] = 1;
-        wants.others.clone_from(&self.resources.extended);
-        PodSpec {
-            uid: Self::uid(&self.replica, self.token),
-            is_pinned: true,
-            requests: wants,
-            ..PodSpec::default()
-        }
+        let mut requests = Amounts::default();
+        // `COMMON` starts with CPU and memory, and ends with the number of pods.
+        requests.common[..2].copy_from_slice(&[self.resources.cpu.0, self.resources.memory.0]);
+        requests.common[COMMON.len() - 1] = 1;
+        requests.others.clone_from(&self.resources.extended);
+        PodSpec { uid: Self::uid(&self.replica, self.token), is_pinned: true, requests, ..PodSpec::default() }
     }
 }
 
@@ -118,7 +114,7 @@ enum TaskResult {
     VolumesResolved(u64, Box<Pod>, Result<VolumeConstraints, VolumeError>),
     /// The current state of a pod to retry, or `None` if it is gone.
     Refetched(Option<Box<Pod>>),
-    /// The result of a binding.
+    /// The result of a binding, with the text for its `Scheduled` event.
     Bound(Arc<PodSpec>, String, Result<(), CallError>),
 }
 
@@ -189,28 +185,28 @@ async fn run_until(
     let mut reports = tokio::time::interval(REPORT_PAUSE);
     reports.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let rest = shell
+        let sleep_for = shell
             .queue
             .next_retry()
             .map_or(Duration::from_secs(60), |until| Duration::from_micros(until.since(boot_now()).0));
         tokio::select! {
             () = &mut stopped => return,
-            heard = watches.next() => shell.on_cluster_event(heard),
+            change = watches.next() => shell.on_cluster_event(change),
             Some(done) = shell.tasks.join_next() => match done {
                 Ok(done) => shell.on_task_result(done),
                 Err(error) => tracing::error!(%error, "a task of the scheduler failed"),
             },
             Some(hold) = holds.recv() => shell.hold(&hold),
-            () = tokio::time::sleep(rest) => {}
+            () = tokio::time::sleep(sleep_for) => {}
             _ = reports.tick() => {
                 shell.release_expired_holds();
-                let now = shell.shadow.report(&shell.scheduler);
-                report.send_if_modified(|known| *known != now && { *known = now; true });
+                let latest = shell.shadow.report(&shell.scheduler);
+                report.send_if_modified(|current| *current != latest && { *current = latest; true });
             }
         }
         // Apply all pending updates before making any decision.
-        while let Some(heard) = watches.ready() {
-            shell.on_cluster_event(heard);
+        while let Some(change) = watches.ready() {
+            shell.on_cluster_event(change);
         }
         while let Ok(hold) = holds.try_recv() {
             shell.hold(&hold);
@@ -254,25 +250,27 @@ impl Shell {
             self.forget(&uid);
         } else if let Some(node) = spec.node_name.as_ref().filter(|node| !node.is_empty()) {
             self.dequeue(&uid);
-            let known = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
+            let converted = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
+            // The pod that a hold stood in for has appeared.
             if !self.holds.is_empty()
                 && let Some((replica, token)) = run_of(&pod)
             {
                 self.release(&CapacityHold::uid(&replica, token));
             }
-            let is_new = self.is_synced && !self.asks_for_us(spec.scheduler_name.as_deref());
-            self.shadow.on_placed(&mut self.scheduler, &known, node, is_new);
-            self.scheduler.set_pod(known, node);
+            // Only placements that another scheduler makes after the initial listing are compared.
+            let should_compare = self.is_synced && !self.is_our_scheduler(spec.scheduler_name.as_deref());
+            self.shadow.on_placed(&mut self.scheduler, &converted, node, should_compare);
+            self.scheduler.set_pod(converted, node);
         } else if self.binding.contains_key(&uid) {
             // The binding is in progress. If it fails, the pod is fetched again.
         } else if pod.metadata.deletion_timestamp.is_some()
             || spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty())
         {
             self.forget(&uid);
-        } else if !self.asks_for_us(spec.scheduler_name.as_deref()) {
+        } else if !self.is_our_scheduler(spec.scheduler_name.as_deref()) {
             if let Some(reasons) = read::refusal(&pod) {
-                let known = read::pod(&pod, Vec::new(), Vec::new());
-                self.shadow.on_unschedulable(&mut self.scheduler, &known, reasons);
+                let converted = read::pod(&pod, Vec::new(), Vec::new());
+                self.shadow.on_unschedulable(&mut self.scheduler, &converted, reasons);
             }
         } else if self.options.authority < Authority::Place {
             // Leave the pod pending: this scheduler is not authorized to place it.
@@ -283,13 +281,13 @@ impl Shell {
             self.lookups.insert(uid, self.lookup_count);
             let (client, lookup) = (self.client.clone(), self.lookup_count);
             self.tasks.spawn(async move {
-                let reached = volume_constraints(&client, &pod).await;
-                TaskResult::VolumesResolved(lookup, Box::new(pod), reached)
+                let constraints = volume_constraints(&client, &pod).await;
+                TaskResult::VolumesResolved(lookup, Box::new(pod), constraints)
             });
         }
     }
 
-    fn asks_for_us(&self, name: Option<&str>) -> bool {
+    fn is_our_scheduler(&self, name: Option<&str>) -> bool {
         name.is_some_and(|name| self.options.names.iter().any(|own| own == name))
     }
 
@@ -307,9 +305,9 @@ impl Shell {
 
     fn release_expired_holds(&mut self) {
         let now = boot_now();
-        let late: Vec<String> =
+        let expired: Vec<String> =
             self.holds.extract_if(.., |_, until| *until < now).map(|(uid, _)| uid).collect();
-        for uid in late {
+        for uid in expired {
             self.scheduler.remove_pod(&uid);
             self.should_retry = true;
         }
@@ -387,40 +385,43 @@ impl Shell {
         self.events.preempted(victim, pod);
         let (client, victim) = (self.client.clone(), Arc::clone(victim));
         tokio::spawn(async move {
-            let only = Preconditions { uid: Some(victim.uid.clone()), resource_version: None };
-            let parameters = DeleteParams { preconditions: Some(only), ..DeleteParams::default() };
+            let same_uid = Preconditions { uid: Some(victim.uid.clone()), resource_version: None };
+            let parameters = DeleteParams { preconditions: Some(same_uid), ..DeleteParams::default() };
             let api: Api<Pod> = Api::namespaced(client, &victim.namespace);
             // Errors are only logged: the waiting pod triggers another preemption if needed.
             if let Err(error) = call(api.delete(&victim.name, &parameters)).await {
-                tracing::info!(pod = victim.name, %error, "a pod was not ended for a more important one");
+                tracing::info!(pod = victim.name, %error, "a pod was not preempted");
             }
         });
     }
 
     fn on_task_result(&mut self, done: TaskResult) {
         match done {
-            TaskResult::VolumesResolved(lookup, pod, reached) => {
+            TaskResult::VolumesResolved(lookup, pod, result) => {
                 let uid = pod.uid().unwrap_or_default();
                 if self.lookups.get(&uid) != Some(&lookup) {
                     return;
                 }
                 self.lookups.remove(&uid);
-                match reached {
-                    Ok(reach) => {
-                        self.enqueue(read::pod(&pod, reach.volumes, reach.sole_claims), reach.waiting);
+                match result {
+                    Ok(constraints) => {
+                        self.enqueue(
+                            read::pod(&pod, constraints.volumes, constraints.exclusive_claims),
+                            constraints.waiting,
+                        );
                     }
                     Err(error) => {
-                        let known = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
-                        self.events.refused(&known, error.to_string(), None);
-                        self.retry_later(known, RETRY_DELAY);
+                        let converted = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
+                        self.events.refused(&converted, error.to_string(), None);
+                        self.retry_later(converted, RETRY_DELAY);
                     }
                 }
             }
             TaskResult::Refetched(Some(pod)) => self.on_pod(*pod),
             TaskResult::Refetched(None) => {}
-            TaskResult::Bound(pod, words, Ok(())) => {
+            TaskResult::Bound(pod, placement, Ok(())) => {
                 self.binding.remove(&pod.uid);
-                self.events.assigned(&pod, &words);
+                self.events.assigned(&pod, &placement);
             }
             TaskResult::Bound(pod, _, Err(error)) => {
                 self.binding.remove(&pod.uid);
@@ -451,8 +452,8 @@ impl Shell {
 
 /// Fetches a pod by name. Uses `list` instead of `get`, so that the permissions for watching pods are enough.
 async fn find(api: &Api<Pod>, name: &str) -> Result<Option<Pod>, CallError> {
-    let only = ListParams::default().fields(&format!("metadata.name={name}"));
-    Ok(call(api.list(&only)).await?.items.pop())
+    let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
+    Ok(call(api.list(&by_name)).await?.items.pop())
 }
 
 /// Binds a pod once its volumes are bound.
@@ -487,8 +488,8 @@ async fn bind(
             // The pod may have been bound despite the error.
             let found = find(&api, &pod.name).await?;
             let found = found.ok_or_else(|| CallError::Refused(404, "it is gone".to_owned()))?;
-            let there = found.spec.and_then(|spec| spec.node_name);
-            if there.as_deref() == Some(&node.name) { Ok(()) } else { Err(CallError::Unknown(error)) }
+            let bound_node = found.spec.and_then(|spec| spec.node_name);
+            if bound_node.as_deref() == Some(&node.name) { Ok(()) } else { Err(CallError::Unknown(error)) }
         }
         answer => answer.map(drop),
     }

@@ -23,7 +23,7 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The label with a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// Labels that differ between pods of the same template.
-const OWN_LABELS: [&str; 3] = [
+const PER_POD_LABELS: [&str; 3] = [
     "statefulset.kubernetes.io/pod-name",
     "apps.kubernetes.io/pod-index",
     "batch.kubernetes.io/job-completion-index",
@@ -40,7 +40,7 @@ fn amounts<'a>(list: impl IntoIterator<Item = (&'a String, &'a Quantity)>) -> Am
         };
         let amount = amount.unwrap_or_default();
         match COMMON.iter().position(|common| common == name) {
-            Some(which) => amounts.common[which] = amount,
+            Some(index) => amounts.common[index] = amount,
             None => {
                 amounts.others.insert(name.clone(), amount);
             }
@@ -52,13 +52,13 @@ fn amounts<'a>(list: impl IntoIterator<Item = (&'a String, &'a Quantity)>) -> Am
 /// Returns a pod's effective requests: the sum over its containers, or the peak during initialization if that
 /// is higher.
 fn requests(pod: &KubernetesPod) -> Amounts {
-    let of = |container: &Container| {
+    let requests_of = |container: &Container| {
         let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
         amounts(requests.into_iter().flatten())
     };
     let (mut sum, mut peak) = (Amounts::default(), Amounts::default());
     for container in pod.init_containers.iter().flatten() {
-        let mut during = of(container);
+        let mut during = requests_of(container);
         if container.restart_policy.as_deref() == Some("Always") {
             // A sidecar keeps running alongside all later containers.
             sum.add(&during);
@@ -67,18 +67,19 @@ fn requests(pod: &KubernetesPod) -> Amounts {
         during.add(&sum);
         peak.raise_to(&during);
     }
-    pod.containers.iter().for_each(|container| sum.add(&of(container)));
+    pod.containers.iter().for_each(|container| sum.add(&requests_of(container)));
     sum.raise_to(&peak);
-    if let Some(whole) = pod.resources.as_ref().and_then(|resources| resources.requests.as_ref()) {
+    if let Some(pod_level) = pod.resources.as_ref().and_then(|resources| resources.requests.as_ref()) {
         // Pod-level requests override the containers' requests.
-        let whole = amounts(whole);
-        for (own, whole) in sum.common.iter_mut().zip(whole.common).filter(|(_, whole)| *whole > 0) {
+        let pod_level = amounts(pod_level);
+        for (own, whole) in sum.common.iter_mut().zip(pod_level.common).filter(|(_, whole)| *whole > 0) {
             *own = whole;
         }
-        sum.others.extend(whole.others);
+        sum.others.extend(pod_level.others);
     }
     sum.add(&amounts(pod.overhead.iter().flatten()));
     sum.others.retain(|_, amount| *amount > 0);
+    // The last common resource is the number of pods.
     sum.common[COMMON.len() - 1] = 1;
     sum
 }
@@ -127,11 +128,11 @@ pub(super) fn claims(pod: &Pod) -> Vec<String> {
     claims.collect()
 }
 
-/// Converts a pod. `volumes` lists the nodes that can reach each of its volumes, and `sole_claims` the claims
-/// that it cannot share.
-pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<String>) -> PodSpec {
-    let none = KubernetesPod::default();
-    let spec = pod.spec.as_ref().unwrap_or(&none);
+/// Converts a pod. `volumes` lists the nodes that can reach each of its volumes, and `exclusive_claims` the
+/// claims that it cannot share.
+pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, exclusive_claims: Vec<String>) -> PodSpec {
+    let empty_spec = KubernetesPod::default();
+    let spec = pod.spec.as_ref().unwrap_or(&empty_spec);
     let namespace = pod.namespace().unwrap_or_default();
     let affinity = spec.affinity.clone().unwrap_or_default();
     let terms = |terms: Option<Vec<PodAffinityTerm>>| {
@@ -139,10 +140,11 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<Strin
     };
     let (near, apart) = (affinity.pod_affinity.clone(), affinity.pod_anti_affinity.clone());
     let (near, apart) = (near.unwrap_or_default(), apart.unwrap_or_default());
-    let liked = near.preferred_during_scheduling_ignored_during_execution.into_iter().flatten();
-    let disliked = apart.preferred_during_scheduling_ignored_during_execution.into_iter().flatten();
-    let liked = liked.map(|wish| (wish.weight, wish.pod_affinity_term));
-    let liked = liked.chain(disliked.map(|wish| (-wish.weight, wish.pod_affinity_term)));
+    let preferred = near.preferred_during_scheduling_ignored_during_execution.into_iter().flatten();
+    let avoided = apart.preferred_during_scheduling_ignored_during_execution.into_iter().flatten();
+    let preferred = preferred.map(|weighted| (weighted.weight, weighted.pod_affinity_term));
+    // Preferred anti-affinity is a preference with a negative weight.
+    let preferred = preferred.chain(avoided.map(|weighted| (-weighted.weight, weighted.pod_affinity_term)));
     let owners = pod.metadata.owner_references.as_deref().unwrap_or_default();
     let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
     PodSpec {
@@ -160,10 +162,10 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<Strin
         demand: Arc::new(demand(spec, &affinity, volumes)),
         ports: ports(spec),
         claims: claims(pod),
-        exclusive_claims: sole_claims,
+        exclusive_claims,
         affinity: terms(near.required_during_scheduling_ignored_during_execution),
         anti_affinity: terms(apart.required_during_scheduling_ignored_during_execution),
-        preferred: liked.map(|(weight, term)| (weight, affinity_term(term, &namespace))).collect(),
+        preferred: preferred.map(|(weight, term)| (weight, affinity_term(term, &namespace))).collect(),
         spread: spread(pod, spec),
         namespace,
     }
@@ -172,7 +174,7 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, sole_claims: Vec<Strin
 fn demand(spec: &KubernetesPod, affinity: &Affinity, volumes: Vec<Vec<NodeTerm>>) -> Demand {
     let affinity = affinity.node_affinity.clone().unwrap_or_default();
     let required = affinity.required_during_scheduling_ignored_during_execution;
-    let liked = affinity.preferred_during_scheduling_ignored_during_execution.into_iter().flatten();
+    let preferred = affinity.preferred_during_scheduling_ignored_during_execution.into_iter().flatten();
     let tolerations = spec.tolerations.iter().flatten().filter_map(|toleration| {
         let value = match toleration.operator.as_deref() {
             Some("Exists") => None,
@@ -190,7 +192,9 @@ fn demand(spec: &KubernetesPod, affinity: &Affinity, volumes: Vec<Vec<NodeTerm>>
     Demand {
         selector: selector.map(|(key, value)| (key.clone(), one_of([value.clone()]))).collect(),
         any_of: required.map(|required| required.node_selector_terms.iter().map(node_term).collect()),
-        preferred: liked.map(|wish| (wish.weight.unsigned_abs(), node_term(&wish.preference))).collect(),
+        preferred: preferred
+            .map(|weighted| (weighted.weight.unsigned_abs(), node_term(&weighted.preference)))
+            .collect(),
         tolerations: tolerations.collect(),
         volumes,
     }
@@ -202,10 +206,10 @@ fn one_of(values: impl IntoIterator<Item = String>) -> LabelCondition {
 
 /// Converts a node selector term.
 pub(super) fn node_term(term: &NodeSelectorTerm) -> NodeTerm {
-    let all = |list: &Option<Vec<NodeSelectorRequirement>>| -> Selector {
+    let convert = |list: &Option<Vec<NodeSelectorRequirement>>| -> Selector {
         list.iter().flatten().map(|r| (r.key.clone(), condition(&r.operator, r.values.as_deref()))).collect()
     };
-    NodeTerm { labels: all(&term.match_expressions), fields: all(&term.match_fields) }
+    NodeTerm { labels: convert(&term.match_expressions), fields: convert(&term.match_fields) }
 }
 
 fn condition(operator: &str, values: Option<&[String]>) -> LabelCondition {
@@ -232,8 +236,8 @@ fn selector(selector: Option<&LabelSelector>) -> Selector {
     let Some(selector) = selector else { return [(String::new(), never_matches())].into_iter().collect() };
     let labels = selector.match_labels.iter().flatten();
     let labels = labels.map(|(key, value)| (key.clone(), one_of([value.clone()])));
-    let rest = selector.match_expressions.iter().flatten();
-    labels.chain(rest.map(|r| (r.key.clone(), condition(&r.operator, r.values.as_deref())))).collect()
+    let expressions = selector.match_expressions.iter().flatten();
+    labels.chain(expressions.map(|r| (r.key.clone(), condition(&r.operator, r.values.as_deref())))).collect()
 }
 
 fn affinity_term(term: PodAffinityTerm, namespace: &str) -> AffinityTerm {
@@ -243,22 +247,22 @@ fn affinity_term(term: PodAffinityTerm, namespace: &str) -> AffinityTerm {
     }
     let pods = PodSelector {
         namespaces,
-        namespace_selector: term.namespace_selector.as_ref().map(|like| selector(Some(like))),
+        namespace_selector: term.namespace_selector.as_ref().map(|by_labels| selector(Some(by_labels))),
         labels: selector(term.label_selector.as_ref()),
     };
     AffinityTerm { pods, topology: term.topology_key }
 }
 
 fn spread(pod: &Pod, spec: &KubernetesPod) -> Vec<Spread> {
-    let wanted = spec.topology_spread_constraints.as_deref().unwrap_or_default();
-    if !wanted.is_empty() {
-        return wanted.iter().map(|wanted| constraint(wanted, pod.labels())).collect();
+    let declared = spec.topology_spread_constraints.as_deref().unwrap_or_default();
+    if !declared.is_empty() {
+        return declared.iter().map(|wanted| constraint(wanted, pod.labels())).collect();
     }
     if pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty) {
         return Vec::new();
     }
-    // By default, spread the pods of one owner over hosts and zones.
-    let labels = pod.labels().iter().filter(|(key, _)| !OWN_LABELS.contains(&key.as_str()));
+    // By default, spread the pods of one owner over hosts and zones, with a maximum skew of 3 and 5.
+    let labels = pod.labels().iter().filter(|(key, _)| !PER_POD_LABELS.contains(&key.as_str()));
     let pods: Selector = labels.map(|(key, value)| (key.clone(), one_of([value.clone()]))).collect();
     let apart = |topology: &str, skew| Spread {
         topology: topology.to_owned(),
@@ -272,18 +276,18 @@ fn spread(pod: &Pod, spec: &KubernetesPod) -> Vec<Spread> {
     vec![apart(HOSTNAME, 3), apart(ZONE, 5)]
 }
 
-fn constraint(wanted: &TopologySpreadConstraint, own: &Labels) -> Spread {
-    let mut pods = selector(wanted.label_selector.as_ref());
-    let keys = wanted.match_label_keys.iter().flatten();
-    pods.extend(keys.filter_map(|key| Some((key.clone(), one_of([own.get(key)?.clone()])))));
+fn constraint(declared: &TopologySpreadConstraint, pod_labels: &Labels) -> Spread {
+    let mut pods = selector(declared.label_selector.as_ref());
+    let keys = declared.match_label_keys.iter().flatten();
+    pods.extend(keys.filter_map(|key| Some((key.clone(), one_of([pod_labels.get(key)?.clone()])))));
     Spread {
-        topology: wanted.topology_key.clone(),
+        topology: declared.topology_key.clone(),
         pods,
-        skew: wanted.max_skew.unsigned_abs(),
-        domains_min: wanted.min_domains.map_or(0, i32::unsigned_abs),
-        is_required: wanted.when_unsatisfiable == "DoNotSchedule",
-        honors_affinity: wanted.node_affinity_policy.as_deref() != Some("Ignore"),
-        honors_taints: wanted.node_taints_policy.as_deref() == Some("Honor"),
+        skew: declared.max_skew.unsigned_abs(),
+        domains_min: declared.min_domains.map_or(0, i32::unsigned_abs),
+        is_required: declared.when_unsatisfiable == "DoNotSchedule",
+        honors_affinity: declared.node_affinity_policy.as_deref() != Some("Ignore"),
+        honors_taints: declared.node_taints_policy.as_deref() == Some("Honor"),
     }
 }
 
@@ -292,14 +296,14 @@ fn ports(spec: &KubernetesPod) -> Vec<HostPort> {
     let sidecars = spec.init_containers.iter().flatten();
     let sidecars = sidecars.filter(|container| container.restart_policy.as_deref() == Some("Always"));
     let ports = containers.chain(sidecars).flat_map(|container| container.ports.iter().flatten());
-    let taken = ports.filter_map(|port| {
+    let host_ports = ports.filter_map(|port| {
         let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
         let address = port.host_ip.clone().filter(|address| !address.is_empty());
         let address = address.unwrap_or_else(|| "0.0.0.0".to_owned());
         let port = u16::try_from(port.host_port?).ok().filter(|port| *port > 0)?;
         Some(HostPort { protocol, port, address })
     });
-    taken.collect()
+    host_ports.collect()
 }
 
 /// Converts a disruption budget.

@@ -33,7 +33,7 @@ pub(super) enum ClusterChange {
     Budgets(Vec<PodDisruptionBudget>),
 }
 
-enum Raw {
+enum WatchEvent {
     Node(Event<Node>),
     Pod(Event<Pod>),
     Namespace(Event<Namespace>),
@@ -45,38 +45,40 @@ enum Raw {
 #[derive(Default)]
 struct WatchedKeys {
     is_listed: bool,
-    now: BTreeSet<String>,
-    before: BTreeSet<String>,
+    // The keys of the objects that exist.
+    current: BTreeSet<String>,
+    // During a relist: the earlier keys that have not been listed again yet.
+    unconfirmed: BTreeSet<String>,
 }
 
 pub(super) struct Watches {
-    events: SelectAll<BoxStream<'static, Raw>>,
+    events: SelectAll<BoxStream<'static, WatchEvent>>,
     nodes: WatchedKeys,
     pods: WatchedKeys,
     namespaces: WatchedKeys,
     budgets: BTreeMap<String, PodDisruptionBudget>,
     /// Changes that were received but not consumed yet.
     pending: VecDeque<ClusterChange>,
-    away: bool,
+    has_warned: bool,
 }
 
 impl Watches {
     pub(super) fn new(client: &Client) -> Self {
         let mut events = SelectAll::new();
-        events.push(stream(client, Raw::Node));
-        events.push(stream(client, Raw::Pod));
-        events.push(stream(client, Raw::Namespace));
-        events.push(stream(client, Raw::Budget));
+        events.push(stream(client, WatchEvent::Node));
+        events.push(stream(client, WatchEvent::Pod));
+        events.push(stream(client, WatchEvent::Namespace));
+        events.push(stream(client, WatchEvent::Budget));
         let (nodes, pods, namespaces) =
             (WatchedKeys::default(), WatchedKeys::default(), WatchedKeys::default());
-        let (budgets, heard) = (BTreeMap::new(), VecDeque::new());
-        Self { events, nodes, pods, namespaces, budgets, pending: heard, away: false }
+        let (budgets, pending) = (BTreeMap::new(), VecDeque::new());
+        Self { events, nodes, pods, namespaces, budgets, pending, has_warned: false }
     }
 
     /// Returns `true` once nodes, pods and namespaces have all been listed. No decision may be made before
     /// that.
     pub(super) fn is_synced(&self) -> bool {
-        [&self.nodes, &self.pods, &self.namespaces].into_iter().all(|known| known.is_listed)
+        [&self.nodes, &self.pods, &self.namespaces].into_iter().all(|keys| keys.is_listed)
     }
 
     /// Waits for the next change. Cancel safe.
@@ -98,23 +100,23 @@ impl Watches {
         self.next().now_or_never()
     }
 
-    fn handle_event(&mut self, raw: Raw) {
-        if let Raw::Failed(error) = raw {
-            if !std::mem::replace(&mut self.away, true) {
+    fn handle_event(&mut self, raw: WatchEvent) {
+        if let WatchEvent::Failed(error) = raw {
+            if !std::mem::replace(&mut self.has_warned, true) {
                 tracing::warn!(%error, "the cluster cannot be watched; trying again, no pod gets a node meanwhile");
             }
             return;
         }
-        self.away = false;
+        self.has_warned = false;
         let pending = &mut self.pending;
         match raw {
-            Raw::Node(event) => self.nodes.apply(event, ResourceExt::name_any, |change| {
+            WatchEvent::Node(event) => self.nodes.apply(event, ResourceExt::name_any, |change| {
                 pending.push_back(match change {
                     Ok(node) => ClusterChange::Node(Box::new(node)),
                     Err(name) => ClusterChange::NodeGone(name),
                 });
             }),
-            Raw::Pod(event) => self.pods.apply(
+            WatchEvent::Pod(event) => self.pods.apply(
                 event,
                 |pod: &Pod| pod.uid().unwrap_or_default(),
                 |change| {
@@ -124,7 +126,7 @@ impl Watches {
                     });
                 },
             ),
-            Raw::Namespace(event) => self.namespaces.apply(event, ResourceExt::name_any, |change| {
+            WatchEvent::Namespace(event) => self.namespaces.apply(event, ResourceExt::name_any, |change| {
                 pending.push_back(match change {
                     Ok(namespace) => {
                         ClusterChange::Namespace(namespace.name_any(), namespace.labels().clone())
@@ -132,8 +134,8 @@ impl Watches {
                     Err(name) => ClusterChange::Namespace(name, Labels::new()),
                 });
             }),
-            Raw::Budget(event) => self.handle_budget_event(event),
-            Raw::Failed(_) => {}
+            WatchEvent::Budget(event) => self.handle_budget_event(event),
+            WatchEvent::Failed(_) => {}
         }
     }
 
@@ -152,7 +154,7 @@ impl Watches {
     }
 }
 
-fn stream<K>(client: &Client, kind: fn(Event<K>) -> Raw) -> BoxStream<'static, Raw>
+fn stream<K>(client: &Client, kind: fn(Event<K>) -> WatchEvent) -> BoxStream<'static, WatchEvent>
 where
     K: kube::Resource<DynamicType = ()>
         + Clone
@@ -163,26 +165,28 @@ where
 {
     let events = watcher(Api::<K>::all(client.clone()), watcher::Config::default())
         .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
-    events.map(move |event| event.map_or_else(Raw::Failed, kind)).boxed()
+    events.map(move |event| event.map_or_else(WatchEvent::Failed, kind)).boxed()
 }
 
 impl WatchedKeys {
+    /// Applies a watch event. Calls `emit` with `Ok(object)` for an added or changed object, and `Err(key)`
+    /// for a deleted one.
     fn apply<K>(&mut self, event: Event<K>, name: fn(&K) -> String, mut emit: impl FnMut(Result<K, String>)) {
         match event {
-            Event::Init => self.before = std::mem::take(&mut self.now),
+            Event::Init => self.unconfirmed = std::mem::take(&mut self.current),
             Event::InitApply(object) | Event::Apply(object) => {
                 let name = name(&object);
-                self.before.remove(&name);
-                self.now.insert(name);
+                self.unconfirmed.remove(&name);
+                self.current.insert(name);
                 emit(Ok(object));
             }
             Event::Delete(object) => {
-                self.now.remove(&name(&object));
+                self.current.remove(&name(&object));
                 emit(Err(name(&object)));
             }
             Event::InitDone => {
                 self.is_listed = true;
-                std::mem::take(&mut self.before).into_iter().for_each(|name| emit(Err(name)));
+                std::mem::take(&mut self.unconfirmed).into_iter().for_each(|name| emit(Err(name)));
             }
         }
     }

@@ -33,14 +33,16 @@ impl Site {
         self.state.path().join(path)
     }
 
+    /// Writes a file below the agent's state folder atomically.
     fn write(&self, path: &str, text: &str) {
         fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
-        let beside = self.path("beside");
-        fs::write(&beside, text).unwrap();
-        fs::rename(beside, self.path(path)).unwrap();
+        let temporary = self.path("beside");
+        fs::write(&temporary, text).unwrap();
+        fs::rename(temporary, self.path(path)).unwrap();
     }
 }
 
+/// Turns `container` into one named `main` that runs `script`.
 fn shell(script: &str, mut container: Value) -> Value {
     container["name"] = "main".into();
     container["command"] = json!(["sh", "-c", script, "sh"]);
@@ -48,7 +50,7 @@ fn shell(script: &str, mut container: Value) -> Value {
 }
 
 #[tokio::test]
-async fn variables_come_from_each_other_from_files_of_the_node_and_from_the_replica() {
+async fn variables_resolve_references_node_files_and_replica_fields() {
     let (site, runtime, _events) = Site::new().await;
     site.write("secrets/default/db/password", "se$(HOST)cret\r\n");
     site.write("configmaps/default/shop/HOST", "db.example\n");
@@ -72,7 +74,7 @@ async fn variables_come_from_each_other_from_files_of_the_node_and_from_the_repl
 }
 
 #[tokio::test]
-async fn container_is_not_started_without_its_secret_and_runs_once_that_is_there() {
+async fn container_waits_for_its_secret() {
     let (site, runtime, mut events) = Site::new().await;
     let container =
         json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "db", "key": "a"}}}]});
@@ -87,7 +89,7 @@ async fn container_is_not_started_without_its_secret_and_runs_once_that_is_there
 }
 
 #[tokio::test]
-async fn container_that_cannot_be_supplied_is_not_started_and_the_field_is_named() {
+async fn unsatisfiable_pod_spec_field_is_named_and_prevents_the_start() {
     let (site, runtime, mut events) = Site::new().await;
     let mounts = json!({"volumeMounts": [{"name": "v", "mountPath": site.path("at")}]});
     let escapes =
@@ -117,7 +119,7 @@ async fn container_that_cannot_be_supplied_is_not_started_and_the_field_is_named
 }
 
 #[tokio::test]
-async fn volumes_are_seen_by_their_container_alone_and_only_a_claim_outlasts_it() {
+async fn volumes_are_private_and_only_claims_persist() {
     let (site, runtime, mut events) = Site::new().await;
     site.write("configmaps/default/shop/greeting", "hello\n");
     site.write("claims/default/books/old", "");
@@ -136,6 +138,7 @@ async fn volumes_are_seen_by_their_container_alone_and_only_a_claim_outlasts_it(
     }
     wait_for_log(&runtime, "web", "done\n").await;
     let entries = |folder: PathBuf| fs::read_dir(folder).unwrap().count();
+    // The mounts are invisible from the host.
     assert_eq!(["config", "data", "cache"].map(|name| entries(site.path(name))), [0; 3]);
     let scratch = site.node.folder.path().join("scratch");
     assert_eq!(entries(scratch.clone()), 1);
@@ -145,7 +148,7 @@ async fn volumes_are_seen_by_their_container_alone_and_only_a_claim_outlasts_it(
 }
 
 #[tokio::test]
-async fn container_and_its_probe_run_as_their_user_who_can_leave_a_checkpoint() {
+async fn run_as_user_applies_to_program_probe_and_checkpoint() {
     let (_site, runtime, mut events) = Site::new().await;
     let script = r#"trap 'echo 8 > "$CODECO_CHECKPOINT_FILE"; exit 0' TERM; echo "is `id -u`:`id -G`"; while :; do sleep 0.02; done"#;
     let container = json!({"workingDir": "/", "readinessProbe": {"exec": {"command": ["sh", "-c", "test `id -u` = 4321"]}}});
@@ -168,24 +171,27 @@ async fn container_and_its_probe_run_as_their_user_who_can_leave_a_checkpoint() 
 }
 
 #[tokio::test]
-async fn container_that_waits_for_a_file_can_be_stopped_and_does_not_start_afterwards() {
-    for (grace, file_comes) in [(0, false), (1_000, true)] {
+async fn container_blocked_on_a_file_stops_without_starting() {
+    for (grace, unblocks) in [(0, false), (1_000, true)] {
         let (site, runtime, _events) = Site::new().await;
         site.write("secrets/default/db/other", "");
-        let slow = site.path("secrets/default/db/a");
-        rustix::fs::mkfifoat(rustix::fs::CWD, &slow, rustix::fs::Mode::RWXU).unwrap();
+        // The secret is a FIFO, so the init blocks while reading it.
+        let fifo = site.path("secrets/default/db/a");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, rustix::fs::Mode::RWXU).unwrap();
         let container =
             json!({"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": "db", "key": "a"}}}]});
         let pod =
             json!({"terminationGracePeriodSeconds": grace, "containers": [shell("sleep 1000", container)]});
         runtime.start(of_pod("web", &pod)).await.unwrap();
-        let writer = tokio::fs::OpenOptions::new().write(true).open(&slow).await.unwrap();
+        let writer = tokio::fs::OpenOptions::new().write(true).open(&fifo).await.unwrap();
         let id = replica("web");
-        let answer = async {
-            while file_comes && runtime.list().await.unwrap()[0].phase != ReplicaPhase::Stopping {}
-            Some(writer).filter(|_| !file_comes)
+        // With `unblocks`, close the FIFO once the stop has begun. Otherwise keep it open, so that the read
+        // never ends.
+        let release_fifo = async {
+            while unblocks && runtime.list().await.unwrap()[0].phase != ReplicaPhase::Stopping {}
+            Some(writer).filter(|_| !unblocks)
         };
-        within(async { tokio::join!(runtime.stop(&id, token(1)), answer) }).await.0.unwrap();
+        within(async { tokio::join!(runtime.stop(&id, token(1)), release_fifo) }).await.0.unwrap();
         assert_eq!(site.node.processes(), vec![]);
     }
 }

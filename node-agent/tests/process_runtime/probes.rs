@@ -16,6 +16,8 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
 
 use super::support::*;
 
+/// Builds a replica that runs `script`, with `probe` in `field`. It is probed every second, and one failure
+/// counts.
 fn probed(field: &str, mut probe: Value, script: &str) -> Workload {
     probe["periodSeconds"] = 1.into();
     probe["failureThreshold"] = 1.into();
@@ -24,38 +26,42 @@ fn probed(field: &str, mut probe: Value, script: &str) -> Workload {
     of_pod("web", &json!({"restartPolicy": "OnFailure", "containers": [container]}))
 }
 
-/// Checks that readiness goes from unready to ready and back, as `set_well` changes the probe's target.
-async fn readiness_follows(probe: Value, failure: &str, set_well: impl Fn(bool)) {
+/// Checks that readiness goes from unready to ready and back, as `set_healthy` changes the probe's target.
+async fn readiness_follows(probe: Value, failure: &str, set_healthy: impl Fn(bool)) {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     runtime.start(probed("readinessProbe", probe, FOREVER)).await.unwrap();
-    let says =
+    let is_readiness =
         |kind: &RuntimeEventKind| matches!(kind, RuntimeEventKind::Ready | RuntimeEventKind::Unready { .. });
-    for well in [false, true, false] {
-        set_well(well);
-        match wait_for(&mut events, |event| says(&event.kind)).await.kind {
-            RuntimeEventKind::Unready { message } => assert!(!well && message.contains(failure), "{message}"),
-            _ => assert!(well),
+    for is_healthy in [false, true, false] {
+        set_healthy(is_healthy);
+        match wait_for(&mut events, |event| is_readiness(&event.kind)).await.kind {
+            RuntimeEventKind::Unready { message } => {
+                assert!(!is_healthy && message.contains(failure), "{message}")
+            }
+            _ => assert!(is_healthy),
         }
     }
     assert_eq!(runtime.list().await.unwrap()[0].restarts, 0);
 }
 
+/// Returns a listener, its port, and a flag that makes the test server healthy.
 fn listen() -> (TcpListener, u16, Arc<AtomicBool>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     (listener, port, Arc::default())
 }
 
-fn answer(mut stream: impl Read + Write, well: &AtomicBool) {
+/// Serves one HTTP request: 302 if it is the expected probe and the server is healthy, otherwise 503.
+fn answer(mut stream: impl Read + Write, is_healthy: &AtomicBool) {
     let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
     let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n").to_lowercase();
-    let right =
-        head.starts_with("get /ready?a=b ") && head.contains("x-key: 7") && well.load(Ordering::SeqCst);
-    let _ = write!(stream, "HTTP/1.1 {} -\r\ncontent-length: 0\r\n\r\n", if right { 302 } else { 503 });
+    let passes =
+        head.starts_with("get /ready?a=b ") && head.contains("x-key: 7") && is_healthy.load(Ordering::SeqCst);
+    let _ = write!(stream, "HTTP/1.1 {} -\r\ncontent-length: 0\r\n\r\n", if passes { 302 } else { 503 });
 }
 
-fn page(port: u16, scheme: &str) -> Value {
+fn http_probe(port: u16, scheme: &str) -> Value {
     let headers = json!([{"name": "X-Key", "value": "7"}]);
     json!({"httpGet": {"port": port, "path": "/ready?a=b", "scheme": scheme, "httpHeaders": headers}})
 }
@@ -64,7 +70,8 @@ fn page(port: u16, scheme: &str) -> Value {
 async fn readiness_follows_a_command() {
     let folder = tempfile::tempdir().unwrap();
     let flag = folder.path().join("well");
-    let set = |well| drop(if well { std::fs::write(&flag, "") } else { std::fs::remove_file(&flag) });
+    let set =
+        |is_healthy| drop(if is_healthy { std::fs::write(&flag, "") } else { std::fs::remove_file(&flag) });
     readiness_follows(
         json!({"exec": {"command": ["test", "-e", flag]}}),
         "test ended with exit status: 1",
@@ -74,23 +81,26 @@ async fn readiness_follows_a_command() {
 }
 
 #[tokio::test]
-async fn readiness_follows_a_page() {
-    let (listener, port, well) = listen();
-    let served = Arc::clone(&well);
+async fn readiness_follows_an_http_probe() {
+    let (listener, port, is_healthy) = listen();
+    let served = Arc::clone(&is_healthy);
     std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| answer(stream, &served)));
-    readiness_follows(page(port, "HTTP"), "status 503", |now| well.store(now, Ordering::SeqCst)).await;
+    readiness_follows(http_probe(port, "HTTP"), "status 503", |healthy| {
+        is_healthy.store(healthy, Ordering::SeqCst)
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn readiness_follows_a_page_behind_any_certificate() {
-    let (listener, port, well) = listen();
-    let made = rcgen::generate_simple_self_signed(["other.example".to_owned()]).unwrap();
-    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+async fn readiness_follows_an_https_probe_with_any_certificate() {
+    let (listener, port, is_healthy) = listen();
+    let certified = rcgen::generate_simple_self_signed(["other.example".to_owned()]).unwrap();
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
     let config =
         rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    let config = Arc::new(config.with_single_cert(vec![made.cert.der().clone()], key.into()).unwrap());
-    let served = Arc::clone(&well);
+    let config = Arc::new(config.with_single_cert(vec![certified.cert.der().clone()], key.into()).unwrap());
+    let served = Arc::clone(&is_healthy);
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             answer(
@@ -99,7 +109,10 @@ async fn readiness_follows_a_page_behind_any_certificate() {
             );
         }
     });
-    readiness_follows(page(port, "HTTPS"), "status 503", |now| well.store(now, Ordering::SeqCst)).await;
+    readiness_follows(http_probe(port, "HTTPS"), "status 503", |healthy| {
+        is_healthy.store(healthy, Ordering::SeqCst)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -115,41 +128,44 @@ async fn readiness_follows_a_port() {
         socket.set_reuseport(true).unwrap();
         socket.bind(address).and_then(|()| socket.listen(128)).unwrap()
     };
-    let set = |well: bool| listener.set(well.then(listening));
+    let set = |is_healthy: bool| listener.set(is_healthy.then(listening));
     readiness_follows(json!({"tcpSocket": {"port": address.port()}}), "refused", set).await;
 }
 
 #[tokio::test]
 async fn readiness_follows_the_health_protocol_of_grpc() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, well) = (listener.local_addr().unwrap().port(), Arc::new(AtomicBool::new(false)));
-    let served = Arc::clone(&well);
+    let (port, is_healthy) = (listener.local_addr().unwrap().port(), Arc::new(AtomicBool::new(false)));
+    let served = Arc::clone(&is_healthy);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let mut connection = h2::server::handshake(stream).await.unwrap();
             while let Some(Ok((request, mut respond))) = connection.accept().await {
+                // 1 is SERVING, 2 is NOT_SERVING.
                 let status = if served.load(Ordering::SeqCst) { 1 } else { 2 };
                 tokio::spawn(async move {
                     assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
-                    let mut question = request.into_body();
-                    assert_eq!(question.data().await.unwrap().unwrap(), b"\0\0\0\0\x04\x0a\x02db"[..]);
+                    let mut request_body = request.into_body();
+                    // A gRPC frame is a flag byte, a four-byte length and the protobuf message.
+                    assert_eq!(request_body.data().await.unwrap().unwrap(), b"\0\0\0\0\x04\x0a\x02db"[..]);
                     let head =
                         Response::builder().header("content-type", "application/grpc").body(()).unwrap();
                     let mut body = respond.send_response(head, false).unwrap();
                     body.send_data(Bytes::from(vec![0, 0, 0, 0, 2, 8, status]), false).unwrap();
                     let trailers = [("grpc-status".try_into().unwrap(), HeaderValue::from_static("0"))];
                     body.send_trailers(HeaderMap::from_iter(trailers)).unwrap();
-                    while question.data().await.is_some_and(|more| more.is_ok()) {}
+                    while request_body.data().await.is_some_and(|more| more.is_ok()) {}
                 });
             }
         }
     });
     let probe = json!({"grpc": {"port": port, "service": "db"}});
-    readiness_follows(probe, "not serving (status 2)", |now| well.store(now, Ordering::SeqCst)).await;
+    readiness_follows(probe, "not serving (status 2)", |healthy| is_healthy.store(healthy, Ordering::SeqCst))
+        .await;
 }
 
 #[tokio::test]
-async fn container_whose_liveness_probe_hangs_is_started_again_even_if_it_ends_with_0() {
+async fn hanging_liveness_probe_restarts_the_container_despite_exit_code_0() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
     let probe = json!({"exec": {"command": ["sleep", "1000"]}, "timeoutSeconds": 1});
@@ -165,14 +181,16 @@ async fn container_whose_liveness_probe_hangs_is_started_again_even_if_it_ends_w
 }
 
 #[tokio::test]
-async fn probe_under_way_neither_delays_the_end_of_a_lease_nor_outlives_it() {
+async fn running_probe_neither_delays_nor_survives_lease_expiry() {
     for shares_pids in [false, true] {
         let node = Node::new();
         let (runtime, mut events) = node.connect().await;
         let probe = json!({"exec": {"command": ["sleep", "1000"]}, "timeoutSeconds": 1000});
         let mut workload = probed("startupProbe", probe, FOREVER);
         workload.spec.partition = PartitionPolicy::Fence;
+        // Insert `hostPID` as the first field of the JSON object.
         workload.spec.pod_spec_json.replace_range(..1, &format!("{{\"hostPID\": {shares_pids},"));
+        // On a slow machine the short lease may expire before the start, so retry.
         within(async {
             loop {
                 runtime.extend_lease(boot_now() + Micros::from_secs(1)).await.unwrap();

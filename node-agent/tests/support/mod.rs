@@ -93,6 +93,7 @@ pub fn options(folder: &Path) -> ProcessOptions {
     options
 }
 
+/// Returns the processes whose NUL-separated `/proc/PID/{file}` satisfies `wanted`.
 fn processes(file: &str, wanted: impl Fn(&[&[u8]]) -> bool) -> Vec<Pid> {
     let pids = fs::read_dir("/proc").unwrap().flatten();
     let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok().and_then(Pid::from_raw));
@@ -159,7 +160,7 @@ pub const FOREVER: &str = "sleep 1000 & sleep 1000";
 pub async fn wait_for(events: &mut Events, wanted: impl Fn(&RuntimeEvent) -> bool) -> RuntimeEvent {
     let search = async {
         loop {
-            let event = events.recv().await.expect("the runtime goes on");
+            let event = events.recv().await.expect("the runtime is still running");
             if wanted(&event) {
                 return event;
             }
@@ -187,6 +188,7 @@ pub async fn wait_for_end(events: &mut Events, of: &ReplicaId) -> RuntimeEventKi
     wait_for(events, |event| event.replica == *of && event.kind.is_terminal()).await.kind
 }
 
+/// Awaits a future, and panics after `TEST_TIMEOUT`.
 pub async fn within<T>(what: impl Future<Output = T>) -> T {
     tokio::time::timeout(TEST_TIMEOUT, what).await.expect("it happens within a minute")
 }

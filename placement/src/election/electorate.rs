@@ -33,10 +33,10 @@ pub enum VoterRole {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ElectorateError {
     /// The member is already a voter, perhaps with an earlier incarnation, which must be removed first.
-    #[error("member {} votes already; remove its earlier life first", .0.0)]
+    #[error("member {} is already a voter; remove its earlier incarnation first", .0.0)]
     AlreadyVotes(MemberId),
     /// The voter is not in the electorate.
-    #[error("member {} does not vote in that life of its journal", .0.member.0)]
+    #[error("member {} is not a voter with that incarnation", .0.member.0)]
     NoVoter(Voter),
     /// The electorate already has the maximum number of voters.
     #[error("the electorate has {VOTERS_MAX} voters already; remove one first")]
@@ -78,6 +78,7 @@ impl Electorate {
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let mut members: Vec<MemberId> = self.voters.keys().map(|voter| voter.member).collect();
+        // The keys are sorted by member, so two incarnations of one member are adjacent.
         members.dedup();
         members.len() == self.voters.len()
             && self.voters.len() <= VOTERS_MAX
@@ -121,6 +122,7 @@ impl Electorate {
         Ok(next)
     }
 
+    /// Returns the same voters under the next version.
     fn next(&self) -> Self {
         Self { version: self.version.saturating_add(1), voters: self.voters.clone() }
     }
@@ -170,7 +172,8 @@ mod tests {
         Voter { member: MemberId(u128::from(n)), incarnation: Incarnation(1) }
     }
 
-    fn of(mask: u32) -> Electorate {
+    /// Returns the electorate whose voters are the set bits of `mask`.
+    fn from_mask(mask: u32) -> Electorate {
         let voters = (0..6).filter(|n| mask & (1 << n) != 0).map(|n| (voter(n), VoterRole::Member)).collect();
         Electorate { version: 1, voters }
     }
@@ -180,9 +183,11 @@ mod tests {
         let wins = |electorate: &Electorate, votes: u32| {
             electorate.quorum_value(|v| (votes & (1 << v.member.0) != 0).then_some(())).is_some()
         };
+        // Try every split of the six members into two sets.
         (0..64).any(|votes| wins(a, votes) && wins(b, 63 & !votes))
     }
 
+    /// Returns all electorates that are one addition or removal away.
     fn changes(electorate: &Electorate) -> Vec<Electorate> {
         let added = (0..6).filter_map(|n| electorate.with(voter(n), VoterRole::Member).ok());
         let removed = (0..6).filter_map(|n| electorate.without(voter(n)).ok());
@@ -190,10 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn electorate_one_change_never_gives_two_disjoint_majorities() {
+    fn single_change_never_allows_disjoint_majorities() {
         let mut pairs = 0;
         for mask in (1u32..64).filter(|mask| mask.count_ones() <= 5) {
-            let before = of(mask);
+            let before = from_mask(mask);
             for after in changes(&before) {
                 pairs += 1;
                 assert!(!can_be_disjoint(&before, &after), "{before:?} {after:?}");
@@ -204,16 +209,16 @@ mod tests {
     }
 
     #[test]
-    fn electorate_two_changes_at_once_can_give_two_disjoint_majorities() {
+    fn two_changes_at_once_can_allow_disjoint_majorities() {
         let found = (1u32..32).any(|mask| {
-            let before = of(mask);
+            let before = from_mask(mask);
             changes(&before).iter().flat_map(changes).any(|after| can_be_disjoint(&before, &after))
         });
         assert!(found, "the check above finds what it looks for");
     }
 
     #[test]
-    fn electorate_of_two_needs_both_and_with_a_witness_two_of_three() {
+    fn witness_counts_for_the_majority_but_cannot_lead() {
         let two = Electorate::of_one(voter(0)).with(voter(1), VoterRole::Member).unwrap();
         assert_eq!(two.majority(), 2);
         let three = two.with(voter(2), VoterRole::Witness).unwrap();
@@ -224,11 +229,20 @@ mod tests {
     }
 
     #[test]
-    fn electorate_member_with_a_new_life_is_admitted_only_after_its_old_one_is_removed() {
+    fn new_incarnation_is_admitted_only_after_the_old_one_is_removed() {
         let old = Electorate::of_one(voter(0)).with(voter(1), VoterRole::Member).unwrap();
-        let reborn = Voter { incarnation: Incarnation(2), ..voter(1) };
-        assert!(!old.contains(reborn));
-        assert_eq!(old.with(reborn, VoterRole::Member), Err(ElectorateError::AlreadyVotes(reborn.member)));
-        assert!(old.without(voter(1)).unwrap().with(reborn, VoterRole::Member).unwrap().contains(reborn));
+        let new_incarnation = Voter { incarnation: Incarnation(2), ..voter(1) };
+        assert!(!old.contains(new_incarnation));
+        assert_eq!(
+            old.with(new_incarnation, VoterRole::Member),
+            Err(ElectorateError::AlreadyVotes(new_incarnation.member))
+        );
+        assert!(
+            old.without(voter(1))
+                .unwrap()
+                .with(new_incarnation, VoterRole::Member)
+                .unwrap()
+                .contains(new_incarnation)
+        );
     }
 }

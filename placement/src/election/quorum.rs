@@ -14,7 +14,7 @@ use crate::rules::lease::NodeLease;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ChangeError {
     /// A majority has not yet stored this term's snapshot or the previous change.
-    #[error("the change before is not yet on a majority of the voters; try again")]
+    #[error("a majority of the voters has not yet stored the previous change; try again")]
     Uncommitted,
     /// The change itself is invalid.
     #[error(transparent)]
@@ -120,8 +120,8 @@ impl QuorumTracker {
 
     /// Removes the voter added by this term's last membership change, if it added one.
     ///
-    /// That change need not be committed. The electorate before it was, so every candidate uses one of these
-    /// two, and their majorities overlap.
+    /// Unlike in `change`, the previous change need not be committed. The electorate before the addition was
+    /// committed, so every candidate uses either that one or the enlarged one, and their majorities overlap.
     pub fn revert_addition(&mut self) -> Option<(Voter, Position)> {
         let newcomer = self.last_added?;
         let before = self.electorate.without(newcomer).ok()?;
@@ -193,64 +193,64 @@ mod tests {
         QuorumTracker::new(Term { number: 1, owner: MemberId(1) }, electorate, 7)
     }
 
-    fn store(office: &mut QuorumTracker, voter: Voter, sequence: u64) {
-        office.on_stored(voter, Position { term: office.term(), sequence });
+    fn store(tracker: &mut QuorumTracker, voter: Voter, sequence: u64) {
+        tracker.on_stored(voter, Position { term: tracker.term(), sequence });
     }
 
     #[test]
-    fn office_counts_its_lease_from_when_a_majority_was_asked() {
-        let mut office = quorum(3);
-        let first = office.start_request(BootTime(10), voter(1));
-        let second = office.start_request(BootTime(4), voter(2));
-        office.on_granted(voter(1), first, Micros(100));
-        assert_eq!(office.lease_until(), BootTime(0), "one of three is none");
-        assert!(office.on_granted(voter(2), second, Micros(100)));
-        assert_eq!(office.lease_until(), BootTime(104), "what the later of two has");
-        assert!(!office.on_granted(voter(3), 7, Micros(100)), "never asked");
-        assert!(!office.may_act(BootTime(50)), "its snapshot is on no majority");
-        store(&mut office, voter(1), 0);
-        store(&mut office, voter(3), 0);
-        assert!(office.may_act(BootTime(103)) && !office.may_act(BootTime(104)));
+    fn quorum_lease_counts_from_when_a_majority_was_asked() {
+        let mut tracker = quorum(3);
+        let first = tracker.start_request(BootTime(10), voter(1));
+        let second = tracker.start_request(BootTime(4), voter(2));
+        tracker.on_granted(voter(1), first, Micros(100));
+        assert_eq!(tracker.lease_until(), BootTime(0), "one of three is none");
+        assert!(tracker.on_granted(voter(2), second, Micros(100)));
+        assert_eq!(tracker.lease_until(), BootTime(104), "what the later of two has");
+        assert!(!tracker.on_granted(voter(3), 7, Micros(100)), "never asked");
+        assert!(!tracker.may_act(BootTime(50)), "its snapshot is on no majority");
+        store(&mut tracker, voter(1), 0);
+        store(&mut tracker, voter(3), 0);
+        assert!(tracker.may_act(BootTime(103)) && !tracker.may_act(BootTime(104)));
     }
 
     #[test]
-    fn office_changes_its_electorate_only_when_the_change_before_is_on_a_majority() {
-        let mut office = quorum(1);
+    fn electorate_changes_only_after_the_previous_change_is_committed() {
+        let mut tracker = quorum(1);
         let add = |n| move |e: &Electorate| e.with(voter(n), VoterRole::Member);
-        assert_eq!(office.change(add(2)), Err(ChangeError::Uncommitted), "the snapshot is not stored");
-        store(&mut office, voter(1), 0);
-        let at = office.change(add(2)).unwrap();
-        store(&mut office, voter(1), at.sequence);
-        assert_eq!(office.change(add(3)), Err(ChangeError::Uncommitted), "the new voter counts at once");
-        store(&mut office, voter(2), at.sequence);
-        assert!(office.change(add(3)).is_ok());
-        assert_eq!(office.electorate().version(), 3);
+        assert_eq!(tracker.change(add(2)), Err(ChangeError::Uncommitted), "the snapshot is not stored");
+        store(&mut tracker, voter(1), 0);
+        let at = tracker.change(add(2)).unwrap();
+        store(&mut tracker, voter(1), at.sequence);
+        assert_eq!(tracker.change(add(3)), Err(ChangeError::Uncommitted), "the new voter counts at once");
+        store(&mut tracker, voter(2), at.sequence);
+        assert!(tracker.change(add(3)).is_ok());
+        assert_eq!(tracker.electorate().version(), 3);
     }
 
     #[test]
-    fn office_takes_back_only_its_own_last_addition_and_then_waits_for_a_majority_again() {
-        let mut office = quorum(3);
-        store(&mut office, voter(1), 0);
-        store(&mut office, voter(2), 0);
-        assert_eq!(office.revert_addition(), None, "an earlier term has added these");
+    fn only_the_last_addition_of_this_term_can_be_reverted() {
+        let mut tracker = quorum(3);
+        store(&mut tracker, voter(1), 0);
+        store(&mut tracker, voter(2), 0);
+        assert_eq!(tracker.revert_addition(), None, "an earlier term has added these");
         let add = |e: &Electorate| e.with(voter(4), VoterRole::Member);
-        office.change(add).unwrap();
-        let (newcomer, at) = office.revert_addition().unwrap();
-        assert_eq!((newcomer, at.sequence, office.electorate().size()), (voter(4), 2, 3));
-        assert_eq!(office.revert_addition(), None, "once");
-        store(&mut office, voter(1), 2);
-        store(&mut office, voter(2), 1);
-        assert_eq!(office.change(add), Err(ChangeError::Uncommitted), "voter 2 still goes by four");
-        store(&mut office, voter(2), 2);
-        office.change(|e| e.without(voter(3))).unwrap();
-        assert_eq!(office.revert_addition(), None, "a removal stays");
+        tracker.change(add).unwrap();
+        let (newcomer, at) = tracker.revert_addition().unwrap();
+        assert_eq!((newcomer, at.sequence, tracker.electorate().size()), (voter(4), 2, 3));
+        assert_eq!(tracker.revert_addition(), None, "once");
+        store(&mut tracker, voter(1), 2);
+        store(&mut tracker, voter(2), 1);
+        assert_eq!(tracker.change(add), Err(ChangeError::Uncommitted), "voter 2 still goes by four");
+        store(&mut tracker, voter(2), 2);
+        tracker.change(|e| e.without(voter(3))).unwrap();
+        assert_eq!(tracker.revert_addition(), None, "a removal cannot be reverted");
     }
 
     #[test]
-    fn office_ignores_what_it_never_wrote_and_other_terms() {
-        let mut office = quorum(1);
-        store(&mut office, voter(1), 1);
-        office.on_stored(voter(1), Position { term: Term { number: 2, owner: MemberId(1) }, sequence: 0 });
-        assert_eq!(office.committed(), None);
+    fn quorum_ignores_unwritten_positions_and_other_terms() {
+        let mut tracker = quorum(1);
+        store(&mut tracker, voter(1), 1);
+        tracker.on_stored(voter(1), Position { term: Term { number: 2, owner: MemberId(1) }, sequence: 0 });
+        assert_eq!(tracker.committed(), None);
     }
 }

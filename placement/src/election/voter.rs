@@ -93,8 +93,8 @@ impl VoterState {
 
     /// Releases the lease if this voter granted it to itself. Call this after it has permanently stepped down
     /// from that term.
-    pub fn release(&mut self, own: MemberId) {
-        if self.promised.owner == own {
+    pub fn release(&mut self, own_id: MemberId) {
+        if self.promised.owner == own_id {
             self.bound_until = BootTime(0);
         }
     }
@@ -109,12 +109,13 @@ impl VoterState {
         if at.term != self.promised {
             return Err(Refusal::OldTerm(self.promised));
         }
-        let follows = if self.last.term == at.term {
+        // Within a term: the next record, or a duplicate. A new term must begin with its snapshot.
+        let has_no_gap = if self.last.term == at.term {
             at.sequence <= self.last.sequence.saturating_add(1)
         } else {
             at.sequence == 0
         };
-        if !follows {
+        if !has_no_gap {
             return Err(Refusal::Gap(self.last));
         }
         self.last = self.last.max(at);
@@ -166,48 +167,48 @@ mod tests {
     }
 
     #[test]
-    fn ballot_bound_to_a_lead_refuses_a_returning_member_until_the_lease_is_waited_out() {
-        let mut ballot = VoterState::admitted();
-        ballot.grant(BootTime(1_000), term(1, 1), Position::default(), &LEASE).unwrap();
+    fn bound_voter_refuses_other_candidates_until_the_lease_is_waited_out() {
+        let mut voter = VoterState::admitted();
+        voter.grant(BootTime(1_000), term(1, 1), Position::default(), &LEASE).unwrap();
         let other = term(2, 2);
         let refusal = Refusal::Bound { to: MemberId(1), until: BootTime(1_110) };
-        assert_eq!(ballot.would_grant(BootTime(1_109), other, Position::default()), Err(refusal));
-        assert_eq!(ballot.promised(), term(1, 1), "a question changes nothing");
-        assert_eq!(ballot.grant(BootTime(1_110), other, Position::default(), &LEASE), Ok(()));
-        let renewal = ballot.grant(BootTime(1_111), term(1, 1), Position::default(), &LEASE);
+        assert_eq!(voter.would_grant(BootTime(1_109), other, Position::default()), Err(refusal));
+        assert_eq!(voter.promised(), term(1, 1), "a pre-vote changes nothing");
+        assert_eq!(voter.grant(BootTime(1_110), other, Position::default(), &LEASE), Ok(()));
+        let renewal = voter.grant(BootTime(1_111), term(1, 1), Position::default(), &LEASE);
         assert_eq!(renewal, Err(Refusal::OldTerm(other)));
     }
 
     #[test]
-    fn ballot_votes_for_one_lead_of_each_number() {
-        let mut ballot = VoterState::admitted();
-        ballot.grant(BootTime(0), term(3, 1), Position::default(), &LEASE).unwrap();
-        let (free, last) = (ballot.bound_until(), Position::default());
-        assert_eq!(ballot.would_grant(free, term(3, 2), last), Err(Refusal::OldTerm(term(3, 1))));
-        assert_eq!(ballot.would_grant(free, term(4, 2), last), Ok(()));
+    fn voter_supports_one_lead_per_term_number() {
+        let mut voter = VoterState::admitted();
+        voter.grant(BootTime(0), term(3, 1), Position::default(), &LEASE).unwrap();
+        let (lease_end, last) = (voter.bound_until(), Position::default());
+        assert_eq!(voter.would_grant(lease_end, term(3, 2), last), Err(Refusal::OldTerm(term(3, 1))));
+        assert_eq!(voter.would_grant(lease_end, term(4, 2), last), Ok(()));
     }
 
     #[test]
-    fn ballot_recovered_from_its_journal_sits_out_but_lets_its_lead_return() {
-        let mut ballot = VoterState::recovered(term(1, 1), Position::default(), BootTime(0), &LEASE);
-        assert!(ballot.would_grant(BootTime(109), term(2, 2), Position::default()).is_err());
-        assert_eq!(ballot.grant(BootTime(1), term(2, 1), Position::default(), &LEASE), Ok(()));
+    fn recovered_voter_waits_out_a_lease_except_for_its_own_lead() {
+        let mut voter = VoterState::recovered(term(1, 1), Position::default(), BootTime(0), &LEASE);
+        assert!(voter.would_grant(BootTime(109), term(2, 2), Position::default()).is_err());
+        assert_eq!(voter.grant(BootTime(1), term(2, 1), Position::default(), &LEASE), Ok(()));
         let empty = VoterState::recovered(Term::default(), Position::default(), BootTime(0), &LEASE);
         assert_eq!(empty.bound_until(), BootTime(0), "what promised nothing has nothing to sit out");
     }
 
     #[test]
-    fn ballot_takes_records_in_order_of_the_promised_term_only() {
-        let mut ballot = VoterState::admitted();
+    fn voter_accepts_only_the_promised_terms_records_in_order() {
+        let mut voter = VoterState::admitted();
         let at = |number, sequence| Position { term: term(number, 1), sequence };
-        assert_eq!(ballot.accept(at(1, 0)), Err(Refusal::OldTerm(Term::default())), "not voted for");
-        ballot.grant(BootTime(1), term(1, 1), Position::default(), &LEASE).unwrap();
-        assert_eq!(ballot.accept(at(1, 1)), Err(Refusal::Gap(Position::default())), "no snapshot yet");
-        assert_eq!(ballot.accept(at(1, 0)), Ok(at(1, 0)));
-        assert_eq!(ballot.accept(at(1, 2)), Err(Refusal::Gap(at(1, 0))));
-        assert_eq!(ballot.accept(at(1, 1)), Ok(at(1, 1)));
-        assert_eq!(ballot.accept(at(1, 0)), Ok(at(1, 1)), "a repeated one takes nothing back");
-        let behind = ballot.would_grant(BootTime(1), term(2, 1), at(1, 0));
+        assert_eq!(voter.accept(at(1, 0)), Err(Refusal::OldTerm(Term::default())), "not voted for");
+        voter.grant(BootTime(1), term(1, 1), Position::default(), &LEASE).unwrap();
+        assert_eq!(voter.accept(at(1, 1)), Err(Refusal::Gap(Position::default())), "no snapshot yet");
+        assert_eq!(voter.accept(at(1, 0)), Ok(at(1, 0)));
+        assert_eq!(voter.accept(at(1, 2)), Err(Refusal::Gap(at(1, 0))));
+        assert_eq!(voter.accept(at(1, 1)), Ok(at(1, 1)));
+        assert_eq!(voter.accept(at(1, 0)), Ok(at(1, 1)), "a repeated one takes nothing back");
+        let behind = voter.would_grant(BootTime(1), term(2, 1), at(1, 0));
         assert_eq!(behind, Err(Refusal::Behind(at(1, 1))));
     }
 }

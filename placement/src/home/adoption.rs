@@ -6,10 +6,10 @@
 //! mandates keep their numbers, copies keep their tokens, and leads learn the new home from the new epoch.
 //!
 //! A home that learns of a higher epoch retires and becomes a keeper. It first recalls the mandates that its
-//! successor does not know. It also has its keepers drop their backups, because no member may adopt from a
-//! superseded backup.
+//! successor does not know. It also tells its keepers to drop their backups, because no member may adopt from
+//! a superseded backup.
 //!
-//! Only applications without fenced services can be adopted. A home that is partitioned but alive keeps
+//! Only applications without `fence` services can be adopted. A home that is partitioned but alive keeps
 //! giving mandates to the clusters it reaches, so a replica may run twice until the two homes reconnect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,7 +38,7 @@ pub struct PeerOverview {
     pub holders: BTreeMap<AppUid, Vec<(MemberId, Epoch)>>,
     /// Members that an operator has removed permanently.
     pub forgotten: BTreeSet<MemberId>,
-    /// The live hubs. An operator can have a hub take over an application.
+    /// The live hubs. Only a hub can take over an application, at an operator's command.
     pub hubs: BTreeSet<MemberId>,
     /// Applications owned by live members.
     pub claims: Vec<super::Claim>,
@@ -47,9 +47,9 @@ pub struct PeerOverview {
 /// State for tracking other members and their backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct PeerTracker {
-    pub(super) others: PeerOverview,
+    pub(super) overview: PeerOverview,
     /// Homes of stored backups that are not alive, each with the time it was first missed.
-    silent: BTreeMap<MemberId, BootTime>,
+    silent_homes: BTreeMap<MemberId, BootTime>,
     /// Applications for which a refused adoption has been reported.
     refusals_reported: BTreeSet<AppUid>,
     /// Deletions that wait only for acknowledgements: the start of the wait, and `true` once it was reported.
@@ -63,7 +63,7 @@ pub(super) struct PeerTracker {
 pub struct AdoptionPolicy {
     /// Time that the home may be silent before adoption; `None` disables adoption.
     pub after: Option<Micros>,
-    /// True if one of the application's services is fenced.
+    /// True if one of the application's services has the `fence` policy.
     pub fenced: bool,
 }
 
@@ -92,46 +92,47 @@ fn weight(app: AppUid, member: MemberId) -> u64 {
 
 impl Home {
     /// Updates the view of the other members, and tracks which homes are silent.
-    pub(super) fn handle_peers(&mut self, now: BootTime, others: PeerOverview) {
-        let homes: BTreeSet<MemberId> = self.backups.values().map(|copy| copy.epoch.owner).collect();
-        let silent = &mut self.peers.silent;
-        silent.retain(|home, _| homes.contains(home) && !others.alive.contains(home));
-        for home in homes.into_iter().filter(|home| !others.alive.contains(home)) {
-            silent.entry(home).or_insert(now);
+    pub(super) fn handle_peers(&mut self, now: BootTime, overview: PeerOverview) {
+        let homes: BTreeSet<MemberId> = self.backups.values().map(|backup| backup.epoch.owner).collect();
+        let silent_homes = &mut self.peers.silent_homes;
+        silent_homes.retain(|home, _| homes.contains(home) && !overview.alive.contains(home));
+        for home in homes.into_iter().filter(|home| !overview.alive.contains(home)) {
+            silent_homes.entry(home).or_insert(now);
         }
         // Report the refusal again if a home returns and then falls silent again.
-        let silent =
-            |uid: &AppUid| self.backups.get(uid).is_some_and(|copy| silent.contains_key(&copy.epoch.owner));
-        self.peers.refusals_reported.retain(silent);
-        self.peers.others = others;
+        let has_silent_home = |uid: &AppUid| {
+            self.backups.get(uid).is_some_and(|backup| silent_homes.contains_key(&backup.epoch.owner))
+        };
+        self.peers.refusals_reported.retain(has_silent_home);
+        self.peers.overview = overview;
     }
 
     /// Adopts the applications whose home has been silent long enough, if this member is next in line.
     pub(super) fn adopt_orphans(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         let mut refused = Vec::new();
-        for (uid, copy) in &self.backups {
-            let Some(after) = copy.adoption.after else { continue };
-            let since = self.peers.silent.get(&copy.epoch.owner);
-            if self.apps.contains_key(uid) || since.is_none_or(|since| now.since(*since) < after) {
+        for (uid, backup) in &self.backups {
+            let Some(after) = backup.adoption.after else { continue };
+            let silent_since = self.peers.silent_homes.get(&backup.epoch.owner);
+            if self.apps.contains_key(uid) || silent_since.is_none_or(|since| now.since(*since) < after) {
                 continue;
             }
-            if copy.adoption.fenced {
+            if backup.adoption.fenced {
                 refused.push(*uid);
-            } else if self.is_next_home(*uid, copy.epoch) {
-                due.push((*uid, copy.epoch, copy.records.clone()));
+            } else if self.is_next_home(*uid, backup.epoch) {
+                due.push((*uid, backup.epoch, backup.records.clone()));
             }
         }
-        for (app, before, records) in due {
-            let epoch = Epoch { number: before.number.saturating_add(1), owner: self.config.id };
-            self.record(HomeRecord::Adopted { app, epoch, former: before.owner, records }, out);
+        for (app, former_epoch, records) in due {
+            let epoch = Epoch { number: former_epoch.number.saturating_add(1), owner: self.config.id };
+            self.record(HomeRecord::Adopted { app, epoch, former: former_epoch.owner, records }, out);
             self.sync_replica_entries();
             let name = self.apps.get(&app).map(|app| app.spec.context.name.clone());
-            out.extend(name.map(|name| HomeOutput::Note(HomeNote::AdoptedApp(app, name, before))));
+            out.extend(name.map(|name| HomeOutput::Note(HomeNote::AdoptedApp(app, name, former_epoch))));
         }
         for uid in refused {
             if self.peers.refusals_reported.insert(uid)
-                && let Some(app) = self.backups.get(&uid).and_then(|copy| copy.app(uid))
+                && let Some(app) = self.backups.get(&uid).and_then(|backup| backup.app(uid))
             {
                 out.push(HomeOutput::Note(HomeNote::NotAdopted(uid, app.spec.context.name)));
             }
@@ -141,14 +142,18 @@ impl Home {
     /// Returns `true` if this member ranks first among the live keepers and no member has adopted the
     /// application yet.
     fn is_next_home(&self, app: AppUid, epoch: Epoch) -> bool {
-        let keep = self.peers.others.holders.get(&app).map_or(&[][..], Vec::as_slice);
-        let own = weight(app, self.config.id);
-        keep.iter().all(|(member, known)| {
-            *known <= epoch && (*known < epoch || (own, self.config.id) >= (weight(app, *member), *member))
+        let holders = self.peers.overview.holders.get(&app).map_or(&[][..], Vec::as_slice);
+        let own_weight = weight(app, self.config.id);
+        // A holder with a higher epoch has adopted the application already. One with a lower epoch has an
+        // outdated backup and does not compete. Among those with this epoch, the highest weight wins.
+        holders.iter().all(|(member, their_epoch)| {
+            *their_epoch <= epoch
+                && (*their_epoch < epoch || (own_weight, self.config.id) >= (weight(app, *member), *member))
         })
     }
 
-    /// Retires an own application if a backup shows that another home owns it under a higher epoch.
+    /// Retires an application of this home if a received backup shows that another home owns it under a
+    /// higher epoch.
     pub(super) fn retire_if_superseded(
         &mut self,
         app: AppUid,
@@ -157,27 +162,33 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) {
         // Only a keeper can adopt an application, and only a hub can take it over.
-        let may = |own: &&App| {
-            let adoptable = AdoptionPolicy::of(own);
-            let known =
-                own.kept_by.contains_key(&epoch.owner) && adoptable.after.is_some() && !adoptable.fenced;
-            (known || self.peers.others.hubs.contains(&epoch.owner)) && own.epoch < epoch && !own.retired
+        let is_superseded = |local: &&App| {
+            let policy = AdoptionPolicy::of(local);
+            let could_adopt = local.possible_adopters.contains_key(&epoch.owner)
+                && policy.after.is_some()
+                && !policy.fenced;
+            (could_adopt || self.peers.overview.hubs.contains(&epoch.owner))
+                && local.epoch < epoch
+                && !local.retired
         };
-        let Some(own) = self.apps.get(&app).filter(may) else { return };
+        let Some(local) = self.apps.get(&app).filter(is_superseded) else { return };
         let Ok(AppRecords(records)) = wire::decode(records) else { return };
         let Some(theirs) = Home::app_of(app, &records, &[]) else { return };
-        let name = own.spec.context.name.clone();
+        let name = local.spec.context.name.clone();
+        // Collect the mandates that both homes know. They pass to the successor and are not recalled.
         let mut common: Vec<(ReplicaId, MandateId)> = Vec::new();
         for ((service, index), entry) in &theirs.replicas {
             let replica = ReplicaId { app, service: service.clone(), index: *index };
-            // Both homes may have given a replica's first mandate, each to a different cluster.
-            let own = own.replica(service, *index);
-            let is_own = |held: &&HomeMandate| {
-                let mut all = own.into_iter().flat_map(|own| own.mandate.iter().chain(&own.lost));
-                all.any(|known| (known.id, &known.cluster) == (held.id, &held.cluster))
+            // Compare clusters as well as ids: both homes may have given a replica's first mandate, each to a
+            // different cluster.
+            let local_entry = local.replica(service, *index);
+            let is_known_locally = |held: &&HomeMandate| {
+                let mut local_mandates =
+                    local_entry.into_iter().flat_map(|own| own.mandate.iter().chain(&own.lost));
+                local_mandates.any(|ours| (ours.id, &ours.cluster) == (held.id, &held.cluster))
             };
-            let known = entry.mandate.iter().chain(&entry.lost).filter(is_own);
-            common.extend(known.map(|held| (replica.clone(), held.id)));
+            let shared = entry.mandate.iter().chain(&entry.lost).filter(is_known_locally);
+            common.extend(shared.map(|held| (replica.clone(), held.id)));
         }
         self.record(HomeRecord::Retired { app, common }, out);
         out.push(HomeOutput::Note(HomeNote::Superseded(app, name, epoch)));
@@ -191,18 +202,25 @@ impl Home {
         self.unacknowledged_members(app).next().is_none()
     }
 
+    /// Returns the members that have yet to acknowledge the application's deletion or retirement.
     pub(super) fn unacknowledged_members<'a>(&'a self, app: &'a App) -> impl Iterator<Item = MemberId> + 'a {
-        let (forgotten, own) = (&self.peers.others.forgotten, self.config.id);
-        // A retired home waits until its keepers have dropped their backups; see `handle_backup_message`.
-        let least = if app.retired { u64::MAX } else { app.backup.revision };
-        let given = app.kept_by.iter().filter(|(_, epoch)| **epoch == app.epoch).map(|(member, _)| *member);
-        let missing = move |member: &MemberId| {
+        let (forgotten, own_id) = (&self.peers.overview.forgotten, self.config.id);
+        // A keeper acknowledges a dropped backup with the revision `u64::MAX`, and a retired home waits for
+        // that. For a deletion, the current revision is enough.
+        let required_revision = if app.retired { u64::MAX } else { app.backup.revision };
+        let keepers =
+            app.possible_adopters.iter().filter(|(_, epoch)| **epoch == app.epoch).map(|(member, _)| *member);
+        let is_awaited = move |member: &MemberId| {
             let acked = app.backup.acked.get(member).map(|(revision, _)| *revision);
-            *member != own && acked.is_none_or(|revision| revision < least) && !forgotten.contains(member)
+            *member != own_id
+                && acked.is_none_or(|revision| revision < required_revision)
+                && !forgotten.contains(member)
         };
-        given
-            .filter(missing)
-            .chain(app.former.filter(|member| !app.taken_over && !forgotten.contains(member)))
+        // The former home is awaited after an adoption, but not after an operator's take-over: it may never
+        // return.
+        keepers
+            .filter(is_awaited)
+            .chain(app.former_home.filter(|member| !app.taken_over && !forgotten.contains(member)))
     }
 
     /// Remembers that a backup was dropped at its home's request.
@@ -217,26 +235,28 @@ impl Home {
         }
     }
 
+    /// Returns `true` if the application's backup was dropped under `epoch` or a later one.
     pub(super) fn was_dropped(&self, app: AppUid, epoch: Epoch) -> bool {
-        self.peers.dropped.iter().any(|(known, dropped)| *known == app && *dropped >= epoch)
+        self.peers.dropped.iter().any(|(uid, dropped_epoch)| *uid == app && *dropped_epoch >= epoch)
     }
 
     /// Reports, once per deletion, the members whose acknowledgement it waits for.
     pub(super) fn report_waiting_deletions(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut waiting = BTreeMap::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {
-            let back = app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty());
+            let all_returned = app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty());
             let missing: Vec<MemberId> = self.unacknowledged_members(app).collect();
-            if !back || missing.is_empty() {
+            if !all_returned || missing.is_empty() {
                 continue;
             }
-            let (since, told) = self.peers.waiting_deletions.get(uid).copied().unwrap_or((now, false));
-            let due = now.since(since) >= REPORT_WAIT_AFTER;
-            if due && !told {
+            let (since, was_reported) =
+                self.peers.waiting_deletions.get(uid).copied().unwrap_or((now, false));
+            let is_due = now.since(since) >= REPORT_WAIT_AFTER;
+            if is_due && !was_reported {
                 let name = app.spec.context.name.clone();
                 out.push(HomeOutput::Note(HomeNote::DeletionWaits(*uid, name, missing)));
             }
-            waiting.insert(*uid, (since, told || due));
+            waiting.insert(*uid, (since, was_reported || is_due));
         }
         self.peers.waiting_deletions = waiting;
     }
@@ -253,8 +273,9 @@ impl Home {
         self.backups.remove(&app);
         if let Some(app) = self.apps.get_mut(&app) {
             app.epoch = epoch;
-            app.former = Some(former);
+            app.former_home = Some(former);
             for entry in app.replicas.values_mut() {
+                // `last_cluster` is set if the replica has ever had a mandate.
                 if entry.last_cluster.is_some() {
                     entry.next_mandate = entry.next_mandate.saturating_add(MANDATE_IDS_SKIPPED);
                 }
@@ -266,9 +287,10 @@ impl Home {
         let Some(app) = self.apps.get_mut(&app) else { return };
         app.deleting = true;
         app.retired = true;
-        app.former = None;
+        app.former_home = None;
         app.backup.acked.clear();
         app.bidding = None;
+        // Forget the mandates that pass to the successor, so that the deletion recalls only the others.
         for (replica, mandate) in common {
             if let Some(entry) = app.replicas.get_mut(&(replica.service.clone(), replica.index)) {
                 entry.mandate = entry.mandate.take().filter(|held| held.id != *mandate);
@@ -285,11 +307,11 @@ mod tests {
     #[test]
     fn weight_gives_each_of_three_members_about_a_third_of_the_applications() {
         let members = [MemberId(1), MemberId(2), MemberId(3)];
-        let mut first = [0; 3];
+        let mut wins = [0; 3];
         for app in 0..3_000_u128 {
-            let best = (0..3).max_by_key(|at| weight(AppUid(app << 60), members[*at])).unwrap_or(0);
-            first[best] += 1;
+            let best = (0..3).max_by_key(|index| weight(AppUid(app << 60), members[*index])).unwrap_or(0);
+            wins[best] += 1;
         }
-        assert!(first.iter().all(|count| (850..1_150).contains(count)), "{first:?}");
+        assert!(wins.iter().all(|count| (850..1_150).contains(count)), "{wins:?}");
     }
 }

@@ -40,11 +40,11 @@ pub enum ApplyError {
     },
     /// The home is still checking its journal against the keepers' backups.
     #[error(
-        "the home has just started, and asks the members that keep copies whether its journal is up to date"
+        "the home has just started, and asks the keepers of its backups whether its journal is up to date"
     )]
     InDoubt,
     /// The home has reached its maximum number of applications.
-    #[error("this hub already speaks for {APPS_MAX} applications; delete some, or apply to another hub")]
+    #[error("this hub is already the home of {APPS_MAX} applications; delete some, or apply to another hub")]
     Full,
 }
 
@@ -87,11 +87,11 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Result<AppliedSpec, ApplyError> {
         let (namespace, name) = (spec.context.namespace.clone(), spec.context.name.clone());
-        let known = self.find(&namespace, &name).map(|(uid, app)| (uid, app.clone()));
-        if known.is_none() && self.apps.len() >= APPS_MAX {
+        let existing = self.find(&namespace, &name).map(|(uid, app)| (uid, app.clone()));
+        if existing.is_none() && self.apps.len() >= APPS_MAX {
             return Err(ApplyError::Full);
         }
-        let Some((uid, app)) = known else {
+        let Some((uid, app)) = existing else {
             let uid = spec.context.uid;
             for service in &mut spec.services {
                 service.spec.generation = 1;
@@ -111,10 +111,14 @@ impl Home {
             return Err(ApplyError::InDoubt);
         }
         spec.context.uid = uid;
-        // A cluster may run a later generation than a restored journal has.
-        let running = app.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
-        let generation =
-            app.generation.max(running.filter(|number| *number < NUMBER_MAX).unwrap_or(0)).saturating_add(1);
+        // The new generation must exceed those that clusters report, which may be later than a restored
+        // journal's. Implausibly high numbers are ignored.
+        let highest_reported =
+            app.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
+        let generation = app
+            .generation
+            .max(highest_reported.filter(|number| *number < NUMBER_MAX).unwrap_or(0))
+            .saturating_add(1);
         assign_generations(&app, &mut spec, generation);
         for service in spec.services.iter_mut().filter(|service| renew.contains(&service.name)) {
             service.spec.generation = generation;
@@ -133,9 +137,11 @@ impl Home {
     /// Returns the epoch for a new application. It exceeds those of deleted applications even if the clock
     /// was set back, because one of them may have had the same name.
     fn first_epoch(&self, wall: WallTime) -> Epoch {
-        let dated = Epoch::first(wall, self.config.id);
-        let last = self.tombstones.iter().rfind(|(epoch, _)| epoch.owner == dated.owner);
-        last.map_or(dated, |(last, _)| dated.max(Epoch { number: last.number.saturating_add(1), ..last }))
+        let from_clock = Epoch::first(wall, self.config.id);
+        let last = self.tombstones.iter().rfind(|(epoch, _)| epoch.owner == from_clock.owner);
+        last.map_or(from_clock, |(last, _)| {
+            from_clock.max(Epoch { number: last.number.saturating_add(1), ..last })
+        })
     }
 
     fn after_apply(&mut self, now: BootTime, uid: AppUid, generation: u64, out: &mut Vec<HomeOutput>) {
@@ -170,6 +176,7 @@ impl Home {
         Ok(uid)
     }
 
+    /// Applies a record to the state, and queues it for the journal.
     pub(super) fn record(&mut self, record: HomeRecord, out: &mut Vec<HomeOutput>) {
         self.replay(&record);
         out.push(HomeOutput::Journal(record));
@@ -193,14 +200,14 @@ impl Home {
         let mut unwanted = Vec::new();
         for (uid, app) in self.apps.range(scope) {
             for ((service, index), replica) in &app.replicas {
-                let held = replica.mandate.iter().chain(&replica.lost);
+                let mandates = replica.mandate.iter().chain(&replica.lost);
                 let is_unwanted = |held: &&HomeMandate| {
                     !app.wants(service, *index)
                         || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
                         // A finished job can leave a drained cluster without finding another one.
                         || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
                 };
-                for held in held.filter(|held| !held.recalling).filter(is_unwanted) {
+                for held in mandates.filter(|held| !held.recalling).filter(is_unwanted) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     unwanted.push((app.deleting, HomeRecord::Recalling { replica: id, mandate: held.id }));
                 }
@@ -213,8 +220,10 @@ impl Home {
         }
     }
 
+    /// Removes each deleted or retired application once its mandates are returned and its keepers have
+    /// acknowledged.
     pub(super) fn complete_deletions(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        let gone: Vec<AppUid> = self
+        let completed: Vec<AppUid> = self
             .apps
             .iter()
             .filter(|(_, app)| {
@@ -225,7 +234,7 @@ impl Home {
             })
             .map(|(uid, _)| *uid)
             .collect();
-        for app in gone {
+        for app in completed {
             let Some(context) = self.apps.get(&app).map(|a| a.spec.context.clone()) else { continue };
             let retired = self.apps.get(&app).is_some_and(|app| app.retired);
             if !retired {
@@ -240,6 +249,7 @@ impl Home {
 }
 
 impl App {
+    /// Adds an entry for every replica that the specification counts.
     pub(super) fn add_wanted(&mut self) {
         for service in &self.spec.services {
             for index in 0..service.replicas {
@@ -252,6 +262,7 @@ impl App {
     #[must_use]
     pub fn wants(&self, service: &ServiceName, index: u32) -> bool {
         let is_pinned = || self.replica(service, index).is_some_and(|entry| entry.pin.is_some());
+        // A service with one replica per node or cluster wants the replicas that are pinned.
         !self.deleting && self.service(service).is_some_and(|s| index < s.replicas || is_pinned())
     }
 
@@ -273,21 +284,23 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
         service.spec.generation = generation;
         let before = app.spec.services.iter().find(|s| s.name == service.name);
         if let Some(before) = before {
+            // Assume the old generation for now, so that the comparison below ignores that field.
             service.spec.generation = before.spec.generation;
             let selectors = |s: &ServiceSpec| (s.node_selector.clone(), s.cluster_selector.clone());
-            let moved = |s: &ServiceSpec| {
+            let has_new_selectors = |s: &ServiceSpec| {
                 app.spec
                     .services
                     .iter()
                     .find(|b| b.name == s.name)
                     .is_some_and(|b| selectors(b) != selectors(s))
             };
-            let follows = leaders_of(&services, &spec.context.channels, service).any(moved);
-            let channels = reservations(&spec.context.channels, &service.name)
+            // A follower must be placed again if a service that it follows may move.
+            let leader_moves = leaders_of(&services, &spec.context.channels, service).any(has_new_selectors);
+            let channels_changed = reservations(&spec.context.channels, &service.name)
                 != reservations(&app.spec.context.channels, &service.name)
                 || receivers(&spec.context.channels, &service.name)
                     != receivers(&app.spec.context.channels, &service.name);
-            if service.spec != before.spec || moved(service) || follows || channels {
+            if service.spec != before.spec || has_new_selectors(service) || leader_moves || channels_changed {
                 service.spec.generation = generation;
             }
         }

@@ -78,7 +78,7 @@ impl AppBackup {
 impl Home {
     /// Returns the backups stored for other homes.
     pub fn backups(&self) -> impl Iterator<Item = (AppUid, &AppBackup)> {
-        self.backups.iter().map(|(uid, copy)| (*uid, copy))
+        self.backups.iter().map(|(uid, backup)| (*uid, backup))
     }
 
     /// Returns `true` if any member is available as a keeper.
@@ -94,38 +94,44 @@ impl Home {
         let (resend, keepers) = (self.config.resend, &self.keepers);
         let mut due: Vec<(AppUid, Vec<MemberId>)> = Vec::new();
         for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.retired && !app.is_awaiting_keepers()) {
-            let kept = &mut app.backup;
-            if kept.next_send > now {
+            let progress = &mut app.backup;
+            if progress.next_send > now {
                 continue;
             }
             // Prefer members that already have an older backup, to keep the number of keepers low.
-            let has_one =
-                |member: &&MemberId| kept.acked.contains_key(member) || app.given_to.contains(member);
-            let known = keepers.iter().filter(has_one);
-            let fresh = keepers.iter().filter(|member| !has_one(member));
-            // The former home always gets a backup: receiving it makes that home retire.
-            let former = app.former.iter().filter(|member| !kept.acked.contains_key(member));
+            let has_backup = |member: &&MemberId| {
+                progress.acked.contains_key(member) || app.backup_recipients.contains(member)
+            };
+            let existing = keepers.iter().filter(has_backup);
+            let fresh = keepers.iter().filter(|member| !has_backup(member));
+            // The former home gets a backup until it acknowledges one: receiving it makes that home retire.
+            let former = app.former_home.iter().filter(|member| !progress.acked.contains_key(member));
+            // After a take-over it may never return, so send only while it is available.
             let former = former.filter(|member| !app.taken_over || keepers.contains(member));
             // Every keeper that could adopt the application must learn of its deletion.
-            let ended = keepers.iter().filter(|member| app.deleting && app.kept_by.contains_key(member));
-            let chosen = known.chain(fresh).take(KEEPERS).chain(former).chain(ended);
+            let adopters =
+                keepers.iter().filter(|member| app.deleting && app.possible_adopters.contains_key(member));
+            let chosen = existing.chain(fresh).take(KEEPERS).chain(former).chain(adopters);
             let chosen = chosen.collect::<BTreeSet<_>>().into_iter();
-            let lacking: Vec<MemberId> = chosen
-                .filter(|member| kept.acked.get(member).is_none_or(|(revision, _)| *revision < kept.revision))
+            let outdated: Vec<MemberId> = chosen
+                .filter(|member| {
+                    progress.acked.get(member).is_none_or(|(revision, _)| *revision < progress.revision)
+                })
                 .copied()
                 .collect();
-            if !lacking.is_empty() {
-                kept.next_send = now + resend;
-                due.push((*uid, lacking));
+            if !outdated.is_empty() {
+                progress.next_send = now + resend;
+                due.push((*uid, outdated));
             }
         }
         for (uid, members) in due {
             // A restored journal may predate the first keeper, whose backup must be checked before it is
             // overwritten.
-            let asks_first = self.apps.get(&uid).is_some_and(|app| app.inherited && app.given_to.is_empty());
+            let must_inquire_first =
+                self.apps.get(&uid).is_some_and(|app| app.inherited && app.backup_recipients.is_empty());
             self.note_keepers(uid, &members, out);
             let Some(app) = self.apps.get_mut(&uid) else { continue };
-            if asks_first {
+            if must_inquire_first {
                 app.begin_inquiry();
             }
             if app.is_awaiting_keepers() {
@@ -136,7 +142,7 @@ impl Home {
             let Ok(records) = wire::encode(&AppRecords(self.records_of(uid))).map(Opaque) else { continue };
             for to in members {
                 let records = records.clone();
-                let message = ControlMessage::Keep { app: uid, epoch, revision, records };
+                let message = ControlMessage::StoreBackup { app: uid, epoch, revision, records };
                 out.push(HomeOutput::Send { to, message });
             }
         }
@@ -152,9 +158,9 @@ impl Home {
     ) {
         use ControlMessage as M;
         match message {
-            M::Keep { app, epoch, revision, records } if epoch.owner == from => {
+            M::StoreBackup { app, epoch, revision, records } if epoch.owner == from => {
                 self.retire_if_superseded(app, epoch, &records, out);
-                if self.apps.get(&app).is_some_and(|own| !own.retired) {
+                if self.apps.get(&app).is_some_and(|local| !local.retired) {
                     // This home has the higher epoch. The backup it sends will make the other home retire.
                     self.note_former_home(app, from, out);
                     return;
@@ -162,62 +168,82 @@ impl Home {
                 if self.was_dropped(app, epoch) {
                     return;
                 }
-                let known = self.backups.get(&app).map(|copy| (copy.epoch, copy.revision));
-                if known.is_none_or(|known| known < (epoch, revision)) && self.can_store_backup(app, &records)
+                let stored_version = self.backups.get(&app).map(|backup| (backup.epoch, backup.revision));
+                if stored_version.is_none_or(|version| version < (epoch, revision))
+                    && self.can_store_backup(app, &records)
                 {
                     self.record(HomeRecord::BackupStored { app, epoch, revision, records }, out);
                 }
                 // A retired home does not acknowledge until it has recalled its own mandates.
-                let done = !self.apps.contains_key(&app);
-                if let Some(copy) = self.backups.get(&app).filter(|copy| copy.epoch == epoch && done) {
-                    let message = M::Kept { app, epoch, revision: copy.revision };
+                let has_retired = !self.apps.contains_key(&app);
+                if let Some(backup) =
+                    self.backups.get(&app).filter(|backup| backup.epoch == epoch && has_retired)
+                {
+                    let message = M::BackupStored { app, epoch, revision: backup.revision };
                     out.push(HomeOutput::Send { to: from, message });
                 }
             }
-            M::Kept { app, epoch, revision } => {
+            M::BackupStored { app, epoch, revision } => {
+                // The revision `u64::MAX` confirms a `Drop`.
                 if revision == u64::MAX {
                     self.pending_backup_deletions.remove(&(app, from));
                 }
-                if self.apps.get(&app).is_some_and(|own| own.epoch == epoch && own.former == Some(from)) {
+                // The former home acknowledges only after it has retired, so it is no longer awaited.
+                if self
+                    .apps
+                    .get(&app)
+                    .is_some_and(|local| local.epoch == epoch && local.former_home == Some(from))
+                {
                     self.record(HomeRecord::FormerHome { app, former: None }, out);
                 }
                 let Some(app) = self.apps.get_mut(&app).filter(|app| app.epoch == epoch) else { return };
+                // Ignore an implausibly high revision.
                 if revision > NUMBER_MAX && revision != u64::MAX {
                     return;
                 }
+                // A retired home counts only confirmed drops; any other home counts only stored backups.
                 if app.retired || revision == u64::MAX {
                     if app.retired && revision == u64::MAX {
                         app.backup.acked.insert(from, (revision, app.generation));
                     }
                     return;
                 }
-                let (generation, kept) = (app.generation, &mut app.backup);
-                if revision > kept.revision {
+                let (generation, progress) = (app.generation, &mut app.backup);
+                if revision > progress.revision {
                     // The keeper has a revision from an earlier life of this home; the next backup must
                     // exceed it.
-                    kept.revision = revision + 1;
-                    kept.spec_revision = kept.revision;
-                    kept.next_send = now;
-                } else if revision == kept.revision {
-                    kept.acked.insert(from, (revision, generation));
+                    progress.revision = revision + 1;
+                    progress.spec_revision = progress.revision;
+                    progress.next_send = now;
+                } else if revision == progress.revision {
+                    progress.acked.insert(from, (revision, generation));
                 } else {
-                    // The records that followed the specification are still in flight.
-                    let has = if revision >= kept.spec_revision { generation } else { 0 };
-                    let known = kept.acked.entry(from).or_default();
-                    *known = (known.0.max(revision), known.1.max(has));
+                    // The keeper has an older revision. It holds the current specification only from
+                    // `spec_revision` on; 0 stands for an earlier generation.
+                    let acked_generation = if revision >= progress.spec_revision { generation } else { 0 };
+                    // `acked` is (revision, generation). Acknowledgements may arrive out of order.
+                    let acked = progress.acked.entry(from).or_default();
+                    *acked = (acked.0.max(revision), acked.1.max(acked_generation));
                 }
             }
-            M::AskCopy { app } => self.answer_inquiry(from, app, out),
-            M::CopyIs { app, answer } => self.handle_keeper_answer(from, app, answer, out),
-            M::Drop { app, epoch } if epoch.owner == from => {
-                // The backup may predate an epoch increase by its home, or a take-over by a hub.
-                let succeeds = |known: Epoch| known.owner == from || self.peers.others.hubs.contains(&from);
-                if self.backups.get(&app).is_some_and(|copy| copy.epoch <= epoch && succeeds(copy.epoch)) {
+            M::RequestBackup { app } => self.answer_inquiry(from, app, out),
+            M::BackupReply { app, answer } => self.handle_keeper_answer(from, app, answer, out),
+            M::DropBackup { app, epoch } if epoch.owner == from => {
+                // The backup may have an older epoch: its home may have raised the epoch since, or a hub may
+                // have taken over.
+                let may_drop = |stored_epoch: Epoch| {
+                    stored_epoch.owner == from || self.peers.overview.hubs.contains(&from)
+                };
+                if self
+                    .backups
+                    .get(&app)
+                    .is_some_and(|backup| backup.epoch <= epoch && may_drop(backup.epoch))
+                {
                     self.record(HomeRecord::BackupDropped { app }, out);
                 }
                 self.note_dropped(app, epoch);
                 // The revision `u64::MAX` means that there is no backup.
-                let message = M::Kept { app, epoch, revision: u64::MAX };
+                let message = M::BackupStored { app, epoch, revision: u64::MAX };
                 out.push(HomeOutput::Send { to: from, message });
             }
             _ => {}
@@ -235,7 +261,7 @@ impl Home {
                 app.backup.next_send = now + self.config.resend;
             }
             for to in members {
-                out.push(HomeOutput::Send { to, message: ControlMessage::Drop { app, epoch } });
+                out.push(HomeOutput::Send { to, message: ControlMessage::DropBackup { app, epoch } });
             }
         }
     }
@@ -244,8 +270,10 @@ impl Home {
     fn note_keepers(&mut self, uid: AppUid, members: &[MemberId], out: &mut Vec<HomeOutput>) {
         for member in members {
             let Some(app) = self.apps.get(&uid) else { return };
-            let (epoch, is_new) = (app.epoch, !app.given_to.contains(member));
-            if app.spec.context.demands.adopt_after.is_some() && app.kept_by.get(member) != Some(&epoch) {
+            let (epoch, is_new) = (app.epoch, !app.backup_recipients.contains(member));
+            if app.spec.context.demands.adopt_after.is_some()
+                && app.possible_adopters.get(member) != Some(&epoch)
+            {
                 self.record(HomeRecord::KeptBy { app: uid, member: *member, epoch }, out);
             }
             if is_new {
@@ -257,28 +285,29 @@ impl Home {
     /// Records that `from` claims an application of this home under a lower epoch, so that it is sent a
     /// backup and retires.
     fn note_former_home(&mut self, app: AppUid, from: MemberId, out: &mut Vec<HomeOutput>) {
-        let Some(own) = self.apps.get(&app) else { return };
-        if own.former != Some(from) {
+        let Some(local) = self.apps.get(&app) else { return };
+        if local.former_home != Some(from) {
             self.record(HomeRecord::FormerHome { app, former: Some(from) }, out);
         }
     }
 
     /// Returns `true` if a backup is valid and there is room to store it.
     fn can_store_backup(&self, app: AppUid, records: &[u8]) -> bool {
-        let old = self.backups.get(&app).map_or(0, |copy| copy.records.len());
-        let bytes: usize = self.backups.values().map(|copy| copy.records.len()).sum();
-        let room =
-            (old > 0 || self.backups.len() < BACKUPS_MAX) && bytes - old + records.len() <= BACKUP_BYTES_MAX;
-        room && wire::decode::<AppRecords>(records)
-            .is_ok_and(|AppRecords(records)| Home::app_of(app, &records, &[]).is_some())
+        let replaced_bytes = self.backups.get(&app).map_or(0, |backup| backup.records.len());
+        let bytes: usize = self.backups.values().map(|backup| backup.records.len()).sum();
+        let has_room = (replaced_bytes > 0 || self.backups.len() < BACKUPS_MAX)
+            && bytes - replaced_bytes + records.len() <= BACKUP_BYTES_MAX;
+        has_room
+            && wire::decode::<AppRecords>(records)
+                .is_ok_and(|AppRecords(records)| Home::app_of(app, &records, &[]).is_some())
     }
 
     /// Asks the keepers of a removed application to drop their backups.
     pub(super) fn drop_backups(&mut self, now: BootTime, app: AppUid, out: &mut Vec<HomeOutput>) {
-        let Some(gone) = self.apps.get(&app) else { return };
-        let epoch = gone.epoch;
-        for to in gone.backup.acked.keys().chain(&gone.given_to).collect::<BTreeSet<_>>() {
-            out.push(HomeOutput::Send { to: *to, message: ControlMessage::Drop { app, epoch } });
+        let Some(removed) = self.apps.get(&app) else { return };
+        let epoch = removed.epoch;
+        for to in removed.backup.acked.keys().chain(&removed.backup_recipients).collect::<BTreeSet<_>>() {
+            out.push(HomeOutput::Send { to: *to, message: ControlMessage::DropBackup { app, epoch } });
             if self.pending_backup_deletions.len() < PENDING_DELETIONS_MAX {
                 self.pending_backup_deletions.insert((app, *to), (epoch, now + DROP_RESEND));
             }
@@ -289,23 +318,27 @@ impl Home {
     fn resend_drops(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         // Pending deletions are lost on restart, and a keeper's disk may be rolled back. Find leftover
         // backups from the keepers' own reports.
-        for (app, holders) in self.peers.others.holders.iter().filter(|(app, _)| !self.apps.contains_key(app))
+        for (app, holders) in
+            self.peers.overview.holders.iter().filter(|(app, _)| !self.apps.contains_key(app))
         {
-            let Some(gone) = self.tombstones.of(*app).filter(|gone| gone.owner == self.config.id) else {
+            let Some(deleted_epoch) = self.tombstones.of(*app).filter(|gone| gone.owner == self.config.id)
+            else {
                 continue;
             };
-            for (to, _) in holders.iter().filter(|(_, epoch)| *epoch == gone) {
+            for (to, _) in holders.iter().filter(|(_, epoch)| *epoch == deleted_epoch) {
                 if self.pending_backup_deletions.len() < PENDING_DELETIONS_MAX {
-                    self.pending_backup_deletions.entry((*app, *to)).or_insert((gone, now + DROP_RESEND));
+                    self.pending_backup_deletions
+                        .entry((*app, *to))
+                        .or_insert((deleted_epoch, now + DROP_RESEND));
                 }
             }
         }
-        let forgotten = &self.peers.others.forgotten;
+        let forgotten = &self.peers.overview.forgotten;
         self.pending_backup_deletions.retain(|(_, member), _| !forgotten.contains(member));
         for ((app, to), (epoch, next)) in &mut self.pending_backup_deletions {
             if *next <= now && self.keepers.contains(to) {
                 *next = now + DROP_RESEND;
-                let message = ControlMessage::Drop { app: *app, epoch: *epoch };
+                let message = ControlMessage::DropBackup { app: *app, epoch: *epoch };
                 out.push(HomeOutput::Send { to: *to, message });
             }
         }
@@ -328,11 +361,13 @@ impl App {
     /// Returns the last reported state of each copy.
     #[must_use]
     pub fn reported_copies(&self) -> Vec<ReportedCopy> {
-        let held = self.replicas.iter().filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?)));
-        held.filter_map(|((service, index), held)| {
-            let (generation, node, token) = held.accepted.clone()?;
-            Some((service.clone(), *index, generation, node, token, held.run?))
-        })
-        .collect()
+        let mandates =
+            self.replicas.iter().filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?)));
+        mandates
+            .filter_map(|((service, index), held)| {
+                let (generation, node, token) = held.accepted.clone()?;
+                Some((service.clone(), *index, generation, node, token, held.phase?))
+            })
+            .collect()
     }
 }

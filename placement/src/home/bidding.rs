@@ -1,8 +1,8 @@
 //! Requests bids from clusters and chooses among them.
 //!
 //! Cluster summaries are stale, so they only select the clusters to ask, and live bids decide. The selection
-//! is a random sample weighted by free share: if every home asked the cluster that looks best, refusals would
-//! explode (Mitzenmacher, «How useful is old information?», 2000).
+//! is a random sample weighted by each cluster's share of free CPU: if every home asked the cluster that
+//! looks best, most would be refused (Mitzenmacher, «How useful is old information?», 2000).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,10 +22,10 @@ use crate::ranking::score::{Partner, Ranking, ScoreWeights, Site};
 use crate::ranking::{feasibility, score};
 
 /// Maximum retry delay for a replica that no cluster can take.
-const RETRY: Micros = Micros::from_secs(1);
+const RETRY_MAX: Micros = Micros::from_secs(1);
 /// Initial retry delay; doubles with each try. It is short because the replica often waits for something
 /// imminent, such as the placement of its peers or the first measurement of a link.
-const RETRY_FIRST: Micros = Micros(RETRY.0 / 20);
+const RETRY_FIRST: Micros = Micros(RETRY_MAX.0 / 20);
 /// Maximum time that higher-priority applications may delay others; they may find no room and retry
 /// indefinitely.
 const HELD_BACK_MAX: Micros = Micros::from_secs(5);
@@ -36,24 +36,27 @@ pub(super) struct Bidding {
     pub(super) request: u64,
     pub(super) asked: BTreeSet<ClusterName>,
     pub(super) answers: BTreeMap<ClusterName, Vec<BidLine>>,
+    // The replicas to place, by service and index.
     pub(super) wanted: Vec<(ServiceName, u32)>,
-    pub(super) until: BootTime,
+    pub(super) deadline: BootTime,
 }
 
 impl Home {
+    /// Starts a round of bids for each application with replicas that are due, in order of priority.
     pub(super) fn ask_for_bids(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let is_due = |app: &App| {
             !app.deleting && app.bidding.is_none() && self.due_replicas(app, now).next().is_some()
         };
-        let waits = |app: &App| app.held_back.is_some();
-        if !self.apps.range(scope).any(|(_, app)| is_due(app)) && !self.apps.values().any(waits) {
+        let is_held_back = |app: &App| app.held_back_since.is_some();
+        if !self.apps.range(scope).any(|(_, app)| is_due(app)) && !self.apps.values().any(is_held_back) {
             return;
         }
         // Higher-priority applications go first, whichever application triggered this round.
-        let Some(lowest) = self.apps.values().filter(|app| is_due(app)).map(App::priority).min() else {
+        let Some(lowest_priority) = self.apps.values().filter(|app| is_due(app)).map(App::priority).min()
+        else {
             return;
         };
-        self.pull_forward(now, lowest);
+        self.pull_forward(now, lowest_priority);
         let mut due: Vec<(Reverse<Priority>, AppUid)> = self
             .apps
             .iter()
@@ -64,68 +67,72 @@ impl Home {
             .collect();
         due.sort_unstable();
         for (priority, uid) in due {
-            // If there is not enough room for all, higher-priority applications get it.
-            let first = self.apps.values().any(|app| app.bidding.is_some() && app.priority() > priority.0);
+            // Wait while a higher-priority application is bidding, so that it gets the room if there is not
+            // enough for all.
+            let is_outranked =
+                self.apps.values().any(|app| app.bidding.is_some() && app.priority() > priority.0);
             let Some(app) = self.apps.get_mut(&uid) else { continue };
-            if !first || now.since(*app.held_back.get_or_insert(now)) >= HELD_BACK_MAX {
-                app.held_back = None;
-                self.ask_for(now, uid, out);
+            if !is_outranked || now.since(*app.held_back_since.get_or_insert(now)) >= HELD_BACK_MAX {
+                app.held_back_since = None;
+                self.start_round(now, uid, out);
             }
         }
     }
 
     /// Brings forward the retries of waiting replicas with a priority above `lowest`, so that they ask first.
-    /// A replica asks at most four times per `RETRY`.
+    /// A replica asks at most four times per `RETRY_MAX`.
     fn pull_forward(&mut self, now: BootTime, lowest: Priority) {
         for app in self.apps.values_mut().filter(|app| app.priority() > lowest) {
             for replica in app.replicas.values_mut() {
-                let since = (now + replica.pause).since(replica.next_try);
-                let asked_lately = since.0 < RETRY.0 / 4;
-                if replica.mandate.is_none() && replica.waiting.is_some() && !asked_lately {
+                // The last try was at `next_try - retry_delay`.
+                let since_last_try = (now + replica.retry_delay).since(replica.next_try);
+                let asked_recently = since_last_try.0 < RETRY_MAX.0 / 4;
+                if replica.mandate.is_none() && replica.waiting.is_some() && !asked_recently {
                     replica.next_try = replica.next_try.min(now);
                 }
             }
         }
     }
 
-    fn ask_for(&mut self, now: BootTime, uid: AppUid, out: &mut Vec<HomeOutput>) {
+    /// Starts one application's round of bids, or records why its replicas must wait.
+    fn start_round(&mut self, now: BootTime, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let request = self.next_request;
-        let known = self.clusters.len();
+        let cluster_count = self.clusters.len();
         let Some(app) = self.apps.get(&uid) else { return };
-        let (mut wanted, mut early) = (Vec::new(), Vec::new());
+        let (mut wanted, mut blocked) = (Vec::new(), Vec::new());
         // A lead does not answer larger requests.
         for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
             match self.wait_reason(now, app, key) {
-                Some(why) => early.push((key.clone(), why)),
+                Some(reason) => blocked.push((key.clone(), reason)),
                 None => wanted.push(key.clone()),
             }
         }
-        let asks_all = wanted.iter().any(|key| app.asks_all(now, key));
-        let bidders = if asks_all {
+        let is_roll_call = wanted.iter().any(|key| app.asks_every_cluster(now, key));
+        let bidders = if is_roll_call {
             self.clusters.values().filter(|facts| facts.reachable).cloned().collect()
         } else {
             self.bidders(app, &wanted, request)
         };
-        let (bid_wait, bidders_none) = (self.config.bid_wait, bidders.is_empty());
+        let (bid_wait, has_no_bidders) = (self.config.bid_wait, bidders.is_empty());
         let Some(app) = self.apps.get_mut(&uid) else { return };
-        for (key, why) in early {
+        for (key, reason) in blocked {
             if let Some(replica) = app.replicas.get_mut(&key) {
-                replica.waiting = Some(why);
-                replica.next_try = now + Micros(RETRY.0 / 10);
+                replica.waiting = Some(reason);
+                replica.next_try = now + Micros(RETRY_MAX.0 / 10);
             }
         }
         if wanted.is_empty() {
             return;
         }
-        if bidders_none {
+        if has_no_bidders {
             for key in &wanted {
                 if let Some(replica) = app.replicas.get_mut(key) {
-                    replica.waiting = Some(if known == 0 {
+                    replica.waiting = Some(if cluster_count == 0 {
                         "no cluster has joined yet".into()
                     } else {
-                        format!("none of {known} clusters can be reached")
+                        format!("none of {cluster_count} clusters can be reached")
                     });
-                    replica.next_try = now + Micros(RETRY.0 / 4);
+                    replica.next_try = now + Micros(RETRY_MAX.0 / 4);
                 }
             }
             return;
@@ -134,10 +141,10 @@ impl Home {
         let asked = bidders.iter().map(|facts| facts.name.clone()).collect();
         let keys = wanted.clone();
         app.bidding =
-            Some(Bidding { request, asked, answers: BTreeMap::new(), wanted, until: now + bid_wait });
+            Some(Bidding { request, asked, answers: BTreeMap::new(), wanted, deadline: now + bid_wait });
         let Some(app) = self.apps.get(&uid) else { return };
         for facts in bidders {
-            let demands = if asks_all {
+            let demands = if is_roll_call {
                 self.roll_call_demands(app, uid, &keys, &facts, out)
             } else {
                 self.demands_of(app, uid, &keys, &facts)
@@ -201,7 +208,7 @@ impl Home {
         bidders
     }
 
-    /// Up to `bidders_max` reachable clusters, drawn without replacement with weights by free share.
+    /// Draws up to `bidders_max` reachable clusters without replacement, weighted by their share of free CPU.
     fn sample_bidders(&self, request: u64) -> Vec<ClusterFacts> {
         let mut rng =
             fastrand::Rng::with_seed(self.config.seed ^ request.wrapping_mul(0x9E37_79B9_7F4A_7C15));
@@ -212,11 +219,12 @@ impl Home {
             .collect();
         let mut drawn = Vec::new();
         while drawn.len() < self.config.bidders_max && !pool.is_empty() {
+            // The constant gives a full cluster a small chance too.
             let weights: Vec<f64> = pool.iter().map(|facts| 0.05 + facts.free_share()).collect();
-            let mut at = rng.f64() * weights.iter().sum::<f64>();
+            let mut remaining = rng.f64() * weights.iter().sum::<f64>();
             let chosen = weights.iter().position(|w| {
-                at -= w;
-                at <= 0.0
+                remaining -= w;
+                remaining <= 0.0
             });
             drawn.push(pool.swap_remove(chosen.unwrap_or(0)).clone());
         }
@@ -243,13 +251,13 @@ impl Home {
 
     /// Decides every round that is complete or has timed out.
     pub(super) fn decide_bids(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
-        let ripe: Vec<AppUid> = self
+        let complete: Vec<AppUid> = self
             .apps
             .range(scope)
             .filter(|(_, app)| app.bidding.as_ref().is_some_and(|bidding| bidding.is_complete(now)))
             .map(|(uid, _)| *uid)
             .collect();
-        for uid in ripe {
+        for uid in complete {
             let Some(app) = self.apps.get_mut(&uid) else { continue };
             let Some(bidding) = app.bidding.take() else { continue };
             app.note_refused_name(now, &bidding);
@@ -259,6 +267,7 @@ impl Home {
         }
     }
 
+    /// Chooses a replica's cluster from the bids and gives it the mandate, or schedules a retry.
     fn decide_replica(
         &mut self,
         now: BootTime,
@@ -268,22 +277,26 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) {
         let Some(app) = self.apps.get(&uid) else { return };
-        let Some(holder) = app.replicas.get(key).map(|r| r.mandate.as_ref().map(|held| held.id)) else {
+        let Some(current_mandate) = app.replicas.get(key).map(|r| r.mandate.as_ref().map(|held| held.id))
+        else {
             return;
         };
+        // The replica may have been removed, finished or placed while the bids were collected.
         if !app.wants(&key.0, key.1)
             || app.has_finished(&key.0, key.1)
-            || (holder.is_some() && !self.wants_to_migrate(app, key))
+            || (current_mandate.is_some() && !self.wants_to_migrate(app, key))
         {
             return;
         }
         let Some((demand, service)) = app.demand(uid, key) else { return };
         let sites = self.sites(now, app, key, service, &demand.replica, bidding);
-        let ranking = score::rank(&sites, &demand.resources, &[], weighing(app));
+        let ranking = score::rank(&sites, &demand.resources, &[], score_weights(app));
         let chosen = ranking.best().map(|best| best.name.clone());
         let decision = self.decision(app, &demand.replica, ranking, chosen.clone());
+        // A round that asked every cluster ends the roll call, unless a cluster was silent or reported a
+        // conflict.
         let ends_roll_call =
-            app.asks_all(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
+            app.asks_every_cluster(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
         match chosen {
             Some(_) => self.clear_uplink_requests(key, uid),
             None => self.ask_for_uplinks(key, uid),
@@ -292,32 +305,34 @@ impl Home {
         let Some(entry) = app.replicas.get_mut(key) else { return };
         entry.roll_call_done |= ends_roll_call;
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
-            let found = filter_reasons(&decision.ranking, &demand.replica, bidding);
-            let reason = feasibility::explain(&demand.resources, &found);
-            entry.pause = Micros(entry.pause.0 * 2).clamp(RETRY_FIRST, RETRY);
-            entry.next_try = now + entry.pause;
+            let reasons = filter_reasons(&decision.ranking, &demand.replica, bidding);
+            let reason = feasibility::explain(&demand.resources, &reasons);
+            entry.retry_delay = Micros(entry.retry_delay.0 * 2).clamp(RETRY_FIRST, RETRY_MAX);
+            entry.next_try = now + entry.retry_delay;
             // Compare only the kinds of reasons, so that changing ages and amounts cause no new event.
-            let kinds = feasibility::reason_kinds(&found);
+            let kinds = feasibility::reason_kinds(&reasons);
             entry.waiting = Some(reason.clone());
             if entry.reported_waiting.as_ref() != Some(&kinds) {
                 entry.reported_waiting = Some(kinds);
                 out.push(HomeOutput::Decided(Box::new(decision)));
-                let told = if holder.is_some() { HomeNote::CannotMigrate } else { HomeNote::Unplaceable };
-                out.push(HomeOutput::Note(told(demand.replica, reason)));
+                let note =
+                    if current_mandate.is_some() { HomeNote::CannotMigrate } else { HomeNote::Unplaceable };
+                out.push(HomeOutput::Note(note(demand.replica, reason)));
             }
             return;
         };
         entry.waiting = None;
         entry.reported_waiting = None;
-        entry.pause = Micros(0);
+        entry.retry_delay = Micros(0);
         out.push(HomeOutput::Decided(Box::new(decision)));
-        if let Some(mandate) = holder {
+        if let Some(mandate) = current_mandate {
             // Another cluster would take the replica: recall the mandate, and reassign it once it is
             // returned.
             entry.next_try = now;
             self.record(HomeRecord::Recalling { replica: demand.replica, mandate }, out);
             return;
         }
+        // Mandate ids start at 1.
         let mandate = MandateId(entry.next_mandate.max(1));
         self.record(HomeRecord::Mandated { replica: demand.replica, mandate, cluster }, out);
     }
@@ -329,6 +344,8 @@ impl Home {
         app.veto(now, replica, bidding).or_else(|| self.roll_call_wait_reason(now, app, &key, has_answered))
     }
 
+    /// Describes each candidate cluster for the ranking of a replica, with the reason that rules it out, if
+    /// any.
     pub(super) fn sites(
         &self,
         now: BootTime,
@@ -339,7 +356,7 @@ impl Home {
         bidding: &Bidding,
     ) -> Vec<Site> {
         let declined = app.replicas.get(key).map(|r| &r.declined);
-        let together = app.colocation_cluster(&key.0, bidding);
+        let colocation = app.colocation_cluster(&key.0, bidding);
         let veto = self.veto(now, app, replica, bidding);
         let candidates = match app.pin(key) {
             Some(pin) => self.clusters.range::<ClusterName, _>(&pin.cluster..=&pin.cluster),
@@ -347,33 +364,38 @@ impl Home {
         };
         candidates
             .map(|(_, facts)| {
-                let line = bidding
+                let bid_line = bidding
                     .answers
                     .get(&facts.name)
                     .and_then(|lines| lines.iter().find(|line| line.replica == *replica));
-                let pause = declined.and_then(|d| d.get(&facts.name)).filter(|(until, _)| *until > now);
-                let missing =
+                let recent_decline =
+                    declined.and_then(|d| d.get(&facts.name)).filter(|(until, _)| *until > now);
+                let missing_label =
                     service.cluster_selector.iter().find(|(key, value)| facts.labels.get(key) != Some(value));
-                let holds = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
-                let other = |text: &str| Some(FilterReason::Other(text.to_owned()));
-                let barred = match (facts.reachable, missing, pause, line) {
-                    _ if self.drained.contains(&facts.name) => other("cluster is being drained"),
+                let current_mandate = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
+                let because = |text: &str| Some(FilterReason::Other(text.to_owned()));
+                let barred = match (facts.reachable, missing_label, recent_decline, bid_line) {
+                    _ if self.drained.contains(&facts.name) => because("cluster is being drained"),
                     _ if app
                         .replicas
                         .get(key)
                         .is_some_and(|r| r.lost.iter().any(|l| l.cluster == facts.name)) =>
                     {
-                        other("it has an older mandate, which must come back first")
+                        because("it has an older mandate, which must be returned first")
                     }
-                    _ if holds.is_some_and(|held| held.cluster == facts.name) => {
-                        other("it is to leave its node here, and no other node would do")
+                    _ if current_mandate.is_some_and(|held| held.cluster == facts.name) => {
+                        because("it is to leave its node here, and no other node would do")
                     }
-                    (false, ..) => other("its lead cannot be reached"),
-                    (_, Some((key, value)), ..) => other(&format!("cluster label {key}={value} is missing")),
-                    (_, _, Some((_, why)), _) => other(&format!("declined a moment ago: {why}")),
-                    (.., None) if !bidding.asked.contains(&facts.name) => other("not in this round's sample"),
-                    (.., None) => other("did not bid in time"),
-                    (.., Some(BidLine { answer: Err(why), .. })) => other(why),
+                    (false, ..) => because("its lead cannot be reached"),
+                    (_, Some((key, value)), ..) => {
+                        because(&format!("cluster label {key}={value} is missing"))
+                    }
+                    (_, _, Some((_, reason)), _) => because(&format!("declined a moment ago: {reason}")),
+                    (.., None) if !bidding.asked.contains(&facts.name) => {
+                        because("not in this round's sample")
+                    }
+                    (.., None) => because("did not bid in time"),
+                    (.., Some(BidLine { answer: Err(reason), .. })) => because(reason),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
                 let barred = veto.clone().map(FilterReason::Other).or(barred);
@@ -390,13 +412,13 @@ impl Home {
                     partners: self
                         .partners(app, &key.0, facts)
                         .into_iter()
-                        .chain(self.expected_partners(app, &key.0, facts, together.as_ref()))
+                        .chain(self.expected_partners(app, &key.0, facts, colocation.as_ref()))
                         .collect(),
-                    bid: line.and_then(|line| line.answer.as_ref().ok()).map(|(total, _)| *total),
+                    bid: bid_line.and_then(|line| line.answer.as_ref().ok()).map(|(total, _)| *total),
                     age: facts.age,
-                    barred,
-                    draws: line.and_then(|line| line.power),
-                    cost: line.and_then(|line| line.cost),
+                    ruled_out: barred,
+                    expected_power: bid_line.and_then(|line| line.power),
+                    cost: bid_line.and_then(|line| line.cost),
                     // Bids are made without forecasts.
                     outlook: Default::default(),
                 }
@@ -412,6 +434,8 @@ impl Home {
             let Some(other) = channel.other_end(service) else { continue };
             let placed = app.replicas.iter().filter(|((name, _), _)| name == other);
             for (key, held) in placed.filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?))) {
+                // A partner that will follow this service moves with it, so its present cluster rules nothing
+                // out.
                 let follows = app.will_follow(service, key, held);
                 partners.push(Partner {
                     delay: self.delay_between(facts, &held.cluster),
@@ -429,30 +453,30 @@ impl Home {
         if *other == facts.name {
             return Some(Delay::NONE);
         }
-        let there = self.clusters.get(other);
-        Delay::estimated(facts.coordinate, there.and_then(|there| there.coordinate))
-            .or_else(|| Delay::through(facts.round_trip, there.and_then(|there| there.round_trip)))
+        let other_facts = self.clusters.get(other);
+        Delay::estimated(facts.coordinate, other_facts.and_then(|there| there.coordinate))
+            .or_else(|| Delay::through(facts.round_trip, other_facts.and_then(|there| there.round_trip)))
     }
 
-    /// Returns the unplaced ends of ASSURED channels as if they were in the cluster `together`. This affects
-    /// only the score. Without it the first replicas would be spread apart, and later ones would find no
-    /// valid cluster.
+    /// Returns the unplaced ends of ASSURED channels as if they were in the cluster `colocation`. This
+    /// affects only the score. Without it the first replicas would be spread apart, and later ones would find
+    /// no valid cluster.
     fn expected_partners<'a>(
         &'a self,
         app: &'a App,
         service: &'a ServiceName,
         facts: &'a ClusterFacts,
-        together: Option<&'a ClusterName>,
+        colocation: Option<&'a ClusterName>,
     ) -> impl Iterator<Item = Partner> + 'a {
         let expected = move |channel: &'a ChannelSpec| {
-            let (other, there) = (channel.other_end(service)?, together?);
-            let waits = channel.assured && app.mandates_of(other).next().is_none();
-            waits.then(|| Partner {
-                delay: self.delay_between(facts, there),
+            let (other, cluster) = (channel.other_end(service)?, colocation?);
+            let is_unplaced = channel.assured && app.mandates_of(other).next().is_none();
+            is_unplaced.then(|| Partner {
+                delay: self.delay_between(facts, cluster),
                 limit: channel.delay_max,
                 assured: false,
                 channel: channel.name.as_str().into(),
-                other: format!("{other}, expected in {there}").into(),
+                other: format!("{other}, expected in {cluster}").into(),
             })
         };
         app.spec.context.channels.iter().filter_map(expected)
@@ -467,12 +491,13 @@ impl Home {
         facts: &ClusterFacts,
     ) -> Vec<Demand> {
         let demand = |key| {
+            // Leave out a replica that is pinned to another cluster.
             let (demand, service) =
                 app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
             // A demand may cause preemption, so do not send it to a cluster that the selector excludes.
-            let has = |(key, value): &(String, String)| facts.labels.get(key) == Some(value);
-            let may_go = service.cluster_selector.iter().all(has);
-            may_go.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
+            let has_label = |(key, value): &(String, String)| facts.labels.get(key) == Some(value);
+            let is_selected = service.cluster_selector.iter().all(has_label);
+            is_selected.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
         };
         keys.iter().filter_map(demand).collect()
     }
@@ -491,7 +516,7 @@ impl Home {
         let facts = self.clusters.values().find(|facts| chosen.as_deref() == Some(facts.name.as_str()));
         let facts = facts.or_else(|| self.clusters.values().next());
         let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
-        let is_held = app.replicas.get(&key).is_some_and(|entry| entry.mandate.is_some());
+        let has_mandate = app.replicas.get(&key).is_some_and(|entry| entry.mandate.is_some());
         Decision {
             level: Level::Cluster,
             replica: replica.clone(),
@@ -501,7 +526,8 @@ impl Home {
             resources: service.map(|service| service.spec.resources.clone()).unwrap_or_default(),
             ranking,
             chosen,
-            cause: if is_held { "replica to leave its cluster" } else { "replica without mandate" }.into(),
+            cause: if has_mandate { "replica to leave its cluster" } else { "replica without mandate" }
+                .into(),
             token: None,
             // Bids are made without forecasts.
             model: None,
@@ -511,7 +537,7 @@ impl Home {
 }
 
 /// Returns the score weights for an application's choice of cluster.
-pub(super) fn weighing(app: &App) -> ScoreWeights {
+pub(super) fn score_weights(app: &App) -> ScoreWeights {
     let context = &app.spec.context;
     ScoreWeights { profile: context.profile, apart: context.demands.apart == SpreadPreference::Clusters }
 }
@@ -522,30 +548,32 @@ pub(super) fn filter_reasons(
     replica: &ReplicaId,
     bidding: &Bidding,
 ) -> Vec<(String, FilterReason)> {
-    let mut found = Vec::new();
+    let mut reasons = Vec::new();
     for candidate in &ranking.candidates {
-        let Some(obstacle) = &candidate.filter_reason else { continue };
+        let Some(cluster_reason) = &candidate.filter_reason else { continue };
         let line = ClusterName::new(candidate.name.clone())
             .ok()
             .and_then(|name| bidding.answers.get(&name))
             .and_then(|lines| lines.iter().find(|line| line.replica == *replica));
         match line {
-            Some(BidLine { answer: Err(_), filter_reasons: obstacles, .. }) if !obstacles.is_empty() => {
+            Some(BidLine { answer: Err(_), filter_reasons: node_reasons, .. })
+                if !node_reasons.is_empty() =>
+            {
                 let named = |(node, why): &(NodeName, FilterReason)| {
                     (format!("{}/{node}", candidate.name), why.clone())
                 };
-                found.extend(obstacles.iter().map(named));
+                reasons.extend(node_reasons.iter().map(named));
             }
-            _ => found.push((format!("cluster {}", candidate.name), obstacle.clone())),
+            _ => reasons.push((format!("cluster {}", candidate.name), cluster_reason.clone())),
         }
     }
-    found
+    reasons
 }
 
 impl ClusterFacts {
     pub(super) fn free_share(&self) -> f64 {
-        let all = self.capacity.cpu.as_f64();
-        if all > 0.0 { self.free.cpu.as_f64() / all } else { 0.0 }
+        let capacity = self.capacity.cpu.as_f64();
+        if capacity > 0.0 { self.free.cpu.as_f64() / capacity } else { 0.0 }
     }
 }
 
@@ -558,19 +586,19 @@ impl App {
             resources: service.spec.resources.clone(),
             node_selector: self.selector(service, key.1),
             rules: Default::default(),
-            once: service.spec.partition == PartitionPolicy::Fence,
+            has_fence_policy: service.spec.partition == PartitionPolicy::Fence,
         };
         Some((demand, service))
     }
 
     fn copies_in(&self, service: &ServiceName, cluster: &ClusterName) -> u32 {
-        let there = self
+        let count = self
             .replicas
             .iter()
             .filter(|((name, _), r)| {
                 name == service && r.mandate.as_ref().is_some_and(|m| m.cluster == *cluster)
             })
             .count();
-        u32::try_from(there).unwrap_or(u32::MAX)
+        u32::try_from(count).unwrap_or(u32::MAX)
     }
 }

@@ -15,7 +15,7 @@ use crate::rules::brake::{BRAKE_WINDOW, Brake, BrakeChange, Missing, StepLimiter
 /// Time for which enough clusters must be reachable again before the brake releases.
 const SETTLE: Micros = Micros::from_secs(5);
 
-/// The brake, and the clusters it ignores.
+/// The brake, and the clusters that it leaves out of its count.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct HomeBrake {
     brake: Brake,
@@ -42,29 +42,30 @@ impl Home {
         due: BTreeSet<ClusterName>,
         out: &mut Vec<HomeOutput>,
     ) -> BTreeSet<ClusterName> {
-        let heard: BTreeSet<ClusterName> = self
+        let responsive: BTreeSet<ClusterName> = self
             .clusters
             .keys()
             .filter(|name| self.is_reachable(name) && !due.contains(*name))
             .cloned()
             .collect();
-        let HomeBrake { brake, silent, long_gone, excluded: counted_out, .. } = &mut self.brake;
+        let HomeBrake { brake, silent, long_gone, excluded, .. } = &mut self.brake;
         let known: BTreeSet<&ClusterName> = self.clusters.keys().chain(self.contacts.keys()).collect();
-        silent.retain(|name, _| known.contains(name) && !heard.contains(name));
-        long_gone.retain(|name| !heard.contains(name));
-        counted_out.retain(|name| !heard.contains(name));
-        for name in known.iter().filter(|name| !heard.contains(**name)) {
+        silent.retain(|name, _| known.contains(name) && !responsive.contains(name));
+        long_gone.retain(|name| !responsive.contains(name));
+        excluded.retain(|name| !responsive.contains(name));
+        for name in known.iter().filter(|name| !responsive.contains(**name)) {
             silent.entry((*name).clone()).or_insert(now);
         }
+        // `long_gone` is frozen while the brake is engaged, so that an outage is not split up as it goes on.
         if !brake.is_engaged() {
-            let last = silent.values().max().copied().unwrap_or(now);
-            let before = silent.iter().filter(|(_, since)| last.since(**since) >= BRAKE_WINDOW);
-            *long_gone = before.map(|(name, _)| name.clone()).collect();
+            let latest = silent.values().max().copied().unwrap_or(now);
+            let earlier = silent.iter().filter(|(_, since)| latest.since(**since) >= BRAKE_WINDOW);
+            *long_gone = earlier.map(|(name, _)| name.clone()).collect();
         }
-        let is_counted = |name: &&&ClusterName| !counted_out.contains(**name) && !long_gone.contains(**name);
+        let is_counted = |name: &&&ClusterName| !excluded.contains(**name) && !long_gone.contains(**name);
         let counted = || known.iter().filter(is_counted);
         let missing = Missing {
-            silent: counted().filter(|name| !heard.contains(**name)).count(),
+            silent: counted().filter(|name| !responsive.contains(**name)).count(),
             total: counted().count(),
         };
         match brake.update(now, missing, !due.is_empty(), SETTLE) {
@@ -72,15 +73,15 @@ impl Home {
             Some(BrakeChange::Released) => out.push(HomeOutput::Note(HomeNote::BrakeReleased)),
             None => {}
         }
-        let holds = brake.is_engaged();
-        due.into_iter().filter(|name| !holds || counted_out.contains(name)).collect()
+        let is_engaged = brake.is_engaged();
+        due.into_iter().filter(|name| !is_engaged || excluded.contains(name)).collect()
     }
 
     /// Operator command: excludes `cluster` from the brake until it is reachable again. Its replicas may then
     /// move as their applications allow. Returns `false` if the brake is not holding back that cluster.
     pub fn release_brake(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> bool {
-        let known = self.clusters.contains_key(cluster) || self.contacts.contains_key(cluster);
-        if !self.is_braked() || !known || self.is_reachable(cluster) {
+        let is_known = self.clusters.contains_key(cluster) || self.contacts.contains_key(cluster);
+        if !self.is_braked() || !is_known || self.is_reachable(cluster) {
             return false;
         }
         self.brake.excluded.insert(cluster.clone());

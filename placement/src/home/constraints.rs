@@ -46,34 +46,35 @@ impl App {
     }
 
     /// Returns the uplink bandwidth that a copy of `service` needs in `cluster`: the sum over ASSURED
-    /// channels whose other end has a copy in another cluster. `also` adds a hypothetical copy, as a service
-    /// and its cluster.
+    /// channels whose other end has a copy in another cluster. `assumed_copy` adds a hypothetical copy, as a
+    /// service and its cluster.
     fn uplink_need(
         &self,
         service: &ServiceName,
         cluster: &ClusterName,
-        also: Option<(&ServiceName, &ClusterName)>,
+        assumed_copy: Option<(&ServiceName, &ClusterName)>,
     ) -> BitsPerSecond {
-        let leaves = |other: &ServiceName| {
+        let is_remote = |other: &ServiceName| {
             self.mandates_of(other)
                 .any(|(key, held)| held.cluster != *cluster && !self.will_follow(service, key, held))
-                || also.is_some_and(|(name, there)| name == other && there != cluster)
+                || assumed_copy.is_some_and(|(name, there)| name == other && there != cluster)
         };
         self.spec
             .context
             .channels
             .iter()
-            .filter(|channel| channel.other_end(service).is_some_and(&leaves))
+            .filter(|channel| channel.other_end(service).is_some_and(&is_remote))
             .filter_map(ChannelSpec::reserved_bandwidth)
             .sum()
     }
 
-    /// Returns `true` if a copy is due for replacement and follows `leader`. Such a copy moves to the
-    /// leader's copies, so its current location does not constrain them.
+    /// Returns `true` if a copy is due for replacement and its service follows `leader` (see `leaders_of`).
+    /// Such a copy moves to the leader's copies, so its current location does not constrain them.
     pub(super) fn will_follow(&self, leader: &ServiceName, key: &Key, held: &HomeMandate) -> bool {
         let Some(service) = self.service(&key.0) else { return false };
-        let outdated = held.accepted.as_ref().is_some_and(|(at, ..)| *at < service.spec.generation);
-        outdated && self.leaders(service).any(|of| of.name == *leader)
+        let outdated =
+            held.accepted.as_ref().is_some_and(|(generation, ..)| *generation < service.spec.generation);
+        outdated && self.leaders(service).any(|followed| followed.name == *leader)
     }
 
     /// Returns the services with a copy that will follow `leader`.
@@ -99,18 +100,22 @@ impl App {
     /// Returns the first service that `service` follows and that has no node yet.
     pub(super) fn unplaced_leader(&self, service: &ServiceName) -> Option<&ServiceName> {
         let service = self.spec.services.iter().find(|s| s.name == *service)?;
-        let placed = |of: &&ServiceSpec| self.mandates_of(&of.name).any(|(_, held)| held.accepted.is_some());
-        self.leaders(service).find(|of| self.wanted(of).next().is_some() && !placed(of)).map(|of| &of.name)
+        let has_node =
+            |leader: &&ServiceSpec| self.mandates_of(&leader.name).any(|(_, held)| held.accepted.is_some());
+        self.leaders(service)
+            .find(|leader| self.wanted(leader).next().is_some() && !has_node(leader))
+            .map(|leader| &leader.name)
     }
 
     /// Returns the preferred cluster for all services connected to `service` by ASSURED channels: the one
     /// with most of their copies, or else the one with the lowest total bid for all of them.
     pub(super) fn colocation_cluster(&self, service: &ServiceName, bidding: &Bidding) -> Option<ClusterName> {
         let assured: Vec<&ChannelSpec> = self.spec.context.channels.iter().filter(|c| c.assured).collect();
+        // Collect the connected services by breadth-first search.
         let mut group = vec![service];
         let mut next = 0;
-        while let Some(of) = group.get(next).copied() {
-            let others = assured.iter().filter_map(|channel| channel.other_end(of));
+        while let Some(member) = group.get(next).copied() {
+            let others = assured.iter().filter_map(|channel| channel.other_end(member));
             let new: BTreeSet<&ServiceName> = others.filter(|other| !group.contains(other)).collect();
             group.extend(new);
             next += 1;
@@ -118,17 +123,21 @@ impl App {
         if group.len() == 1 {
             return None;
         }
-        let mut there = BTreeMap::<&ClusterName, u32>::new();
-        for (_, held) in group.iter().flat_map(|of| self.mandates_of(of)) {
-            *there.entry(&held.cluster).or_default() += 1;
+        let mut copies_by_cluster = BTreeMap::<&ClusterName, u32>::new();
+        for (_, held) in group.iter().flat_map(|member| self.mandates_of(member)) {
+            *copies_by_cluster.entry(&held.cluster).or_default() += 1;
         }
-        if let Some((cluster, _)) = there.into_iter().max_by_key(|(name, copies)| (*copies, Reverse(*name))) {
+        if let Some((cluster, _)) =
+            copies_by_cluster.into_iter().max_by_key(|(name, copies)| (*copies, Reverse(*name)))
+        {
             return Some(cluster.clone());
         }
+        // The total is `None` if the cluster refused any replica of the group, or bid for none.
         let total = |lines: &[BidLine]| -> Option<f64> {
-            let mut of_group = lines.iter().filter(|line| group.contains(&&line.replica.service)).peekable();
-            of_group.peek()?;
-            of_group.map(|line| line.answer.as_ref().ok().map(|(total, _)| *total)).sum()
+            let mut group_lines =
+                lines.iter().filter(|line| group.contains(&&line.replica.service)).peekable();
+            group_lines.peek()?;
+            group_lines.map(|line| line.answer.as_ref().ok().map(|(total, _)| *total)).sum()
         };
         let bids = bidding.answers.iter().filter_map(|(cluster, lines)| Some((total(lines)?, cluster)));
         bids.min_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, cluster)| cluster.clone())
@@ -150,19 +159,21 @@ impl Home {
         facts: &ClusterFacts,
     ) -> PlaceRules {
         let held = app.replicas.get(key).and_then(|r| r.mandate.as_ref()).filter(|h| h.cluster == facts.name);
-        let asked = held.map_or(BitsPerSecond(0), |held| held.uplink.wanted);
+        let requested = held.map_or(BitsPerSecond(0), |held| held.uplink.wanted);
         PlaceRules {
             spread: service.spread,
             regions: service.regions.clone(),
             zones_elsewhere: self.zones_elsewhere(app, service, &facts.name),
-            power_max: self.power_part(app, service),
+            power_max: self.power_share(app, service),
             cluster_region: facts.labels.get(REGION_LABEL).cloned(),
-            uplink: app.uplink_need(&key.0, &facts.name, None).max(asked),
+            uplink: app.uplink_need(&key.0, &facts.name, None).max(requested),
             followers: app.followers_of(&key.0),
             tolerations: tolerations_of(&service.spec.pod_spec_json),
         }
     }
 
+    /// Counts the service's copies per zone in the other clusters. Empty if the service has no limit per
+    /// zone.
     fn zones_elsewhere(&self, app: &App, service: &ServiceSpec, here: &ClusterName) -> Vec<(String, u32)> {
         let mut zones = BTreeMap::<String, u32>::new();
         if service.spread.per_zone.is_none() {
@@ -187,17 +198,18 @@ impl Home {
     }
 
     /// Returns one copy's share of the application's power limit.
-    fn power_part(&self, app: &App, service: &ServiceSpec) -> Option<MilliWatts> {
+    fn power_share(&self, app: &App, service: &ServiceSpec) -> Option<MilliWatts> {
         let percent = u128::from(app.spec.context.demands.energy_limit_percent?);
-        let all: u128 = app
+        let total_cpu: u128 = app
             .spec
             .services
             .iter()
             .map(|s| u128::from(s.spec.resources.cpu.0) * u128::from(app.count_wanted(s)))
             .sum();
         let limit = u128::from(self.fleet_power().0) * percent / 100;
-        let part = (limit * u128::from(service.spec.resources.cpu.0)).checked_div(all).unwrap_or(limit);
-        Some(MilliWatts(u64::try_from(part).unwrap_or(u64::MAX)))
+        let share =
+            (limit * u128::from(service.spec.resources.cpu.0)).checked_div(total_cpu).unwrap_or(limit);
+        Some(MilliWatts(u64::try_from(share).unwrap_or(u64::MAX)))
     }
 
     /// Returns a reason that rules out a whole cluster. If `planning`, bandwidth that could be reserved
@@ -210,15 +222,15 @@ impl Home {
         facts: &ClusterFacts,
         planning: bool,
     ) -> Option<FilterReason> {
-        if let Some(most) = service.spread.per_cluster {
-            let there =
+        if let Some(max) = service.spread.per_cluster {
+            let present =
                 app.mandates_of(&key.0).filter(|(k, held)| *k != key && held.cluster == facts.name).count();
-            let there = u32::try_from(there).unwrap_or(u32::MAX);
-            if there >= most {
-                return Some(FilterReason::Spread { place: "cluster".into(), present: there, max: most });
+            let present = u32::try_from(present).unwrap_or(u32::MAX);
+            if present >= max {
+                return Some(FilterReason::Spread { place: "cluster".into(), present, max });
             }
         }
-        self.uplink_filter_reason(app, key, facts, planning).map(|(obstacle, _)| obstacle)
+        self.uplink_filter_reason(app, key, facts, planning).map(|(reason, _)| reason)
     }
 
     /// Returns the uplink shortage that keeps a replica out of a cluster, and `true` if a reservation could
@@ -234,32 +246,35 @@ impl Home {
         if need.0 == 0 {
             return None;
         }
-        let lacks = |of: &ClusterFacts, wanted: BitsPerSecond, extra: BitsPerSecond| {
-            let free = of.traits.uplink_free();
-            let link = format!("uplink of {}", of.name);
+        // Returns the reason if a cluster's uplink has less than `extra` free, or is unknown. `wanted` is
+        // only for the message.
+        let shortage = |cluster: &ClusterFacts, wanted: BitsPerSecond, extra: BitsPerSecond| {
+            let free = cluster.traits.uplink_free();
+            let link = format!("uplink of {}", cluster.name);
             free.is_none_or(|free| extra > free).then_some(FilterReason::Link { link, wanted, free })
         };
-        if let Some(obstacle) = lacks(facts, need, need) {
-            return Some((obstacle, false));
+        if let Some(reason) = shortage(facts, need, need) {
+            return Some((reason, false));
         }
+        // Each other end in another cluster needs bandwidth on its own uplink too.
         for channel in
             app.spec.context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some())
         {
             let Some(other) = channel.other_end(&key.0) else { continue };
-            for (at, held) in app.mandates_of(other).filter(|(_, held)| held.cluster != facts.name) {
-                let wanted = app.uplink_need(&at.0, &held.cluster, Some((&key.0, &facts.name)));
+            for (other_key, held) in app.mandates_of(other).filter(|(_, held)| held.cluster != facts.name) {
+                let wanted = app.uplink_need(&other_key.0, &held.cluster, Some((&key.0, &facts.name)));
                 let extra = wanted.saturating_sub(held.uplink.granted);
                 if extra.0 == 0 {
                     continue;
                 }
-                let there = self.clusters.get(&held.cluster);
-                if let Some(obstacle) = there.and_then(|there| lacks(there, extra, extra)) {
-                    return Some((obstacle, false));
+                let other_cluster = self.clusters.get(&held.cluster);
+                if let Some(reason) = other_cluster.and_then(|there| shortage(there, extra, extra)) {
+                    return Some((reason, false));
                 }
                 if !planning {
                     let text = format!(
                         "channel {} is ASSURED: {extra} for {}-{} is yet to be reserved on the uplink of {}",
-                        channel.name, at.0, at.1, held.cluster
+                        channel.name, other_key.0, other_key.1, held.cluster
                     );
                     return Some((FilterReason::Other(text), true));
                 }
@@ -272,28 +287,31 @@ impl Home {
     /// channels if only those are missing.
     pub(super) fn ask_for_uplinks(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
         let Some(app) = self.apps.get(&uid) else { return };
-        let mut asks = Vec::new();
+        let mut requests = Vec::new();
         for facts in self.clusters.values().filter(|facts| facts.reachable) {
-            let askable =
-                self.uplink_filter_reason(app, key, facts, false).is_some_and(|(_, askable)| askable);
-            if !askable {
+            let needs_reservation = self
+                .uplink_filter_reason(app, key, facts, false)
+                .is_some_and(|(_, needs_reservation)| needs_reservation);
+            if !needs_reservation {
                 continue;
             }
             for channel in
                 app.spec.context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some())
             {
                 let Some(other) = channel.other_end(&key.0) else { continue };
-                for (at, held) in app.mandates_of(other).filter(|(_, held)| held.cluster != facts.name) {
-                    let wanted = app.uplink_need(&at.0, &held.cluster, Some((&key.0, &facts.name)));
-                    asks.push((at.clone(), wanted));
+                for (other_key, held) in app.mandates_of(other).filter(|(_, held)| held.cluster != facts.name)
+                {
+                    let wanted = app.uplink_need(&other_key.0, &held.cluster, Some((&key.0, &facts.name)));
+                    requests.push((other_key.clone(), wanted));
                 }
             }
         }
         let Some(app) = self.apps.get_mut(&uid) else { return };
-        for (at, wanted) in asks {
-            let held = app.replicas.get_mut(&at).and_then(|replica| replica.mandate.as_mut());
+        for (other_key, wanted) in requests {
+            let held = app.replicas.get_mut(&other_key).and_then(|replica| replica.mandate.as_mut());
             if let Some(held) = held.filter(|held| held.uplink.wanted < wanted) {
                 held.uplink.wanted = wanted;
+                // Repeat the offer at once: it carries the request to the lead.
                 (held.next_send, held.ask_again) = (BootTime(0), BootTime(0));
             }
         }
@@ -322,17 +340,19 @@ impl Home {
     pub(super) fn is_misplaced(&self, app: &App, key: &Key, held: &HomeMandate) -> bool {
         let service = app.spec.services.iter().find(|s| s.name == key.0);
         let (Some(service), Some(facts)) = (service, self.clusters.get(&held.cluster)) else { return false };
-        let lacks = service.cluster_selector.iter().any(|(key, value)| facts.labels.get(key) != Some(value));
-        let outdated = held.accepted.as_ref().is_some_and(|(at, ..)| *at < service.spec.generation);
-        let far = self.partners(app, &key.0, facts).iter().any(|partner| {
+        let lacks_label =
+            service.cluster_selector.iter().any(|(key, value)| facts.labels.get(key) != Some(value));
+        let outdated =
+            held.accepted.as_ref().is_some_and(|(generation, ..)| *generation < service.spec.generation);
+        let is_too_far = self.partners(app, &key.0, facts).iter().any(|partner| {
             let limit = partner.limit.filter(|_| partner.assured);
             // An estimated delay is no reason to move a running copy. It does count for a copy that is being
             // replaced anyway: its lead has no copy of the other end to measure against, and would place it
             // in the same cluster again.
-            let known = partner.delay.filter(|delay| outdated || !delay.estimated);
-            limit.is_some_and(|limit| known.is_some_and(|delay| delay.one_way > limit))
+            let usable_delay = partner.delay.filter(|delay| outdated || !delay.estimated);
+            limit.is_some_and(|limit| usable_delay.is_some_and(|delay| delay.one_way > limit))
         });
-        lacks || far || self.uplink_filter_reason(app, key, facts, false).is_some()
+        lacks_label || is_too_far || self.uplink_filter_reason(app, key, facts, false).is_some()
     }
 }
 
@@ -343,12 +363,12 @@ pub(super) fn leaders_of<'a>(
     channels: &'a [ChannelSpec],
     service: &'a ServiceSpec,
 ) -> impl Iterator<Item = &'a ServiceSpec> {
-    let bound = |s: &ServiceSpec| !s.node_selector.is_empty() || !s.cluster_selector.is_empty();
-    let free = !bound(service);
+    let has_selectors = |s: &ServiceSpec| !s.node_selector.is_empty() || !s.cluster_selector.is_empty();
+    let can_follow = !has_selectors(service);
     channels
         .iter()
-        .filter(move |channel| free && channel.assured && channel.delay_max.is_some())
+        .filter(move |channel| can_follow && channel.assured && channel.delay_max.is_some())
         .filter_map(|channel| channel.other_end(&service.name))
         .filter_map(|other| services.iter().find(|s| s.name == *other))
-        .filter(move |other| bound(other))
+        .filter(move |other| has_selectors(other))
 }

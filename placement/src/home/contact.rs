@@ -12,14 +12,15 @@ use super::{
 };
 use crate::rules::contact::HomeContact;
 
-/// Allowance assumed for a cluster that has not reported its own yet; covers node leases far longer than the
-/// default.
+/// Allowance (the time that a cluster's lead needs to end its copies) assumed until the cluster reports its
+/// own; covers node leases far longer than the default.
 const ALLOWANCE: Micros = Micros::from_secs(5);
 /// Maximum number of lost mandates for one fenced replica.
 const LOST_MAX: usize = 8;
 
 impl Home {
-    /// Answers a lead's `Watch`, its check that this home is reachable.
+    /// Answers a lead's `Watch`, its check that this home is reachable. The answer lists the cluster's
+    /// mandates that were declared lost and must end.
     pub(super) fn handle_watch(
         &mut self,
         now: BootTime,
@@ -31,7 +32,7 @@ impl Home {
         let contact =
             self.contacts.entry(cluster.clone()).or_insert_with(|| HomeContact::assumed(now, ALLOWANCE));
         contact.on_answer_sent(now, allowance);
-        let mut lost: Vec<_> = self.written_off.of(cluster).collect();
+        let mut lost: Vec<_> = self.written_off.mandates_of(cluster).collect();
         for (uid, app) in &self.apps {
             for ((service, index), replica) in &app.replicas {
                 let recalled = replica.lost.iter().filter(|held| held.recalling && held.cluster == *cluster);
@@ -48,9 +49,9 @@ impl Home {
     /// For clusters with a mandate but no contact in this life, assumes contact just now: the previous life
     /// may have answered them.
     pub(super) fn assume_contact(&mut self, now: BootTime) {
-        let held =
+        let mandates =
             self.apps.values().flat_map(|app| app.replicas.values()).filter_map(|r| r.mandate.as_ref());
-        for held in held.filter(|held| held.limit.is_some()) {
+        for held in mandates.filter(|held| held.silence_limit.is_some()) {
             if !self.contacts.contains_key(&held.cluster) {
                 self.contacts.insert(held.cluster.clone(), HomeContact::assumed(now, ALLOWANCE));
             }
@@ -60,11 +61,11 @@ impl Home {
     /// Marks the mandates of clusters that have been silent too long as lost, so that their replicas may run
     /// elsewhere.
     pub(super) fn declare_lost(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        let mut records = Vec::new();
+        let mut candidates = Vec::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
             for ((service, index), replica) in &app.replicas {
                 let Some(held) = &replica.mandate else { continue };
-                let Some(limit) = held.limit else { continue };
+                let Some(limit) = held.silence_limit else { continue };
                 let Some(spec) = app.spec.services.iter().find(|s| s.name == *service).map(|s| &s.spec)
                 else {
                     continue;
@@ -72,23 +73,25 @@ impl Home {
                 let contact = self.contacts.get(&held.cluster).copied();
                 let Some(contact) = contact else { continue };
                 let fenced = spec.partition == PartitionPolicy::Fence;
-                let at = if fenced {
-                    contact.ended_at(limit, held.grace.max(spec.stop_grace), self.config.patience)
+                // A `fence` copy must surely have stopped. For any other, the silence limit is enough.
+                let lost_at = if fenced {
+                    contact.ended_at(limit, held.stop_grace.max(spec.stop_grace), self.config.contact_margins)
                 } else {
                     contact.silent_at(limit)
                 };
-                // A copy without a lease may keep running there, so allow only one lost mandate: at most two
-                // copies run.
-                let room = if fenced { replica.lost.len() < LOST_MAX } else { replica.lost.is_empty() };
-                if now >= at && room {
+                // A copy without a lease may keep running in its lost cluster, so allow only one lost
+                // mandate: at most two copies run.
+                let may_add_lost =
+                    if fenced { replica.lost.len() < LOST_MAX } else { replica.lost.is_empty() };
+                if now >= lost_at && may_add_lost {
                     let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
-                    records.push((replica, held.id, held.cluster.clone(), fenced));
+                    candidates.push((replica, held.id, held.cluster.clone(), fenced));
                 }
             }
         }
-        let due = records.iter().map(|(.., cluster, _)| cluster.clone()).collect();
+        let due = candidates.iter().map(|(.., cluster, _)| cluster.clone()).collect();
         let lost = self.update_brake(now, due, out);
-        for (replica, mandate, cluster, fenced) in records {
+        for (replica, mandate, cluster, fenced) in candidates {
             if !lost.contains(&cluster) {
                 continue;
             }
@@ -108,7 +111,8 @@ impl Home {
         fenced: bool,
         out: &mut Vec<HomeOutput>,
     ) {
-        // A recall in progress continues.
+        // A `fence` mandate is always recalled. Any other is kept for the reconnect, unless its recall has
+        // begun.
         let recalled = fenced || self.mandate_mut(&replica, mandate).is_some_and(|held| held.recalling);
         self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled }, out);
         if let Some(entry) = self.replica_mut(&replica) {
@@ -120,7 +124,8 @@ impl Home {
     }
 
     /// Called before `next` becomes the specification. A copy started without a lease does not stop on
-    /// silence, so a service that changes to `fence` has no `lostAfter` until its cluster runs it as fenced.
+    /// silence. So when a service changes to `fence`, its mandates have no silence limit (`lostAfter`) until
+    /// their clusters run the new specification.
     pub(super) fn suspend_lost_after(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&uid) else { return };
         let mut records = Vec::new();
@@ -129,14 +134,19 @@ impl Home {
                 .services
                 .iter()
                 .any(|s| s.name == *service && s.spec.partition == PartitionPolicy::Fence);
-            let turns = fenced && app.partition(service) == PartitionPolicy::Autonomous;
-            for held in entry.mandate.iter().chain(&entry.lost).filter(|held| turns && held.limit.is_some()) {
+            let becomes_fenced = fenced && app.partition(service) == PartitionPolicy::Autonomous;
+            for held in entry
+                .mandate
+                .iter()
+                .chain(&entry.lost)
+                .filter(|held| becomes_fenced && held.silence_limit.is_some())
+            {
                 let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
                 records.push(HomeRecord::Bounded {
                     replica,
                     mandate: held.id,
                     limit: None,
-                    grace: held.grace,
+                    grace: held.stop_grace,
                 });
             }
         }
@@ -166,21 +176,23 @@ impl Home {
     /// mandates may be reassigned. Returns their number.
     pub fn cluster_lost(&mut self, now: BootTime, cluster: &ClusterName, out: &mut Vec<HomeOutput>) -> usize {
         let replicas = self.apps.values().flat_map(|app| app.replicas.values());
-        let mut held = replicas.flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
+        let mut mandates = replicas.flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
         if self.is_founded(cluster)
             || self.clusters.contains_key(cluster)
-            || held.any(|held| held.cluster == *cluster)
+            || mandates.any(|held| held.cluster == *cluster)
         {
             self.record(HomeRecord::Founded { cluster: cluster.clone(), founded: false }, out);
         }
-        let (mut found, mut unleased) = (Vec::new(), Vec::new());
+        let (mut current, mut unleased) = (Vec::new(), Vec::new());
         for (uid, app) in &self.apps {
             for ((service, index), replica) in &app.replicas {
                 let fenced = app.partition(service) == PartitionPolicy::Fence;
                 if let Some(held) = replica.mandate.as_ref().filter(|held| held.cluster == *cluster) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
-                    found.push((id, held.id, fenced));
+                    current.push((id, held.id, fenced));
                 }
+                // These were lost while the service was `autonomous`, and block its `fence` copies until they
+                // are recalled.
                 for held in
                     replica.lost.iter().filter(|held| fenced && !held.recalling && held.cluster == *cluster)
                 {
@@ -189,9 +201,9 @@ impl Home {
                 }
             }
         }
-        let count = found.len() + unleased.len();
+        let count = current.len() + unleased.len();
         unleased.into_iter().for_each(|record| self.record(record, out));
-        for (replica, mandate, fenced) in found {
+        for (replica, mandate, fenced) in current {
             self.mark_lost(now, replica, mandate, cluster.clone(), fenced, out);
         }
         self.run_full_pass(now, out);
@@ -204,15 +216,17 @@ impl Home {
         let mut decided = Vec::new();
         for (uid, app) in self.apps.range(scope) {
             for ((service, index), replica) in &app.replicas {
-                let rule = app.spec.services.iter().find(|s| s.name == *service).map(|s| s.on_reconnect);
-                let Some(rule) = rule.filter(|_| app.wants(service, *index)) else { continue };
+                let policy = app.spec.services.iter().find(|s| s.name == *service).map(|s| s.on_reconnect);
+                let Some(policy) = policy.filter(|_| app.wants(service, *index)) else { continue };
                 let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
-                if let Some((keep, drop)) = self.choose_survivor(now, replica, rule) {
+                if let Some((keep, drop)) = self.choose_survivor(now, replica, policy) {
                     decided.push((id, keep, drop));
                 }
             }
         }
         for (replica, (keep, kept), (drop, dropped)) in decided {
+            // `keep == drop` means that there is only one copy: its mandate becomes current again and nothing
+            // stops.
             if keep != drop && !self.brake.rate_limit.try_step(now) {
                 break;
             }
@@ -223,27 +237,30 @@ impl Home {
         }
     }
 
-    /// Returns the copy that stays and the copy that goes, or `None` until the one that stays is serving.
+    /// Returns the copy that stays and the copy that goes, or `None` until the one that stays is serving. If
+    /// the lost copy was never replaced, it is returned as both.
     #[allow(clippy::type_complexity)]
     fn choose_survivor(
         &self,
         now: BootTime,
         replica: &HomeReplica,
-        rule: OnReconnect,
+        policy: OnReconnect,
     ) -> Option<((MandateId, ClusterName), (MandateId, ClusterName))> {
         let original = replica.lost.iter().find(|held| !held.recalling)?;
         // The original's state is unknown until its cluster reports again.
         let (_, _, token) = original.accepted.as_ref()?;
-        let name = |held: &HomeMandate| (held.id, held.cluster.clone());
-        let Some(present) = replica.mandate.as_ref() else { return Some((name(original), name(original))) };
-        if present.recalling {
+        let id_and_cluster = |held: &HomeMandate| (held.id, held.cluster.clone());
+        let Some(replacement) = replica.mandate.as_ref() else {
+            return Some((id_and_cluster(original), id_and_cluster(original)));
+        };
+        if replacement.recalling {
             return None;
         }
-        // The current copy's cluster may be silent by now. Its last report is no reason to stop the original.
-        let contact = self.contacts.get(&present.cluster).zip(present.limit);
-        let is_gone = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
-        let original_stays = match rule {
-            _ if is_gone => true,
+        // The replacement's cluster may be silent by now. Its last report is no reason to stop the original.
+        let contact = self.contacts.get(&replacement.cluster).zip(replacement.silence_limit);
+        let is_replacement_silent = contact.is_some_and(|(contact, limit)| now >= contact.silent_at(limit));
+        let original_stays = match policy {
+            _ if is_replacement_silent => true,
             OnReconnect::KeepOriginal => true,
             OnReconnect::KeepNewest => false,
             // An original that was placed again during the partition (its token changed) has lost its head
@@ -253,11 +270,11 @@ impl Home {
                 let share = |held: &HomeMandate| {
                     self.clusters.get(&held.cluster).map(super::ClusterFacts::free_share)
                 };
-                share(original) >= share(present)
+                share(original) >= share(replacement)
             }
         };
-        let (winner, loser) = if original_stays { (original, present) } else { (present, original) };
-        self.is_serving(winner).then(|| (name(winner), name(loser)))
+        let (winner, loser) = if original_stays { (original, replacement) } else { (replacement, original) };
+        self.is_serving(winner).then(|| (id_and_cluster(winner), id_and_cluster(loser)))
     }
 }
 
@@ -271,7 +288,7 @@ impl App {
 
     pub(super) fn partition(&self, service: &ServiceName) -> PartitionPolicy {
         let found = self.service(service);
-        // A removed service is only ever recalled.
+        // A removed service is only ever recalled, so the stricter policy is a safe default.
         found.map_or(PartitionPolicy::Fence, |s| s.spec.partition)
     }
 }

@@ -11,7 +11,8 @@ use super::{Home, HomeRecord};
 const VERSIONS_MAX: usize = 10;
 const BYTES_MAX: usize = 1 << 20;
 
-/// Generation and manifest, oldest first. Opaque, because a manifest may hold a password.
+/// Each application's earlier manifests with their generations, oldest first. `Opaque` keeps them out of
+/// logs, because a manifest may hold a password.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct History(BTreeMap<AppUid, VecDeque<(u64, Opaque)>>);
 

@@ -1,5 +1,5 @@
 //! Checks a starting home's journal against its keepers. A readable journal may still be out of date:
-//! restored from a backup or snapshot, or empty on a new disk.
+//! restored from a disk backup or snapshot, or empty on a new disk.
 //!
 //! A starting home asks each application's keepers for their backups and restores any that is newer. It
 //! offers no mandate until then. It also asks for applications that keepers hold in its name but that its
@@ -23,8 +23,10 @@ pub const INQUIRY_MAX: Micros = Micros::from_secs(5);
 /// A pending check of one application against its keepers' backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Inquiry {
+    // The keepers that have not answered yet.
     pub(super) awaited: BTreeSet<MemberId>,
-    pub(super) until: Option<BootTime>,
+    // End of the wait; `None` until a cluster is reachable.
+    pub(super) deadline: Option<BootTime>,
 }
 
 impl App {
@@ -36,8 +38,9 @@ impl App {
     }
 
     pub(super) fn begin_inquiry(&mut self) {
-        let asks = !self.given_to.is_empty() && !self.deleting && Rule::HomeAsksKeepers.is_enabled();
-        self.inquiry = asks.then(|| Inquiry { awaited: self.given_to.clone(), until: None });
+        let must_ask =
+            !self.backup_recipients.is_empty() && !self.deleting && Rule::HomeAsksKeepers.is_enabled();
+        self.inquiry = must_ask.then(|| Inquiry { awaited: self.backup_recipients.clone(), deadline: None });
     }
 
     /// Treats mandates without a recorded offer as offered: the records may come from a backup made just
@@ -46,33 +49,40 @@ impl App {
         for held in
             self.replicas.values_mut().flat_map(|replica| replica.mandate.iter_mut().chain(&mut replica.lost))
         {
-            held.rule.offer(Term::default());
+            // The default term is below every real one: the mandate counts as offered, and any lead may
+            // return it.
+            held.offers.offer(Term::default());
         }
     }
 
-    /// Returns `true` if a keeper's tombstone under `epoch` means that the application was deleted. An
-    /// adopter's tombstone does not: an adopter also has backups dropped when it retires.
+    /// Returns `true` if a keeper's tombstone under `epoch` means that the application was deleted. A
+    /// tombstone under an adopter's epoch proves nothing, because an adopter that retires also tells its
+    /// keepers to drop their backups.
     fn was_deleted_under(&self, epoch: Epoch) -> bool {
-        let by_an_adopter =
+        let may_be_from_adopter =
             epoch.owner != self.epoch.owner && self.spec.context.demands.adopt_after.is_some();
-        epoch >= self.epoch && !by_an_adopter && !self.deleting
+        epoch >= self.epoch && !may_be_from_adopter && !self.deleting
     }
 
     /// Returns `true` if `other` is a later state of the same application. Compares only monotonic values.
     #[must_use]
     pub fn is_behind(&self, other: &App) -> bool {
-        let none = HomeReplica::default();
+        let empty_entry = HomeReplica::default();
         let replica_is_behind = |(key, theirs): (_, &HomeReplica)| {
-            let own = self.replicas.get(key).unwrap_or(&none);
-            let wanted =
+            let ours = self.replicas.get(key).unwrap_or(&empty_entry);
+            let is_active_in_theirs =
                 |id| theirs.mandate.iter().chain(&theirs.lost).any(|held| held.id == id && !held.recalling);
-            let own_wanted = own.mandate.as_ref().filter(|held| !held.recalling);
-            own.next_mandate < theirs.next_mandate
-                || (own.next_mandate == theirs.next_mandate
-                    && own.pin == theirs.pin
-                    && own.finished < theirs.finished)
-                || own_wanted.is_some_and(|held| held.id.0 < theirs.next_mandate && !wanted(held.id))
+            let our_active = ours.mandate.as_ref().filter(|held| !held.recalling);
+            // The other state is later if it has given a later mandate; or has the same mandates and pin, and
+            // the job has finished since; or knows our active mandate, and has since recalled or dropped it.
+            ours.next_mandate < theirs.next_mandate
+                || (ours.next_mandate == theirs.next_mandate
+                    && ours.pin == theirs.pin
+                    && ours.finished < theirs.finished)
+                || our_active
+                    .is_some_and(|held| held.id.0 < theirs.next_mandate && !is_active_in_theirs(held.id))
         };
+        // Replicas are compared only if deletion, epoch and generation are the same.
         let progress = |app: &App| (app.deleting, app.epoch, app.generation);
         progress(self) < progress(other)
             || (progress(self) == progress(other)
@@ -84,14 +94,15 @@ impl App {
 impl Home {
     /// Resends unanswered requests to keepers, and ends inquiries that have timed out.
     pub(super) fn inquire(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        let connected = self.clusters.values().any(|facts| facts.reachable);
+        let is_connected = self.clusters.values().any(|facts| facts.reachable);
         let is_due = now >= self.next_inquiry;
         let mut questions = Vec::new();
         for (uid, app) in &mut self.apps {
-            app.roll_call_since = app.roll_call_since.or(connected.then_some(now));
+            // Both waits start only when the first cluster is reachable.
+            app.roll_call_since = app.roll_call_since.or(is_connected.then_some(now));
             let Some(inquiry) = &mut app.inquiry else { continue };
-            inquiry.until = inquiry.until.or(connected.then_some(now + INQUIRY_MAX));
-            if inquiry.until.is_some_and(|until| now >= until) {
+            inquiry.deadline = inquiry.deadline.or(is_connected.then_some(now + INQUIRY_MAX));
+            if inquiry.deadline.is_some_and(|until| now >= until) {
                 app.inquiry = None;
             } else if is_due {
                 questions.extend(inquiry.awaited.iter().map(|member| (*member, *uid)));
@@ -100,35 +111,36 @@ impl Home {
         if !is_due {
             return;
         }
-        for (uid, holders) in &self.peers.others.holders {
-            let missed = holders.iter().filter(|(_, epoch)| self.has_forgotten(*uid, *epoch));
-            questions.extend(missed.map(|(member, _)| (*member, *uid)));
+        for (uid, holders) in &self.peers.overview.holders {
+            let forgotten = holders.iter().filter(|(_, epoch)| self.has_forgotten(*uid, *epoch));
+            questions.extend(forgotten.map(|(member, _)| (*member, *uid)));
         }
         for (to, app) in questions.into_iter().filter(|(to, _)| self.keepers.contains(to)) {
             self.next_inquiry = now + self.config.resend;
-            out.push(HomeOutput::Send { to, message: ControlMessage::AskCopy { app } });
+            out.push(HomeOutput::Send { to, message: ControlMessage::RequestBackup { app } });
         }
     }
 
     /// Returns `true` if the application belongs to this home under `epoch` but is neither in its journal nor
-    /// deleted.
+    /// deleted, and the home has room to restore it.
     #[must_use]
     pub fn has_forgotten(&self, app: AppUid, epoch: Epoch) -> bool {
         epoch.owner == self.config.id
             && !self.apps.contains_key(&app)
             && !self.backups.contains_key(&app)
             && self.apps.len() < APPS_MAX
+            // No tombstone exists, and none can have been evicted.
             && self.tombstones.rules_out_deletion(app, epoch)
     }
 
     /// Answers a home's inquiry as a keeper. A backup is sent only to its own home.
     pub(super) fn answer_inquiry(&self, from: MemberId, app: AppUid, out: &mut Vec<HomeOutput>) {
         let answer = match (self.backups.get(&app), self.tombstones.of(app)) {
-            (Some(copy), _) if copy.epoch.owner == from => BackupAnswer::Stored(copy.records.clone()),
+            (Some(backup), _) if backup.epoch.owner == from => BackupAnswer::Stored(backup.records.clone()),
             (None, Some(epoch)) if !self.apps.contains_key(&app) => BackupAnswer::Deleted(epoch),
             _ => BackupAnswer::Unknown,
         };
-        out.push(HomeOutput::Send { to: from, message: ControlMessage::CopyIs { app, answer } });
+        out.push(HomeOutput::Send { to: from, message: ControlMessage::BackupReply { app, answer } });
     }
 
     pub(super) fn handle_keeper_answer(
@@ -138,12 +150,13 @@ impl Home {
         answer: BackupAnswer,
         out: &mut Vec<HomeOutput>,
     ) {
-        let own = self.apps.get(&uid);
-        let awaits = |app: &App| app.inquiry.as_ref().is_some_and(|inquiry| inquiry.awaited.contains(&from));
-        if own.is_some_and(|app| app.retired || !awaits(app)) {
+        let local = self.apps.get(&uid);
+        let awaits_sender =
+            |app: &App| app.inquiry.as_ref().is_some_and(|inquiry| inquiry.awaited.contains(&from));
+        if local.is_some_and(|app| app.retired || !awaits_sender(app)) {
             return;
         }
-        match (answer, own) {
+        match (answer, local) {
             (BackupAnswer::Stored(records), _) => self.catch_up(uid, records, out),
             (BackupAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch) => {
                 let name = app.spec.context.name.clone();
@@ -153,21 +166,25 @@ impl Home {
             _ => {}
         }
         if let Some(app) = self.apps.get_mut(&uid) {
+            // Cross off this keeper, and end the inquiry if it was the last one.
             app.inquiry.take_if(|inquiry| inquiry.awaited.remove(&from) && inquiry.awaited.is_empty());
         }
     }
 
+    /// Replaces the application's state with a keeper's backup, if that is later.
     fn catch_up(&mut self, uid: AppUid, records: Opaque, out: &mut Vec<HomeOutput>) {
         let Ok(AppRecords(list)) = wire::decode(&records) else { return };
         let Some(theirs) = Home::app_of(uid, &list, &[]).filter(|app| app.epoch.owner == self.config.id)
         else {
             return;
         };
-        let own = self.apps.get(&uid);
-        if !own.map_or_else(|| self.has_forgotten(uid, theirs.epoch), |own| own.is_behind(&theirs)) {
+        let local = self.apps.get(&uid);
+        // Restore an unknown application only if it was forgotten, and a known one only if the backup is
+        // later.
+        if !local.map_or_else(|| self.has_forgotten(uid, theirs.epoch), |local| local.is_behind(&theirs)) {
             return;
         }
-        let is_new = own.is_none();
+        let is_new = local.is_none();
         self.record(HomeRecord::Restored { app: uid, epoch: theirs.epoch, records }, out);
         out.push(HomeOutput::Note(HomeNote::CaughtUp(uid, theirs.spec.context.name)));
         if is_new {
@@ -181,7 +198,7 @@ impl Home {
     /// Records as keepers the members that report having a backup, and those that this home would have
     /// chosen.
     pub(super) fn note_likely_keepers(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {
-        let holders = self.peers.others.holders.get(&app).into_iter().flatten().map(|(member, _)| member);
+        let holders = self.peers.overview.holders.get(&app).into_iter().flatten().map(|(member, _)| member);
         for member in holders.chain(self.keepers.iter().take(KEEPERS)).copied().collect::<BTreeSet<_>>() {
             self.record(HomeRecord::GivenTo { app, member }, out);
         }
@@ -192,12 +209,14 @@ impl Home {
         let Some(mut app) = Home::app_of(uid, &records, &[]) else { return };
         (app.backup.revision, app.backup.spec_revision) =
             (self.config.first_revision, self.config.first_revision);
+        // Backups do not contain these fields, so keep their values.
         if let Some(before) = self.apps.remove(&uid) {
-            (app.given_to, app.inquiry, app.taken_over) =
-                (before.given_to, before.inquiry, before.taken_over);
+            (app.backup_recipients, app.inquiry, app.taken_over) =
+                (before.backup_recipients, before.inquiry, before.taken_over);
         }
+        // The epochs differ only in a take-over, in which the backup's owner becomes the former home.
         if app.epoch != epoch {
-            (app.former, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
+            (app.former_home, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
         }
         self.backups.remove(&uid);
         self.apps.insert(uid, app);

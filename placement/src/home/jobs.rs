@@ -10,6 +10,7 @@ use super::{App, Home, HomeNote, HomeOutput, HomeRecord, Pick};
 /// record kind.
 pub(super) const FINISHED: MandateId = MandateId(0);
 
+/// Returns the record that marks a replica as finished under `generation`.
 pub(super) fn finished_mark(replica: ReplicaId, generation: u64) -> HomeRecord {
     HomeRecord::Rolling { replica, mandate: FINISHED, pick: Some(Pick { generation, stop_first: false }) }
 }
@@ -29,8 +30,8 @@ impl Home {
     pub(super) fn note_finished(&mut self, replica: &ReplicaId, generation: u64, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&replica.app) else { return };
         let Some(spec) = app.service(&replica.service).map(|service| &service.spec) else { return };
-        let is_news = generation == spec.generation && !app.has_finished(&replica.service, replica.index);
-        if is_news && spec.is_job() && spec.schedule().is_none() {
+        let is_new = generation == spec.generation && !app.has_finished(&replica.service, replica.index);
+        if is_new && spec.is_job() && spec.schedule().is_none() {
             self.record(finished_mark(replica.clone(), generation), out);
             out.push(HomeOutput::Note(HomeNote::Finished(replica.clone())));
         }

@@ -20,6 +20,7 @@ const ASK_SOON: Micros = Micros::from_secs(1);
 /// A lead's report on a copy.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct AcceptedReport {
+    // Generation, node and token of the copy.
     pub(super) accepted: (u64, NodeName, Token),
     pub(super) run: RunPhase,
     pub(super) leaving: DrainOutlook,
@@ -34,17 +35,19 @@ impl Home {
     pub(super) fn handle_clusters(&mut self, now: BootTime, list: Vec<ClusterFacts>) {
         let before = std::mem::take(&mut self.clusters);
         self.clusters = list.into_iter().map(|facts| (facts.name.clone(), facts)).collect();
-        let is_back = |facts: &&ClusterFacts| {
-            let known = before.get(&facts.name);
-            facts.reachable && known.is_none_or(|known| !known.reachable || known.term < facts.term)
+        let needs_asking = |facts: &&ClusterFacts| {
+            let previous = before.get(&facts.name);
+            facts.reachable
+                && previous.is_none_or(|previous| !previous.reachable || previous.term < facts.term)
         };
-        let back: BTreeSet<&ClusterName> = self.clusters.values().filter(is_back).map(|f| &f.name).collect();
-        if back.is_empty() {
+        let to_ask: BTreeSet<&ClusterName> =
+            self.clusters.values().filter(needs_asking).map(|f| &f.name).collect();
+        if to_ask.is_empty() {
             return;
         }
         let replicas = self.apps.values_mut().flat_map(|app| app.replicas.values_mut());
         for held in replicas.flat_map(|replica| replica.mandate.iter_mut().chain(&mut replica.lost)) {
-            if back.contains(&held.cluster) {
+            if to_ask.contains(&held.cluster) {
                 held.ask_again = held.ask_again.min(now);
             }
         }
@@ -54,12 +57,15 @@ impl Home {
     /// sent too recently, schedules the next pass for just after they become due.
     pub(super) fn repeat_offers(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
+        // A lower bound for the next pass, so that many due times do not cause a pass each.
         let soonest = now + Micros(self.config.resend.0 / 6);
         for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.is_awaiting_keepers()) {
             for ((service, index), replica) in &app.replicas {
                 for held in replica.mandate.iter().chain(&replica.lost) {
-                    let answered = held.accepted.is_some();
-                    if !(held.recalling || !answered || held.ask_again <= now) {
+                    let is_accepted = held.accepted.is_some();
+                    // Send a recall, an offer that is not accepted yet, or an accepted offer whose state is
+                    // due to be polled.
+                    if !(held.recalling || !is_accepted || held.ask_again <= now) {
                         continue;
                     }
                     if held.next_send > now {
@@ -86,8 +92,8 @@ impl Home {
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
         held.next_send = now + resend;
         held.ask_again = now + ASK_SOON;
-        let (cluster, recalling, offered_to) = (held.cluster.clone(), held.recalling, held.rule.offered_to);
-        let (held_limit, held_grace) = (held.limit, held.grace);
+        let (cluster, recalling, offered_to) = (held.cluster.clone(), held.recalling, held.offers.offered_to);
+        let (held_limit, held_grace) = (held.silence_limit, held.stop_grace);
         let facts = self.clusters.get(&cluster).filter(|facts| facts.reachable);
         // A mandate that was never offered can be taken back without asking its cluster.
         if (recalling || facts.is_none()) && self.take_back(replica, mandate, out) {
@@ -103,24 +109,24 @@ impl Home {
             return;
         }
         let Some(service) = app.spec.services.iter().find(|s| s.name == replica.service) else { return };
-        let lost = app
+        let is_lost = app
             .replica(&replica.service, replica.index)
             .is_some_and(|r| r.lost.iter().any(|l| l.id == mandate));
         // Only the current mandate's copy may be replaced; the offer for a lost mandate just asks for its
         // state.
-        let (replace, replaces) = if lost { Default::default() } else { self.replace_permission(replica) };
+        let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
         let mut spec = service.spec.clone();
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
         spec.add_receiver_variables(&service.name, &app.spec.context.channels);
-        if let Some((with, left)) =
+        if let Some((returned_with, checkpoint)) =
             app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())
         {
             // The checkpoint is fresh only for the very next mandate: a copy may have run under one in
             // between.
-            let fresh = left.fresh && mandate.0.checked_sub(1) == Some(with.0);
-            spec.set_checkpoint(&Checkpoint { fresh, ..left });
+            let fresh = checkpoint.fresh && mandate.0.checked_sub(1) == Some(returned_with.0);
+            spec.set_checkpoint(&Checkpoint { fresh, ..checkpoint });
         }
         let message = ControlMessage::Offer {
             term,
@@ -135,14 +141,15 @@ impl Home {
             rules: self.rules_for(app, &(replica.service.clone(), replica.index), service, facts),
         };
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
-        let bounded = (held_limit, held_grace);
-        // Keep the longest limit that the cluster may have received; the first offer sets it.
+        let current_bounds = (held_limit, held_grace);
+        // Keep the longest silence limit that the cluster may have received; `None` is unlimited, and so the
+        // longest. The first real offer sets it: the default term marks an offer that was only assumed.
         let longest = match (offered_to.filter(|term| *term != Term::default()), held_limit, limit) {
             (None, ..) => limit,
             (Some(_), Some(a), Some(b)) => Some(a.max(b)),
             _ => None,
         };
-        if bounded != (longest, held_grace.max(grace)) {
+        if current_bounds != (longest, held_grace.max(grace)) {
             let (limit, grace) = (longest, held_grace.max(grace));
             self.record(HomeRecord::Bounded { replica: replica.clone(), mandate, limit, grace }, out);
         }
@@ -156,11 +163,12 @@ impl Home {
 
     /// Frees a replica for another cluster, if the model-checked mandate rule allows it.
     fn take_back(&mut self, replica: &ReplicaId, mandate: MandateId, out: &mut Vec<HomeOutput>) -> bool {
-        let may = self.mandate_mut(replica, mandate).is_some_and(|held| held.rule.may_go_elsewhere());
-        if may {
+        let is_allowed =
+            self.mandate_mut(replica, mandate).is_some_and(|held| held.offers.may_go_elsewhere());
+        if is_allowed {
             self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
         }
-        may
+        is_allowed
     }
 
     pub(super) fn handle_accepted(
@@ -169,35 +177,37 @@ impl Home {
         cluster: &ClusterName,
         mandate: MandateId,
         replica: &ReplicaId,
-        answer: AcceptedReport,
+        report: AcceptedReport,
         out: &mut Vec<HomeOutput>,
     ) {
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
-        if held.cluster != *cluster || held.report_order.is_some_and(|told| answer.order < told) {
+        // Ignore a report from another cluster, or one that a later report has overtaken.
+        if held.cluster != *cluster || held.report_order.is_some_and(|latest| report.order < latest) {
             return;
         }
-        held.report_order = Some(answer.order);
-        let generation = answer.accepted.0;
-        let awaited = held.rolling.is_some() || !is_available(answer.run);
-        held.ask_again = now + if awaited { ASK_SOON } else { ASK_AGAIN };
-        held.run = Some(answer.run);
-        held.leaving = answer.leaving;
-        held.uplink.granted = answer.uplink;
-        if held.accepted.as_ref() != Some(&answer.accepted) {
-            held.accepted = Some(answer.accepted);
+        held.report_order = Some(report.order);
+        let generation = report.accepted.0;
+        let is_change_expected = held.rolling.is_some() || !is_available(report.run);
+        held.ask_again = now + if is_change_expected { ASK_SOON } else { ASK_AGAIN };
+        held.phase = Some(report.run);
+        held.leaving = report.leaving;
+        held.uplink.granted = report.uplink;
+        if held.accepted.as_ref() != Some(&report.accepted) {
+            held.accepted = Some(report.accepted);
             let note = |node: &NodeName| HomeNote::Accepted(replica.clone(), cluster.clone(), node.clone());
             out.extend(held.node().map(note).map(HomeOutput::Note));
         }
-        if held.rule.offered_to <= Some(answer.order.0) {
+        // Only if no later lead was sent an offer: that lead might still use an earlier specification.
+        if held.offers.offered_to <= Some(report.order.0) {
             self.reset_bounds(replica, mandate, generation, out);
         }
-        if answer.run == RunPhase::Finished {
+        if report.run == RunPhase::Finished {
             self.note_finished(replica, generation, out);
         }
     }
 
-    /// Resets a mandate's `limit` and `grace` once its cluster runs the newest generation. Earlier offers
-    /// then no longer apply: the lead and its successors use the current specification.
+    /// Resets a mandate's silence limit and stop grace period once its cluster runs the newest generation.
+    /// Earlier offers then no longer apply: the lead and its successors use the current specification.
     fn reset_bounds(
         &mut self,
         replica: &ReplicaId,
@@ -211,11 +221,15 @@ impl Home {
             return;
         }
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
-        if self.mandate_mut(replica, mandate).is_some_and(|held| (held.limit, held.grace) != (limit, grace)) {
+        if self
+            .mandate_mut(replica, mandate)
+            .is_some_and(|held| (held.silence_limit, held.stop_grace) != (limit, grace))
+        {
             self.record(HomeRecord::Bounded { replica: replica.clone(), mandate, limit, grace }, out);
         }
     }
 
+    /// Handles a mandate that a cluster has declined (`declined` is its reason) or returned.
     #[allow(clippy::too_many_arguments)]
     pub(super) fn handle_handed_back(
         &mut self,
@@ -224,39 +238,41 @@ impl Home {
         term: Term,
         mandate: MandateId,
         replica: &ReplicaId,
-        (declined, left): (Option<String>, Option<Checkpoint>),
+        (declined, checkpoint): (Option<String>, Option<Checkpoint>),
         out: &mut Vec<HomeOutput>,
     ) {
         // A name may become free at any moment, and the next bids will show it, so pause only briefly.
-        let is_taken = declined.as_ref().is_some_and(|why| why.starts_with(NAME_TAKEN));
-        let pause = now + if is_taken { ASK_SOON } else { self.config.decline_pause };
+        let is_name_taken = declined.as_ref().is_some_and(|reason| reason.starts_with(NAME_TAKEN));
+        let paused_until = now + if is_name_taken { ASK_SOON } else { self.config.decline_pause };
+        // A cluster that was declared lost has returned a written-off mandate after all.
         if self.written_off.mandates.get(&(replica.clone(), mandate)) == Some(cluster) {
             self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
         }
         let Some(held) = self.mandate_mut(replica, mandate) else {
             // A late checkpoint: its node was silent when the mandate was returned. It is valid until the
             // replica is reassigned.
-            let entry = self.replica_mut(replica).filter(|entry| entry.newest().is_none());
+            let entry = self.replica_mut(replica).filter(|entry| entry.newest_held().is_none());
             if entry.is_some_and(|e| e.is_last(mandate) && e.last_cluster.as_ref() == Some(cluster)) {
-                self.record_checkpoint(replica, mandate, left, out);
+                self.record_checkpoint(replica, mandate, checkpoint, out);
             }
             return;
         };
-        if held.cluster != *cluster || !held.rule.on_handed_back(term) {
+        // The return is not final if a lead of a later term was sent the offer too.
+        if held.cluster != *cluster || !held.offers.on_handed_back(term) {
             return;
         }
         let recalled = held.recalling;
-        self.record_checkpoint(replica, mandate, left, out);
+        self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);
-        let why = declined.unwrap_or_else(|| "returned".into());
-        out.push(HomeOutput::Note(HomeNote::HandedBack(replica.clone(), cluster.clone(), why.clone())));
+        let reason = declined.unwrap_or_else(|| "returned".into());
+        out.push(HomeOutput::Note(HomeNote::HandedBack(replica.clone(), cluster.clone(), reason.clone())));
         if let Some(entry) = self.replica_mut(replica) {
             entry.next_try = now;
             if !recalled {
                 if entry.mandate.is_none() {
-                    entry.waiting = Some(format!("{cluster} gave it back: {why}"));
+                    entry.waiting = Some(format!("{cluster} gave it back: {reason}"));
                 }
-                entry.declined.insert(cluster.clone(), (pause, why));
+                entry.declined.insert(cluster.clone(), (paused_until, reason));
             }
         }
     }
@@ -267,15 +283,15 @@ impl Home {
         &mut self,
         replica: &ReplicaId,
         mandate: MandateId,
-        left: Option<Checkpoint>,
+        returned: Option<Checkpoint>,
         out: &mut Vec<HomeOutput>,
     ) {
-        let (Some(entry), Some(mut checkpoint)) = (self.replica_mut(replica), left) else { return };
+        let (Some(entry), Some(mut checkpoint)) = (self.replica_mut(replica), returned) else { return };
         // If the replica was reassigned in the meantime, it may already have run again.
         checkpoint.fresh &= entry.is_last(mandate);
-        let left = (mandate, checkpoint);
-        if entry.checkpoint.as_ref().is_none_or(|known| known.0 <= mandate && *known != left) {
-            let (mandate, checkpoint) = left;
+        let candidate = (mandate, checkpoint);
+        if entry.checkpoint.as_ref().is_none_or(|stored| stored.0 <= mandate && *stored != candidate) {
+            let (mandate, checkpoint) = candidate;
             self.record(
                 HomeRecord::CheckpointReturned { replica: replica.clone(), mandate, checkpoint },
                 out,

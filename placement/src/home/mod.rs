@@ -84,9 +84,9 @@ pub struct HomeConfig {
     /// First backup revision of this life. It exceeds those of earlier lives, provided the clock is right.
     pub first_revision: u64,
     /// Safety margins added to the time that a cluster may be silent.
-    pub patience: ContactMargins,
-    /// True if founded clusters are journalled. Hubs need this because they issue the tokens that found a
-    /// cluster.
+    pub contact_margins: ContactMargins,
+    /// True if the home journals the clusters that are founded, that is, have had a lead. Hubs need this
+    /// because they issue the tokens that found a cluster.
     pub remembers_clusters: bool,
 }
 
@@ -103,7 +103,7 @@ impl HomeConfig {
             seed,
             first_revision: 0,
             remembers_clusters: false,
-            patience: ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) },
+            contact_margins: ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) },
         }
     }
 }
@@ -259,7 +259,7 @@ pub enum HomeNote {
     BrakeReleased,
     /// This home adopted an application whose former home (with the given epoch) was silent too long.
     AdoptedApp(AppUid, AppName, Epoch),
-    /// An application was not adopted because one of its services is fenced.
+    /// An application was not adopted because one of its services has the `fence` policy.
     NotAdopted(AppUid, AppName),
     /// A deletion waits for these members to acknowledge it; otherwise they could adopt the deleted
     /// application.
@@ -274,37 +274,39 @@ pub enum HomeNote {
     TookOver(AppUid, AppName, Epoch),
 }
 
-/// The home's state of a mandate.
+/// The home's state of a mandate that a cluster holds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HomeMandate {
     /// The mandate's id.
     pub id: MandateId,
     /// The cluster that holds the mandate.
     pub cluster: ClusterName,
-    /// The safety rule that decides when the replica may be reassigned.
-    pub rule: MandateRule,
+    /// The offers and returns so far, which decide when the replica may be reassigned.
+    pub offers: MandateRule,
     /// True if the mandate is being recalled.
     pub recalling: bool,
     /// Generation, node and token of the copy, as last reported by the lead.
     pub accepted: Option<(u64, NodeName, Token)>,
     /// Phase of the copy, as last reported by the lead.
-    pub run: Option<RunPhase>,
-    /// Indicates whether the copy's node is being drained.
+    pub phase: Option<RunPhase>,
+    /// The state of a drain of the copy's node.
     pub leaving: DrainOutlook,
     /// The permission to replace the copy, while a rollout has picked it.
     pub rolling: Option<Pick>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
     /// limit.
-    pub limit: Option<Micros>,
+    pub silence_limit: Option<Micros>,
     /// Longest stop grace period of any specification that the cluster was offered.
-    pub grace: Micros,
+    pub stop_grace: Micros,
     /// The copy's last reported token before the mandate was marked lost.
     pub token_before_loss: Option<Token>,
     /// Term and sequence number of the lead's latest report.
     report_order: Option<(Term, u64)>,
     /// The replica's reservation on the cluster's uplink.
     pub uplink: UplinkShare,
+    // Earliest time of the next offer or recall.
     next_send: BootTime,
+    // Time at which an accepted offer is repeated, to poll the copy's state.
     ask_again: BootTime,
 }
 
@@ -314,14 +316,14 @@ impl HomeMandate {
         Self {
             id,
             cluster,
-            rule: MandateRule::default(),
+            offers: MandateRule::default(),
             recalling: false,
             accepted: None,
-            run: None,
+            phase: None,
             leaving: DrainOutlook::NotDraining,
             rolling: None,
-            limit: None,
-            grace: Micros(0),
+            silence_limit: None,
+            stop_grace: Micros(0),
             token_before_loss: None,
             report_order: None,
             uplink: UplinkShare::default(),
@@ -330,8 +332,8 @@ impl HomeMandate {
         }
     }
 
-    /// Returns the copy's node. A job that has had no node is reported with a token without a term, and gives
-    /// `None`.
+    /// Returns the copy's node, or `None` for a job that has had no node yet. A lead reports such a job with
+    /// the default term in its token.
     #[must_use]
     pub fn node(&self) -> Option<&NodeName> {
         self.accepted.as_ref().filter(|(.., token)| token.term != Term::default()).map(|(_, node, _)| node)
@@ -353,11 +355,14 @@ pub struct HomeReplica {
     pub waiting: Option<String>,
     /// The reason last reported in an event, without its figures.
     reported_waiting: Option<String>,
+    // The id of the next mandate; 0 before the first.
     next_mandate: u64,
+    // The cluster of the latest mandate.
     last_cluster: Option<ClusterName>,
     next_try: BootTime,
     /// Current retry delay: the time from the last failed try to `next_try`.
-    pause: Micros,
+    retry_delay: Micros,
+    // Clusters that declined the replica, each with the end of its pause and its reason.
     declined: BTreeMap<ClusterName, (BootTime, String)>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,
@@ -370,8 +375,8 @@ impl HomeReplica {
     /// mandate, or else of the last lost one. If the latest mandate has been returned and there is no current
     /// one, the value stays.
     fn update_last_cluster(&mut self) {
-        let last = self.next_mandate.checked_sub(1).map(MandateId);
-        let lost = self.lost.last().filter(|_| self.newest() == last);
+        let last_id = self.next_mandate.checked_sub(1).map(MandateId);
+        let lost = self.lost.last().filter(|_| self.newest_held() == last_id);
         if let Some(held) = self.mandate.as_ref().or(lost) {
             self.last_cluster = Some(held.cluster.clone());
         }
@@ -383,7 +388,7 @@ impl HomeReplica {
     }
 
     /// Returns the highest mandate id that a cluster still holds.
-    fn newest(&self) -> Option<MandateId> {
+    fn newest_held(&self) -> Option<MandateId> {
         self.mandate.iter().chain(&self.lost).map(|held| held.id).max()
     }
 }
@@ -403,25 +408,27 @@ pub struct App {
     pub deleting: bool,
     /// The replicas, by service and index.
     pub replicas: BTreeMap<(ServiceName, u32), HomeReplica>,
+    // The round of bids in progress.
     bidding: Option<bidding::Bidding>,
     /// The time since which its replicas have been waiting behind higher-priority applications.
-    held_back: Option<BootTime>,
+    held_back_since: Option<BootTime>,
     backup: backups::BackupProgress,
     /// The former home, until it has acknowledged that it was superseded.
-    pub former: Option<MemberId>,
-    /// Keepers that may adopt the application, each with the epoch under which it was sent a backup.
-    pub kept_by: BTreeMap<MemberId, Epoch>,
+    pub former_home: Option<MemberId>,
+    /// Keepers that may adopt the application, each with the epoch under which it was sent a backup. Filled
+    /// only for applications with `adoptAfter`.
+    pub possible_adopters: BTreeMap<MemberId, Epoch>,
     /// True if another home now owns the application, and this one only recalls the mandates unknown to that
     /// home.
     pub retired: bool,
     /// All members that were sent a backup; the home asks them when it starts.
-    given_to: BTreeSet<MemberId>,
+    backup_recipients: BTreeSet<MemberId>,
     inquiry: Option<inquiry::Inquiry>,
     /// True if the application was restored from a journal or backup, which may lack mandates.
     inherited: bool,
     /// The first time at which any cluster could be asked about the application.
     roll_call_since: Option<BootTime>,
-    /// True if an operator had this home take over the application.
+    /// True if this home took over the application at an operator's command.
     taken_over: bool,
     /// Another application with the same name, and the time it was first seen.
     rival: Option<(Claim, BootTime)>,
@@ -451,6 +458,7 @@ pub struct Home {
     next_plan: u64,
     /// Backups stored for other homes.
     backups: BTreeMap<AppUid, AppBackup>,
+    // Members that are available as keepers, in order of preference.
     keepers: Vec<MemberId>,
     /// Backups of deleted applications that keepers have yet to drop, with the epoch and the time of the next
     /// `Drop`.
@@ -477,7 +485,8 @@ impl Home {
     /// Restores a home from its journal.
     #[must_use]
     pub fn recover(config: HomeConfig, records: &[HomeRecord]) -> Self {
-        // A late bid for an earlier process must not be mistaken for an answer to this one.
+        // Start above the request ids of earlier lives, so that a late bid for one of them is not mistaken
+        // for an answer.
         let next_request = config.first_revision + 1;
         let mut home = Self {
             config,
@@ -527,15 +536,16 @@ impl Home {
     /// Most inputs report on one replica, and only its application is then processed. Purely time-driven work
     /// waits for the next tick; otherwise a home's cost would grow with the square of the number of replicas.
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<HomeInput>, out: &mut Vec<HomeOutput>) {
-        let mut concerned = Some(BTreeSet::new());
+        // `None` once an input may affect any application, which needs a full pass.
+        let mut affected = Some(BTreeSet::new());
         for input in inputs {
-            match (&mut concerned, self.affected_app(&input)) {
+            match (&mut affected, self.affected_app(&input)) {
                 (Some(apps), Some(app)) => drop(apps.insert(app)),
-                _ => concerned = None,
+                _ => affected = None,
             }
             self.handle_input(now, input, out);
         }
-        match concerned.filter(|_| now < self.next_full_pass) {
+        match affected.filter(|_| now < self.next_full_pass) {
             Some(apps) => {
                 for app in apps {
                     self.run_pass(now, (Bound::Included(app), Bound::Included(app)), out);
@@ -558,9 +568,9 @@ impl Home {
             | M::Holds { replica, .. }
             | M::HandedBack { replica, .. } => Some(replica.app),
             M::Bid { request, .. } => {
-                let is_asked =
-                    |app: &App| app.bidding.as_ref().is_some_and(|asked| asked.request == *request);
-                self.apps.iter().find(|(_, app)| is_asked(app)).map(|(uid, _)| *uid)
+                let is_bidding =
+                    |app: &App| app.bidding.as_ref().is_some_and(|round| round.request == *request);
+                self.apps.iter().find(|(_, app)| is_bidding(app)).map(|(uid, _)| *uid)
             }
             _ => None,
         }
@@ -598,6 +608,7 @@ impl Home {
         if let Some(contact) = self.contacts.get_mut(cluster) {
             contact.on_message(now);
         }
+        // Each message counts only if its sender is the lead of the term that it names.
         match message {
             M::Bid { request, term, lines, .. } if term.owner == from => {
                 self.handle_bid(request, cluster, lines);
@@ -610,8 +621,8 @@ impl Home {
                     out,
                 );
                 let accepted = (generation, node, token);
-                let answer = AcceptedReport { accepted, run, leaving, order: (term, number), uplink };
-                self.handle_accepted(now, cluster, mandate, &replica, answer, out);
+                let report = AcceptedReport { accepted, run, leaving, order: (term, number), uplink };
+                self.handle_accepted(now, cluster, mandate, &replica, report, out);
             }
             M::Declined { term, mandate, replica, reason, .. } if term.owner == from => {
                 self.handle_handed_back(now, cluster, term, mandate, &replica, (Some(reason), None), out);
@@ -620,8 +631,8 @@ impl Home {
                 self.handle_handed_back(now, cluster, term, mandate, &replica, (None, None), out);
             }
             M::HandedBack { term, mandate, replica, declined, checkpoint, .. } if term.owner == from => {
-                let with = (declined, Some(checkpoint));
-                self.handle_handed_back(now, cluster, term, mandate, &replica, with, out);
+                let details = (declined, Some(checkpoint));
+                self.handle_handed_back(now, cluster, term, mandate, &replica, details, out);
             }
             M::Holds { term, epoch, mandate, replica } if term.owner == from => {
                 let holding = ReportedMandate { cluster, term, epoch, mandate, replica: &replica };
@@ -670,7 +681,7 @@ impl Home {
         self.repeat_offers(now, scope, out);
     }
 
-    /// The applications.
+    /// Returns the applications.
     pub fn apps(&self) -> impl Iterator<Item = (AppUid, &App)> {
         self.apps.iter().map(|(uid, app)| (*uid, app))
     }
@@ -680,7 +691,7 @@ impl Home {
         self.clusters.values()
     }
 
-    /// Finds an application by name.
+    /// Finds an application by name, preferring one that is not being deleted.
     #[must_use]
     pub fn find(&self, namespace: &Namespace, name: &AppName) -> Option<(AppUid, &App)> {
         self.apps()
@@ -695,7 +706,7 @@ impl Home {
         let mut next = if self.apps.is_empty() { now + Micros::from_secs(1) } else { self.next_full_pass };
         for app in self.apps.values() {
             if let Some(bidding) = &app.bidding {
-                next = next.min(bidding.until);
+                next = next.min(bidding.deadline);
             }
         }
         next.max(now + Micros::from_millis(5))

@@ -15,8 +15,8 @@ use super::validation::NUMBER_MAX;
 use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::rules::Rule;
 
-/// Time that a rival claim must last before the application is deleted. The other home may have been restored
-/// from a backup, and be about to learn that its own application was deleted.
+/// Time that a rival claim must last before the application is deleted. The other home may have an outdated
+/// journal, and be about to learn that its own application was deleted.
 const CONFLICT_WAIT: Micros = Micros(INQUIRY_MAX.0 + 1_000_000);
 /// The shorter wait for a newly created application, which only covers updates in flight.
 const CONFLICT_WAIT_IF_NEW: Micros = Micros::from_millis(500);
@@ -46,7 +46,7 @@ impl App {
     }
 
     /// Returns the reason why a name conflict blocks further mandates, if it does.
-    fn contested(&self) -> Option<String> {
+    fn conflict_reason(&self) -> Option<String> {
         let rival = self.rival().filter(|_| AdoptionPolicy::of(self).fenced)?;
         Some(format!(
             "{NAME_TAKEN}: home {} has it for app {}; the later one is deleted",
@@ -66,26 +66,28 @@ impl App {
             .declined
             .iter()
             .filter(|(_, (until, _))| *until > now)
-            .map(|(cluster, (_, why))| (cluster, why));
+            .map(|(cluster, (_, reason))| (cluster, reason));
         let lines =
             bidding.answers.iter().flat_map(|(cluster, lines)| lines.iter().map(move |line| (cluster, line)));
-        let refused = lines.filter_map(|(cluster, line)| {
+        let refusals = lines.filter_map(|(cluster, line)| {
             Some((cluster, line.answer.as_ref().err().filter(|_| line.replica == *replica)?))
         });
-        let may_lag = self.inherited && !bidding.is_plan() && Rule::HomeHearsLeads.is_enabled();
-        for (cluster, why) in refused.chain(declined) {
-            if why.starts_with(NAME_TAKEN) {
-                return Some(why.clone());
+        // The journal may lack a mandate only if the application was restored from it.
+        let journal_may_lag = self.inherited && !bidding.is_plan() && Rule::HomeHearsLeads.is_enabled();
+        for (cluster, reason) in refusals.chain(declined) {
+            if reason.starts_with(NAME_TAKEN) {
+                return Some(reason.clone());
             }
-            if why == HELD_HERE
-                && may_lag
+            // The cluster holds the replica under a mandate that this home does not know.
+            if reason == HELD_HERE
+                && journal_may_lag
                 && entry.mandate.iter().chain(&entry.lost).all(|held| held.cluster != *cluster)
             {
                 return Some(format!("cluster {cluster} has a mandate for it that the home's journal lacks"));
             }
         }
-        let refused = self.name_refused.as_ref().filter(|(_, until)| now < *until);
-        self.contested().or_else(|| refused.map(|(why, _)| why.clone()))
+        let name_refusal = self.name_refused.as_ref().filter(|(_, until)| now < *until);
+        self.conflict_reason().or_else(|| name_refusal.map(|(reason, _)| reason.clone()))
     }
 
     /// Blocks all replicas of an unplaced application if one was refused for its name: the rival's other
@@ -98,7 +100,7 @@ impl App {
     }
 
     fn is_placed(&self) -> bool {
-        self.replicas.values().any(|replica| replica.newest().is_some())
+        self.replicas.values().any(|replica| replica.newest_held().is_some())
     }
 }
 
@@ -108,7 +110,7 @@ impl Home {
         if self.apps.is_empty() || !Rule::LaterHomeGivesWay.is_enabled() {
             return;
         }
-        let others = &self.peers.others;
+        let others = &self.peers.overview;
         let mut claims: BTreeMap<_, Vec<&Claim>> = BTreeMap::new();
         for claim in others
             .claims
@@ -122,29 +124,34 @@ impl Home {
         {
             let context = &app.spec.context;
             let rivals = claims.get(&(&context.namespace, &context.name)).into_iter().flatten();
-            let first =
+            // Take the earliest rival, preferring one that is not being deleted.
+            let earliest =
                 rivals.filter(|claim| claim.uid != *uid).min_by_key(|claim| (claim.deleting, claim.epoch));
-            let before = app.rival.take();
-            let since =
-                before.as_ref().filter(|(known, _)| first == Some(&known)).map_or(now, |(_, since)| *since);
-            app.rival = first.map(|claim| ((*claim).clone(), since));
-            app.name_refused.take_if(|_| first.is_none() && before.is_some());
-            let patience = if since < app.new_until { CONFLICT_WAIT_IF_NEW } else { CONFLICT_WAIT };
-            match (first, before) {
+            let previous_rival = app.rival.take();
+            // The wait starts again whenever the rival changes.
+            let since = previous_rival
+                .as_ref()
+                .filter(|(claim, _)| earliest == Some(&claim))
+                .map_or(now, |(_, since)| *since);
+            app.rival = earliest.map(|claim| ((*claim).clone(), since));
+            // The rival is gone, so a lead's refusal of the name is obsolete.
+            app.name_refused.take_if(|_| earliest.is_none() && previous_rival.is_some());
+            let wait = if since < app.new_until { CONFLICT_WAIT_IF_NEW } else { CONFLICT_WAIT };
+            match (earliest, previous_rival) {
                 (Some(rival), _)
-                    if !rival.deleting && rival.epoch < app.epoch && now.since(since) >= patience =>
+                    if !rival.deleting && rival.epoch < app.epoch && now.since(since) >= wait =>
                 {
                     records.push(HomeRecord::Deleting { app: *uid });
                     notes.push(HomeNote::LostNameConflict(*uid, (*rival).clone()));
                 }
-                // The later application may have run first. Raise the epoch so that storage that has seen its
-                // token accepts this one's.
-                (None, Some((gone, _)))
-                    if gone.epoch > app.epoch
-                        && others.alive.contains(&gone.epoch.owner)
+                // A later rival was deleted, but may have run first. Raise the epoch above the rival's, so
+                // that storage that has seen its tokens accepts this application's.
+                (None, Some((deleted_rival, _)))
+                    if deleted_rival.epoch > app.epoch
+                        && others.alive.contains(&deleted_rival.epoch.owner)
                         && !app.is_placed() =>
                 {
-                    let epoch = Epoch { number: gone.epoch.number + 1, ..app.epoch };
+                    let epoch = Epoch { number: deleted_rival.epoch.number + 1, ..app.epoch };
                     let (generation, spec, created) = (app.generation, app.spec.clone(), app.created);
                     records.push(HomeRecord::Applied { app: *uid, epoch, generation, spec, created });
                 }
@@ -161,16 +168,17 @@ impl Home {
     pub fn earlier_home(&self, uid: AppUid) -> Option<MemberId> {
         let app = self.apps.get(&uid)?;
         let is_namesake = |other: App| {
-            let (own, theirs) = (&app.spec.context, &other.spec.context);
-            !other.deleting && own.namespace == theirs.namespace && own.name == theirs.name
+            let (ours, theirs) = (&app.spec.context, &other.spec.context);
+            !other.deleting && ours.namespace == theirs.namespace && ours.name == theirs.name
         };
-        let just_before =
+        // First epochs are creation times in milliseconds, so this tests for a creation within `NEW_FOR`.
+        let is_just_before =
             |epoch: Epoch| epoch < app.epoch && app.epoch.number - epoch.number < NEW_FOR.0 / 1_000;
-        let kept = self
+        let from_backup = self
             .backups()
-            .find(|(uid, copy)| just_before(copy.epoch) && copy.app(*uid).is_some_and(is_namesake));
-        let heard = app.rival().filter(|rival| !rival.deleting && rival.epoch < app.epoch);
-        heard.map(|rival| rival.epoch.owner).or(kept.map(|(_, copy)| copy.epoch.owner))
+            .find(|(uid, backup)| is_just_before(backup.epoch) && backup.app(*uid).is_some_and(is_namesake));
+        let from_gossip = app.rival().filter(|rival| !rival.deleting && rival.epoch < app.epoch);
+        from_gossip.map(|rival| rival.epoch.owner).or(from_backup.map(|(_, backup)| backup.epoch.owner))
     }
 
     /// Returns `true` if this home has deleted the application.
@@ -182,9 +190,9 @@ impl Home {
     /// Deletes all but the latest of this home's applications with the same name as `uid`. A home reuses a
     /// name only after a deletion, so an earlier application restored from a backup is void.
     pub(super) fn delete_earlier_namesakes(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
-        let name = |app: &App| (app.spec.context.namespace.clone(), app.spec.context.name.clone());
-        let Some(wanted) = self.apps.get(&uid).map(name) else { return };
-        let namesakes = self.apps().filter(|(_, app)| !app.deleting && name(app) == wanted);
+        let name_of = |app: &App| (app.spec.context.namespace.clone(), app.spec.context.name.clone());
+        let Some(name) = self.apps.get(&uid).map(name_of) else { return };
+        let namesakes = self.apps().filter(|(_, app)| !app.deleting && name_of(app) == name);
         let mut namesakes: Vec<_> = namesakes.map(|(uid, app)| (app.epoch, uid)).collect();
         namesakes.sort_unstable();
         namesakes.pop();

@@ -49,12 +49,13 @@ impl Pin {
     /// Returns `true` if the mandate is for another cluster or node, as can happen after restoring an old
     /// backup.
     pub(super) fn excludes(&self, held: &HomeMandate) -> bool {
-        held.cluster != self.cluster || self.target().1.zip(held.node()).is_some_and(|(own, its)| own != its)
+        held.cluster != self.cluster
+            || self.target().1.zip(held.node()).is_some_and(|(pinned, actual)| pinned != actual)
     }
 }
 
 impl App {
-    /// The entries of a service, by index.
+    /// Returns the entries of a service, by index.
     fn entries(&self, service: &ServiceName) -> impl Iterator<Item = (u32, &HomeReplica)> {
         let all = self.replicas.range((service.clone(), 0)..=(service.clone(), u32::MAX));
         all.map(|((_, index), entry)| (*index, entry))
@@ -78,11 +79,11 @@ impl App {
         self.replicas.get(key)?.pin.as_ref()
     }
 
-    /// Labels that the node of a replica must have.
+    /// Returns the labels that a replica's node must have, including the host name of a pinned node.
     pub(super) fn selector(&self, service: &ServiceSpec, index: u32) -> Vec<(String, String)> {
         let node = self.replica(&service.name, index).and_then(|entry| entry.pin.as_ref()?.target().1);
-        let own = node.map(|node| (HOSTNAME_LABEL.to_owned(), node.to_string()));
-        service.node_selector.iter().cloned().chain(own).collect()
+        let hostname = node.map(|node| (HOSTNAME_LABEL.to_owned(), node.to_string()));
+        service.node_selector.iter().cloned().chain(hostname).collect()
     }
 
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
@@ -127,29 +128,29 @@ impl Home {
         let mut changes = BTreeMap::new();
         let mut pinned: BTreeMap<&ServiceName, BTreeSet<_>> = BTreeMap::new();
         for (key, pin) in app.replicas.iter().filter_map(|(key, entry)| Some((key, entry.pin.as_ref()?))) {
-            let kept = app.service(&key.0).and_then(|service| self.updated_pin(service, pin));
-            if kept.is_some() {
+            let updated = app.service(&key.0).and_then(|service| self.updated_pin(service, pin));
+            if updated.is_some() {
                 pinned.entry(&key.0).or_default().insert(pin.target());
             }
-            if kept.as_ref() != Some(pin) {
-                changes.insert(key.clone(), kept);
+            if updated.as_ref() != Some(pin) {
+                changes.insert(key.clone(), updated);
             }
         }
         for service in &app.spec.services {
             let Some(each) = service.spec.each() else { continue };
-            let has = pinned.remove(&service.name).unwrap_or_default();
-            let mut new = self.unpinned_targets(app, service, each, &has);
-            new.truncate(PINS_MAX.saturating_sub(has.len()));
-            assign_indices(app, &service.name, new, &mut changes);
+            let covered = pinned.remove(&service.name).unwrap_or_default();
+            let mut new_pins = self.unpinned_targets(app, service, each, &covered);
+            new_pins.truncate(PINS_MAX.saturating_sub(covered.len()));
+            assign_indices(app, &service.name, new_pins, &mut changes);
         }
         changes
     }
 
     /// Returns the updated pin, or `None` if its target should lose the replica.
     fn updated_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
-        let is_closed =
+        let is_cluster_closed =
             self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster);
-        if is_closed || self.clusters.get(&pin.cluster).is_some_and(|facts| !facts.suits(service)) {
+        if is_cluster_closed || self.clusters.get(&pin.cluster).is_some_and(|facts| !facts.suits(service)) {
             return None;
         }
         match (service.spec.each()?, &pin.node) {
@@ -157,8 +158,10 @@ impl Home {
             (Each::Node, Some((name, id))) => match self.nodes.get(&(pin.cluster.clone(), name.clone())) {
                 Some(node) => (!node.facts.draining && has_labels(&service.node_selector, &node.facts))
                     .then(|| node.pin()),
-                None => (!self.peers.others.forgotten.contains(id)).then(|| pin.clone()),
+                // A node that is not alive keeps its pin until an operator forgets it.
+                None => (!self.peers.overview.forgotten.contains(id)).then(|| pin.clone()),
             },
+            // The service has changed between one per node and one per cluster.
             _ => None,
         }
     }
@@ -169,7 +172,7 @@ impl Home {
         app: &App,
         service: &ServiceSpec,
         each: Each,
-        has: &BTreeSet<(&ClusterName, Option<&NodeName>)>,
+        covered: &BTreeSet<(&ClusterName, Option<&NodeName>)>,
     ) -> Vec<Pin> {
         let is_open = |facts: &&ClusterFacts| {
             facts.reachable
@@ -178,20 +181,28 @@ impl Home {
                 && !self.written_off.clusters.contains(&facts.name)
         };
         if each == Each::Cluster {
-            let open =
-                self.clusters.values().filter(is_open).filter(|facts| !has.contains(&(&facts.name, None)));
+            let open = self
+                .clusters
+                .values()
+                .filter(is_open)
+                .filter(|facts| !covered.contains(&(&facts.name, None)));
             return open.map(|facts| Pin { cluster: facts.name.clone(), node: None }).collect();
         }
+        // The index `u32::MAX` stands for a new replica that has no pin.
         let key = (service.name.clone(), u32::MAX);
         let Some((demand, _)) = app.demand(app.spec.context.uid, &key) else { return Vec::new() };
-        let could = |node: &&ReportedNode| {
-            let is_new = !node.facts.cordoned && !has.contains(&(&node.cluster, Some(&node.facts.name)));
-            self.clusters.get(&node.cluster).filter(|facts| is_new && is_open(facts)).is_some_and(|facts| {
-                let demand = Demand { rules: self.rules_for(app, &key, service, facts), ..demand.clone() };
-                is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
-            })
+        let can_run = |node: &&ReportedNode| {
+            let is_candidate =
+                !node.facts.cordoned && !covered.contains(&(&node.cluster, Some(&node.facts.name)));
+            self.clusters.get(&node.cluster).filter(|facts| is_candidate && is_open(facts)).is_some_and(
+                |facts| {
+                    let demand =
+                        Demand { rules: self.rules_for(app, &key, service, facts), ..demand.clone() };
+                    is_eligible_for_demand(&app.spec.context, &demand, &node.facts)
+                },
+            )
         };
-        self.nodes.values().filter(could).map(ReportedNode::pin).collect()
+        self.nodes.values().filter(can_run).map(ReportedNode::pin).collect()
     }
 }
 
@@ -200,24 +211,27 @@ impl Home {
 fn assign_indices(
     app: &App,
     service: &ServiceName,
-    new: Vec<Pin>,
+    new_pins: Vec<Pin>,
     changes: &mut BTreeMap<(ServiceName, u32), Option<Pin>>,
 ) {
     let is_unpinned = |index: u32, entry: &HomeReplica| {
         changes.get(&(service.clone(), index)).unwrap_or(&entry.pin).is_none()
     };
-    let mut loose: Vec<(u32, &HomeMandate)> = app
+    let mut unpinned_copies: Vec<(u32, &HomeMandate)> = app
         .entries(service)
         .filter(|(index, entry)| is_unpinned(*index, entry))
         .filter_map(|(index, entry)| Some((index, entry.mandate.as_ref().filter(|held| !held.recalling)?)))
         .collect();
     let is_free = |index: &u32| {
-        app.replica(service, *index).is_none_or(|entry| entry.pin.is_none() && entry.newest().is_none())
+        app.replica(service, *index).is_none_or(|entry| entry.pin.is_none() && entry.newest_held().is_none())
     };
     let mut free = (0..u32::MAX).filter(is_free);
-    for pin in new {
-        let there = loose.iter().position(|(_, held)| held.node().is_some() && !pin.excludes(held));
-        if let Some(index) = there.map(|at| loose.remove(at).0).or_else(|| free.next()) {
+    for pin in new_pins {
+        let on_target =
+            unpinned_copies.iter().position(|(_, held)| held.node().is_some() && !pin.excludes(held));
+        if let Some(index) =
+            on_target.map(|position| unpinned_copies.remove(position).0).or_else(|| free.next())
+        {
             changes.insert((service.clone(), index), Some(pin));
         }
     }

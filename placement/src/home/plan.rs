@@ -82,12 +82,12 @@ impl Home {
     /// Starts a plan by requesting bids for `spec`, as an apply would. Returns the request id with which to
     /// poll [`Home::finish_plan`], or `None` if too many plans are in progress.
     pub fn begin_plan(&mut self, now: BootTime, mut spec: AppSpec, out: &mut Vec<HomeOutput>) -> Option<u64> {
-        self.plans.retain(|_, plan| now < plan.bidding.until + PLAN_EXPIRY);
+        self.plans.retain(|_, plan| now < plan.bidding.deadline + PLAN_EXPIRY);
         if self.plans.len() >= PLANS_MAX {
             return None;
         }
-        let known = self.find(&spec.context.namespace, &spec.context.name);
-        let before = known.map(|(uid, app)| (uid, app.clone()));
+        let existing = self.find(&spec.context.namespace, &spec.context.name);
+        let before = existing.map(|(uid, app)| (uid, app.clone()));
         let uid = before.as_ref().map_or(spec.context.uid, |(uid, _)| *uid);
         spec.context.uid = uid;
         let mut app = match &before {
@@ -105,22 +105,24 @@ impl Home {
             app.set_pin(key, pin);
         }
         let before = before.map(|(_, app)| app);
-        let held = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
+        let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         // Unchanged replicas need no bids.
-        let is_open = |key: &&(ServiceName, u32)| {
+        let needs_bids = |key: &&(ServiceName, u32)| {
             let changes = || {
                 before.as_ref().is_none_or(|before| before.generation_of(&key.0) != app.generation_of(&key.0))
             };
-            app.wants(&key.0, key.1) && !app.has_finished(&key.0, key.1) && (held(key).is_none() || changes())
+            app.wants(&key.0, key.1)
+                && !app.has_finished(&key.0, key.1)
+                && (mandate_of(key).is_none() || changes())
         };
-        let mut wanted: Vec<(ServiceName, u32)> = app.replicas.keys().filter(is_open).cloned().collect();
+        let mut wanted: Vec<(ServiceName, u32)> = app.replicas.keys().filter(needs_bids).cloned().collect();
         wanted.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         // Use the sample that the next real round of bids would use.
         let bidders = self.bidders(&app, &wanted, self.next_request);
         self.next_plan += 1;
         let request = PLAN_BIT | self.next_plan;
         let bidding =
-            Bidding { request, asked: BTreeSet::new(), answers: BTreeMap::new(), wanted, until: now };
+            Bidding { request, asked: BTreeSet::new(), answers: BTreeMap::new(), wanted, deadline: now };
         self.ask_for_plan(now, PendingPlan { before, app, bidding, widened: false }, &bidders, out);
         Some(request)
     }
@@ -133,14 +135,14 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) {
         let PendingPlan { before, app, bidding, .. } = &mut planning;
-        let held = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
+        let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         let request = bidding.request;
         for facts in bidders {
             let context = app.spec.context.clone();
-            // A copy in another cluster is replaced there; asking here would make this cluster count room
-            // that is never used.
+            // Ask about an existing copy only in its own cluster, where it is replaced. Any other cluster
+            // would count room for it that is never used.
             let is_asked =
-                |key: &&(ServiceName, u32)| held(key).is_none_or(|held| held.cluster == facts.name);
+                |key: &&(ServiceName, u32)| mandate_of(key).is_none_or(|held| held.cluster == facts.name);
             let keys: Vec<(ServiceName, u32)> = bidding.wanted.iter().filter(is_asked).cloned().collect();
             let demands = self.demands_of(app, context.uid, &keys, facts);
             out.push(HomeOutput::Send {
@@ -149,7 +151,7 @@ impl Home {
             });
             bidding.asked.insert(facts.name.clone());
         }
-        bidding.until = now + self.config.bid_wait;
+        bidding.deadline = now + self.config.bid_wait;
         self.plans.insert(request, planning);
     }
 
@@ -160,17 +162,17 @@ impl Home {
         }
         let planning = self.plans.remove(&request)?;
         let plan = self.build_plan(now, planning.clone());
-        let is_left = |facts: &&ClusterFacts| {
+        let is_unasked = |facts: &&ClusterFacts| {
             facts.reachable
                 && !self.drained.contains(&facts.name)
                 && !planning.bidding.asked.contains(&facts.name)
         };
-        let others: Vec<ClusterFacts> = self.clusters.values().filter(is_left).cloned().collect();
-        let is_open = |planned: &PlanEntry| {
+        let others: Vec<ClusterFacts> = self.clusters.values().filter(is_unasked).cloned().collect();
+        let could_go_elsewhere = |planned: &PlanEntry| {
             let key = (planned.replica.service.clone(), planned.replica.index);
             planned.action == PlanAction::Wait && planning.app.pin(&key).is_none()
         };
-        if planning.widened || others.is_empty() || !plan.replicas.iter().any(is_open) {
+        if planning.widened || others.is_empty() || !plan.replicas.iter().any(could_go_elsewhere) {
             return Some(plan);
         }
         // A real apply would keep trying new samples, so ask all remaining clusters.
@@ -210,8 +212,8 @@ impl Home {
         bidding: &Bidding,
     ) -> Option<PlanEntry> {
         let held = before.and_then(|app| app.replicas.get(key)).and_then(|r| r.mandate.as_ref());
-        let at = |held: &HomeMandate| (held.cluster.clone(), held.node().cloned());
-        let from = held.map(at);
+        let location = |held: &HomeMandate| (held.cluster.clone(), held.node().cloned());
+        let from = held.map(location);
         if !app.wants(&key.0, key.1) {
             let (action, why) = (PlanAction::Remove, "no longer wanted".to_owned());
             return held.map(|_| PlanEntry { replica, action, from, to: None, decision: None, why });
@@ -230,10 +232,11 @@ impl Home {
         }
         let (demand, service) = app.demand(replica.app, key)?;
         let sites = self.sites(now, app, key, service, &replica, bidding);
-        let ranking = score::rank(&sites, &demand.resources, &[], super::bidding::weighing(app));
+        let ranking = score::rank(&sites, &demand.resources, &[], super::bidding::score_weights(app));
         Some(self.plan_new(app, key, replica, ranking, bidding, &demand.resources))
     }
 
+    /// Plans a replica that has no mandate, from the ranking of the clusters.
     fn plan_new(
         &self,
         app: &mut App,
@@ -241,13 +244,13 @@ impl Home {
         replica: ReplicaId,
         ranking: Ranking,
         bidding: &Bidding,
-        wanted: &Resources,
+        resources: &Resources,
     ) -> PlanEntry {
-        let found = filter_reasons(&ranking, &replica, bidding);
+        let reasons = filter_reasons(&ranking, &replica, bidding);
         let chosen = ranking.best().map(|best| best.name.clone());
         let decision = self.decision(app, &replica, ranking, chosen.clone());
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
-            let why = feasibility::explain(wanted, &found);
+            let why = feasibility::explain(resources, &reasons);
             let action = PlanAction::Wait;
             return PlanEntry { replica, action, from: None, to: None, decision: Some(decision), why };
         };
@@ -270,7 +273,7 @@ fn plan_change(
     partition: PartitionPolicy,
     from: Option<(ClusterName, Option<NodeName>)>,
     bidding: &Bidding,
-    wanted: &Resources,
+    resources: &Resources,
 ) -> PlanEntry {
     let line = bidding.line(&held.cluster, &replica);
     let (node, why) = match line.map(|line| &line.answer) {
@@ -283,13 +286,18 @@ fn plan_change(
             "specification changed: the old copy stops before the new one starts".to_owned(),
         ),
         Some(Err(_)) => {
-            let BidLine { filter_reasons: obstacles, .. } = line.cloned().unwrap_or_else(|| empty(&replica));
-            let found: Vec<_> =
-                obstacles.into_iter().map(|(node, why)| (format!("{}/{node}", held.cluster), why)).collect();
-            let room = feasibility::explain(wanted, &found);
+            let BidLine { filter_reasons: node_reasons, .. } =
+                line.cloned().unwrap_or_else(|| empty_refusal(&replica));
+            let reasons: Vec<_> = node_reasons
+                .into_iter()
+                .map(|(node, why)| (format!("{}/{node}", held.cluster), why))
+                .collect();
+            let explanation = feasibility::explain(resources, &reasons);
             (
                 None,
-                format!("specification changed: in its place if that gives room, otherwise it stays; {room}"),
+                format!(
+                    "specification changed: replaced in place if that gives room, otherwise it stays; {explanation}"
+                ),
             )
         }
         None => {
@@ -300,7 +308,7 @@ fn plan_change(
     PlanEntry { replica, action: PlanAction::Change, from, to, decision: None, why }
 }
 
-fn empty(replica: &ReplicaId) -> BidLine {
+fn empty_refusal(replica: &ReplicaId) -> BidLine {
     BidLine {
         replica: replica.clone(),
         answer: Err(String::new()),
@@ -318,28 +326,31 @@ impl Bidding {
     /// Each cluster bids as if it got all replicas. Once `replica` goes to `chosen`, this passes the room
     /// that other clusters counted for it to a later replica that they refused for lack of room.
     fn reassign_freed_room(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
-        let Some(own) = app.service(&replica.service) else { return };
+        let Some(placed_service) = app.service(&replica.service) else { return };
         for (_, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
-            let Some(at) = lines.iter().position(|line| line.replica == *replica) else { continue };
-            let freed = lines[at].clone();
+            let Some(position) = lines.iter().position(|line| line.replica == *replica) else { continue };
+            let freed = lines[position].clone();
             let Ok((_, node)) = &freed.answer else { continue };
-            let could_have_it = |line: &&mut BidLine| {
-                let is_alike = |other: &&super::ServiceSpec| {
-                    (&other.node_selector, &other.regions) == (&own.node_selector, &own.regions)
-                        && other.spec.resources.fits_in(&own.spec.resources)
+            let can_use_room = |line: &&mut BidLine| {
+                let fits_in_its_place = |other: &&super::ServiceSpec| {
+                    (&other.node_selector, &other.regions)
+                        == (&placed_service.node_selector, &placed_service.regions)
+                        && other.spec.resources.fits_in(&placed_service.spec.resources)
                 };
                 let lacks_room = |(name, why): &(NodeName, FilterReason)| {
                     name == node && matches!(why, FilterReason::Insufficient(_))
                 };
+                // The room goes to a refused replica without mandate or pin. It must be of the same service,
+                // or else have lacked room on that node, have the same constraints and be no larger.
                 line.answer.is_err()
                     && app
                         .replica(&line.replica.service, line.replica.index)
                         .is_some_and(|r| r.mandate.is_none() && r.pin.is_none())
-                    && (line.replica.service == own.name
+                    && (line.replica.service == placed_service.name
                         || (line.filter_reasons.iter().any(lacks_room)
-                            && app.service(&line.replica.service).filter(is_alike).is_some()))
+                            && app.service(&line.replica.service).filter(fits_in_its_place).is_some()))
             };
-            if let Some(line) = lines[at..].iter_mut().find(could_have_it) {
+            if let Some(line) = lines[position..].iter_mut().find(can_use_room) {
                 *line = BidLine { replica: line.replica.clone(), ..freed };
             }
         }
@@ -351,6 +362,6 @@ impl Bidding {
     }
 
     pub(super) fn is_complete(&self, now: BootTime) -> bool {
-        self.until <= now || self.answers.len() == self.asked.len()
+        self.deadline <= now || self.answers.len() == self.asked.len()
     }
 }

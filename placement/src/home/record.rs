@@ -10,7 +10,7 @@ use codeco_protocol::wire::Opaque;
 use super::jobs::{FINISHED, finished_mark};
 use super::{App, AppBackup, AppSpec, Home, HomeMandate, HomeReplica, Pick, Pin, ReportedCopy};
 
-/// One record of a home's journal. Variants are append-only.
+/// One record of a home's journal. New variants may only be added at the end.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum HomeRecord {
     /// An application has a (new) specification.
@@ -172,7 +172,8 @@ pub enum HomeRecord {
         /// The checkpoint that the copy left.
         checkpoint: Checkpoint,
     },
-    /// A member is sent a backup.
+    /// A member is sent a backup, and must be asked when the home starts. Unlike `KeptBy`, this is recorded
+    /// for every application.
     GivenTo {
         /// The application.
         app: AppUid,
@@ -272,6 +273,7 @@ impl HomeRecord {
 }
 
 impl Home {
+    /// Applies a record to the state, both when it is first written and during recovery.
     pub(super) fn replay(&mut self, record: &HomeRecord) {
         if let Some(app) = record.app().and_then(|uid| self.apps.get_mut(&uid)) {
             app.backup.revision = app.backup.revision.saturating_add(1);
@@ -310,6 +312,7 @@ impl Home {
             }
             HomeRecord::Removed { app } => {
                 self.history.forget(*app);
+                // A retired application lives on at its new home, so it gets no tombstone.
                 if let Some(gone) = self.apps.remove(app).filter(|gone| !gone.retired) {
                     self.tombstones.add(*app, gone.epoch);
                 }
@@ -318,7 +321,7 @@ impl Home {
             HomeRecord::Restored { app, epoch, records } => self.replay_restored(*app, *epoch, records),
             HomeRecord::GivenTo { app, member } => {
                 if let Some(app) = self.apps.get_mut(app) {
-                    app.given_to.insert(*member);
+                    app.backup_recipients.insert(*member);
                 }
             }
             HomeRecord::TakenOver { app } => {
@@ -346,7 +349,7 @@ impl Home {
             }
             HomeRecord::Offered { replica, mandate, term } => {
                 if let Some(held) = self.mandate_mut(replica, *mandate) {
-                    held.rule.offer(*term);
+                    held.offers.offer(*term);
                 }
             }
             HomeRecord::Recalling { replica, mandate } => {
@@ -355,6 +358,7 @@ impl Home {
                     held.next_send = BootTime(0);
                 }
             }
+            // This is not a rollout: the id `FINISHED` marks a finished job.
             HomeRecord::Rolling { replica, mandate: FINISHED, pick } => {
                 if let Some(app) = self.apps.get_mut(&replica.app) {
                     let entry = app.replicas.entry((replica.service.clone(), replica.index)).or_default();
@@ -376,8 +380,8 @@ impl Home {
             }
             HomeRecord::Bounded { replica, mandate, limit, grace } => {
                 if let Some(held) = self.mandate_mut(replica, *mandate) {
-                    held.limit = *limit;
-                    held.grace = *grace;
+                    held.silence_limit = *limit;
+                    held.stop_grace = *grace;
                 }
             }
             HomeRecord::Lost { replica, mandate, recalled } => {
@@ -385,7 +389,7 @@ impl Home {
                 if let Some(mut held) = entry.mandate.take_if(|held| held.id == *mandate) {
                     held.recalling = *recalled;
                     held.token_before_loss = held.accepted.take().map(|(.., token)| token);
-                    held.run = None;
+                    held.phase = None;
                     held.rolling = None;
                     held.next_send = BootTime(0);
                     entry.lost.push(held);
@@ -394,8 +398,9 @@ impl Home {
             }
             HomeRecord::Reconciled { replica, keep } => {
                 let Some(entry) = self.replica_mut(replica) else { return };
-                if let Some(at) = entry.lost.iter().position(|held| held.id == *keep) {
-                    let kept = entry.lost.remove(at);
+                // If a lost mandate stays, it swaps places with the current one.
+                if let Some(position) = entry.lost.iter().position(|held| held.id == *keep) {
+                    let kept = entry.lost.remove(position);
                     entry.lost.extend(entry.mandate.replace(kept));
                 }
                 for held in &mut entry.lost {
@@ -407,32 +412,33 @@ impl Home {
                 entry.update_last_cluster();
             }
             HomeRecord::BackupStored { app, epoch, revision, records } => {
-                let mut copy = AppBackup {
+                let mut backup = AppBackup {
                     epoch: *epoch,
                     revision: *revision,
                     records: records.clone(),
                     adoption: Default::default(),
                 };
-                copy.adoption = copy.app(*app).map(|app| super::AdoptionPolicy::of(&app)).unwrap_or_default();
-                self.backups.insert(*app, copy);
+                backup.adoption =
+                    backup.app(*app).map(|app| super::AdoptionPolicy::of(&app)).unwrap_or_default();
+                self.backups.insert(*app, backup);
             }
             HomeRecord::Adopted { app, epoch, former, records } => {
                 self.replay_adoption(*app, *epoch, *former, records);
             }
             HomeRecord::FormerHome { app, former } => {
                 if let Some(app) = self.apps.get_mut(app) {
-                    app.former = *former;
+                    app.former_home = *former;
                 }
             }
             HomeRecord::KeptBy { app, member, epoch } => {
                 if let Some(app) = self.apps.get_mut(app) {
-                    app.kept_by.insert(*member, *epoch);
+                    app.possible_adopters.insert(*member, *epoch);
                 }
             }
             HomeRecord::Retired { app, common } => self.replay_retirement(*app, common),
             HomeRecord::BackupDropped { app } => {
-                if let Some(gone) = self.backups.remove(app) {
-                    self.tombstones.add(*app, gone.epoch);
+                if let Some(dropped) = self.backups.remove(app) {
+                    self.tombstones.add(*app, dropped.epoch);
                 }
             }
             HomeRecord::CheckpointReturned { replica, mandate, checkpoint } => {
@@ -479,8 +485,9 @@ impl Home {
         for (uid, app) in &self.apps {
             records.extend(self.records_of(*uid));
             records.extend(self.history.records(*uid));
-            records
-                .extend(app.given_to.iter().map(|member| HomeRecord::GivenTo { app: *uid, member: *member }));
+            records.extend(
+                app.backup_recipients.iter().map(|member| HomeRecord::GivenTo { app: *uid, member: *member }),
+            );
             records.extend(app.taken_over.then_some(HomeRecord::TakenOver { app: *uid }));
             records.extend(app.replicas.iter().filter_map(|((service, index), entry)| {
                 let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
@@ -489,8 +496,8 @@ impl Home {
             }));
         }
         records.extend(self.written_off.records());
-        for (app, copy) in &self.backups {
-            let (epoch, revision, bytes) = (copy.epoch, copy.revision, copy.records.clone());
+        for (app, backup) in &self.backups {
+            let (epoch, revision, bytes) = (backup.epoch, backup.revision, backup.records.clone());
             records.push(HomeRecord::BackupStored { app: *app, epoch, revision, records: bytes });
         }
         records
@@ -509,6 +516,7 @@ impl Home {
         if !super::validation::are_valid_for(uid, records) {
             return None;
         }
+        // Replay the records in a throwaway home, whose id and seed do not matter.
         let scratch = super::HomeConfig::new(codeco_protocol::ids::MemberId(0), 0);
         let mut home = Home::recover(scratch, records);
         let mut app = home.apps.remove(&uid)?;
@@ -516,7 +524,7 @@ impl Home {
             let replica = app.replicas.get_mut(&(service.clone(), *index));
             if let Some(held) = replica.and_then(|replica| replica.mandate.as_mut()) {
                 held.accepted = Some((*generation, node.clone(), *token));
-                held.run = Some(*run);
+                held.phase = Some(*run);
             }
         }
         Some(app)
@@ -533,11 +541,11 @@ impl App {
             deleting: false,
             replicas: std::collections::BTreeMap::new(),
             bidding: None,
-            held_back: None,
-            former: None,
-            kept_by: std::collections::BTreeMap::new(),
+            held_back_since: None,
+            former_home: None,
+            possible_adopters: std::collections::BTreeMap::new(),
             retired: false,
-            given_to: std::collections::BTreeSet::new(),
+            backup_recipients: std::collections::BTreeSet::new(),
             inquiry: None,
             inherited: false,
             roll_call_since: None,
@@ -565,14 +573,14 @@ impl App {
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
             snapshot_replica(&replica, entry, &mut records);
         }
-        let kept_by = self.kept_by.iter();
+        let kept_by = self.possible_adopters.iter();
         records.extend(kept_by.map(|(member, epoch)| HomeRecord::KeptBy {
             app: uid,
             member: *member,
             epoch: *epoch,
         }));
-        if self.former.is_some() {
-            records.push(HomeRecord::FormerHome { app: uid, former: self.former });
+        if self.former_home.is_some() {
+            records.push(HomeRecord::FormerHome { app: uid, former: self.former_home });
         }
         if self.retired {
             records.push(HomeRecord::Retired { app: uid, common: Vec::new() });
@@ -583,6 +591,8 @@ impl App {
     }
 }
 
+/// Appends the records that reproduce a replica. Each `Mandated` replaces the current mandate, so that one
+/// comes last.
 fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<HomeRecord>) {
     let replica = || replica.clone();
     records.extend(entry.pin.clone().map(|pin| HomeRecord::Pinned { replica: replica(), pin: Some(pin) }));
@@ -591,7 +601,7 @@ fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<
         snapshot_mandate(&replica(), held, records);
         records.push(HomeRecord::Lost { replica: replica(), mandate: held.id, recalled: held.recalling });
     }
-    if entry.next_mandate > 0 && entry.newest() != Some(MandateId(entry.next_mandate - 1)) {
+    if entry.next_mandate > 0 && entry.newest_held() != Some(MandateId(entry.next_mandate - 1)) {
         // Mandate ids are never reused, so record the last one even if no cluster holds it.
         let mandate = MandateId(entry.next_mandate - 1);
         if let Some(cluster) = entry.last_cluster.clone() {
@@ -611,11 +621,11 @@ fn snapshot_mandate(replica: &ReplicaId, held: &HomeMandate, records: &mut Vec<H
     let replica = || replica.clone();
     let (mandate, cluster) = (held.id, held.cluster.clone());
     records.push(HomeRecord::Mandated { replica: replica(), mandate, cluster });
-    if held.limit.is_some() || held.grace.0 > 0 {
-        let (limit, grace) = (held.limit, held.grace);
+    if held.silence_limit.is_some() || held.stop_grace.0 > 0 {
+        let (limit, grace) = (held.silence_limit, held.stop_grace);
         records.push(HomeRecord::Bounded { replica: replica(), mandate, limit, grace });
     }
-    if let Some(term) = held.rule.offered_to {
+    if let Some(term) = held.offers.offered_to {
         records.push(HomeRecord::Offered { replica: replica(), mandate, term });
     }
     if held.rolling.is_some() {

@@ -15,16 +15,17 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::{App, ClusterFacts, Home, HomeOutput};
 use crate::rules::Rule;
 
-/// Maximum wait for silent clusters, counted from the first time any is reachable. Members reconnect within 5
-/// s.
+/// Maximum wait for silent clusters, counted from the first time any is reachable. Members reconnect within
+/// five seconds.
 const ROLL_CALL_MAX: Micros = Micros::from_secs(30);
-/// Time after which a sample is enough: by then leads have reported on their own the mandates that no home
-/// asked about (`lead/cold_start.rs`).
+/// Time after which a sample is enough. By then each lead has itself reported the mandates that no home asked
+/// about (`lead/cold_start.rs`).
 const ASKS_ALL_FOR: Micros = Micros(2 * ROLL_CALL_MAX.0);
 
 type Key = (ServiceName, u32);
 
 impl App {
+    /// Returns `true` if the replica's roll call has not finished, and began less than `span` ago.
     fn is_roll_call_pending(&self, span: Micros, now: BootTime, key: &Key) -> bool {
         self.inherited
             && self.roll_call_since.is_none_or(|since| now.since(since) < span)
@@ -33,7 +34,7 @@ impl App {
     }
 
     /// Returns `true` if the next round of bids for this replica goes to every cluster.
-    pub(super) fn asks_all(&self, now: BootTime, key: &Key) -> bool {
+    pub(super) fn asks_every_cluster(&self, now: BootTime, key: &Key) -> bool {
         self.is_roll_call_pending(ASKS_ALL_FOR, now, key)
     }
 }
@@ -55,9 +56,12 @@ impl Home {
             let message = ControlMessage::TakeOver { app: uid, epoch: app.epoch };
             out.push(HomeOutput::Send { to: facts.lead, message });
         }
-        let is_open = !self.drained.contains(&facts.name);
+        let accepts_replicas = !self.drained.contains(&facts.name);
         let demand = |key: &Key| {
-            let real = self.demands_of(app, uid, std::slice::from_ref(key), facts).pop().filter(|_| is_open);
+            let real = self
+                .demands_of(app, uid, std::slice::from_ref(key), facts)
+                .pop()
+                .filter(|_| accepts_replicas);
             real.or_else(|| {
                 let (demand, _) = app.demand(uid, key)?;
                 Some(Demand { resources: Resources::default(), node_selector: Vec::new(), ..demand })
@@ -78,9 +82,10 @@ impl Home {
             return None;
         }
         let lost = &app.replicas.get(key)?.lost;
-        let mut known = self.founded.iter().chain(self.clusters.keys());
+        let mut clusters = self.founded.iter().chain(self.clusters.keys());
+        // A cluster whose mandate for the replica is already lost is not awaited.
         let silent =
-            known.find(|name| !has_answered(name) && lost.iter().all(|held| held.cluster != **name))?;
+            clusters.find(|name| !has_answered(name) && lost.iter().all(|held| held.cluster != **name))?;
         Some(format!(
             "its home has just started, and waits up to {ROLL_CALL_MAX} for cluster {silent} to say whether it runs there"
         ))

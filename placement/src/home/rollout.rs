@@ -32,14 +32,16 @@ pub(super) struct Stall {
     reported: bool,
 }
 
-/// A replica to be replaced. The field order is the pick order: replicas whose replacement costs no
-/// availability come first.
+/// A replica to be replaced. Candidates sort by field order: those already picked come first, then those that
+/// are not serving, because replacing them costs no availability.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
-    fresh: bool,
-    serves: bool,
+    // True if the replica has not been picked yet.
+    is_unpicked: bool,
+    is_serving: bool,
     index: u32,
-    outdated: bool,
+    // True if the copy has an older generation; false if it only has to leave its node or cluster.
+    is_outdated: bool,
     mandate: MandateId,
     pick: Option<Pick>,
 }
@@ -48,16 +50,17 @@ struct Candidate {
 #[derive(Default)]
 struct RolloutCounts {
     /// Number of picked replicas.
-    moving: u32,
+    picked: u32,
     /// Number of replicas that are not known to be serving, or are permitted to stop.
-    absent: u32,
+    unavailable: u32,
     /// Copies of the newest version that are not serving: the index, and `true` if picked.
     unproven: Vec<(u32, bool)>,
     /// True if a copy of the newest version is serving.
-    proven: bool,
+    is_proven: bool,
     candidates: Vec<Candidate>,
 }
 
+/// Changes to journal: a new or updated pick, or `None` for a completed one.
 type Picks = Vec<(ReplicaId, MandateId, Option<Pick>)>;
 
 /// The permission to replace a replica's copy during a rollout.
@@ -112,8 +115,8 @@ impl Home {
         for (replica, mandate, pick) in picks {
             self.record(HomeRecord::Rolling { replica, mandate, pick }, out);
         }
-        for (uid, service, copy) in stalls {
-            let note = self.apps.get_mut(&uid).and_then(|app| app.note_stall(now, service, copy));
+        for (uid, service, awaited) in stalls {
+            let note = self.apps.get_mut(&uid).and_then(|app| app.note_stall(now, service, awaited));
             out.extend(note.map(HomeOutput::Note));
         }
     }
@@ -133,33 +136,38 @@ impl Home {
         {
             return None;
         }
-        let RolloutCounts { mut moving, mut absent, unproven, proven, mut candidates } =
+        let RolloutCounts { picked: mut picked_count, mut unavailable, unproven, is_proven, mut candidates } =
             self.count_replicas(uid, app, service, picks);
-        let is_changing = candidates.iter().any(|candidate| candidate.outdated);
+        let has_outdated = candidates.iter().any(|candidate| candidate.is_outdated);
+        // A new copy that is no longer picked has served once, and no longer does.
         let relapsed =
             u32::try_from(unproven.iter().filter(|(_, picked)| !picked).count()).unwrap_or(u32::MAX);
-        let is_trusted = proven && unproven.is_empty();
+        let is_trusted = is_proven && unproven.is_empty();
         candidates.sort_unstable();
-        let at_once = service.max_unavailable.max(1);
-        for Candidate { fresh, serves, index, outdated, mandate, pick: before } in candidates {
+        let picks_max = service.max_unavailable.max(1);
+        for Candidate { is_unpicked, is_serving, index, is_outdated, mandate, pick: previous } in candidates {
             let mut pick = Pick {
                 generation: service.spec.generation,
-                stop_first: before.is_some_and(|pick| pick.stop_first),
+                stop_first: previous.is_some_and(|pick| pick.stop_first),
             };
-            // A pick that is not serving already counts as absent, and may stop if the other replicas leave
-            // enough budget.
-            let others = absent - u32::from(pick.stop_first || !serves);
-            let fits = others < service.max_unavailable;
-            let needs_a_turn = fresh && (serves || (outdated && !is_trusted));
-            let has_its_turn = moving + if outdated { relapsed } else { 0 } < at_once;
-            let must_stop = fresh && serves && service.spec.partition == PartitionPolicy::Fence;
-            if (needs_a_turn && !has_its_turn) || (must_stop && !fits) {
+            // Count the other unavailable replicas: this one is included in `unavailable` if it may stop or
+            // is not serving.
+            let others_unavailable = unavailable - u32::from(pick.stop_first || !is_serving);
+            let may_stop = others_unavailable < service.max_unavailable;
+            // A new pick is limited by `picks_max`, unless its copy is not serving and is either only being
+            // moved or gets a version that is trusted.
+            let needs_slot = is_unpicked && (is_serving || (is_outdated && !is_trusted));
+            // Relapsed copies use up slots for an update, but do not hold up a drain.
+            let has_slot = picked_count + if is_outdated { relapsed } else { 0 } < picks_max;
+            // A `fence` copy cannot overlap with its replacement.
+            let must_stop = is_unpicked && is_serving && service.spec.partition == PartitionPolicy::Fence;
+            if (needs_slot && !has_slot) || (must_stop && !may_stop) {
                 continue;
             }
-            moving += u32::from(fresh);
-            absent += u32::from(fits && serves && !pick.stop_first);
-            pick.stop_first |= fits;
-            if before != Some(pick) {
+            picked_count += u32::from(is_unpicked);
+            unavailable += u32::from(may_stop && is_serving && !pick.stop_first);
+            pick.stop_first |= may_stop;
+            if previous != Some(pick) {
                 picks.push((
                     ReplicaId { app: uid, service: service.name.clone(), index },
                     mandate,
@@ -167,7 +175,9 @@ impl Home {
                 ));
             }
         }
-        unproven.iter().find(|(_, picked)| *picked || is_changing).map(|(index, _)| *index)
+        // The rollout waits for a new copy that is picked, or for a relapsed one that holds up outdated
+        // copies.
+        unproven.iter().find(|(_, picked)| *picked || has_outdated).map(|(index, _)| *index)
     }
 
     /// Counts a service's replicas and clears the completed picks.
@@ -178,52 +188,63 @@ impl Home {
         service: &ServiceSpec,
         picks: &mut Picks,
     ) -> RolloutCounts {
-        let (newest, mut census) = (service.spec.generation, RolloutCounts::default());
+        let (newest, mut counts) = (service.spec.generation, RolloutCounts::default());
         // Pinned replicas do not substitute for each other, so an unreachable target uses none of the budget.
         let is_pinned = service.spec.each().is_some();
         for index in app.wanted(service) {
             let finished = app.has_finished(&service.name, index);
             let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) else {
-                census.absent += u32::from(!is_pinned && !finished);
+                counts.unavailable += u32::from(!is_pinned && !finished);
                 continue;
             };
-            let (serves, leaves) = (self.is_serving(held), self.is_leaving(held));
-            let reached = held.accepted.as_ref().map(|(generation, ..)| *generation);
-            let done = |pick: &Pick| finished || (serves && !leaves && reached >= Some(pick.generation));
-            let pick = held.rolling.filter(|pick| !done(pick));
+            let (is_serving, is_leaving) = (self.is_serving(held), self.is_leaving(held));
+            let running_generation = held.accepted.as_ref().map(|(generation, ..)| *generation);
+            let is_done = |pick: &Pick| {
+                finished || (is_serving && !is_leaving && running_generation >= Some(pick.generation))
+            };
+            let pick = held.rolling.filter(|pick| !is_done(pick));
             if pick != held.rolling {
                 picks.push((ReplicaId { app: uid, service: service.name.clone(), index }, held.id, None));
             }
-            let is_heard = self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable);
-            let is_away = !is_heard || matches!(held.run, None | Some(RunPhase::Waiting));
-            census.proven |= finished || (serves && reached >= Some(newest));
-            if finished || (is_pinned && is_away && pick.is_none()) {
+            let is_reachable = self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable);
+            // The cluster is unreachable, has not reported the copy, or reports it as waiting.
+            let is_out_of_reach = !is_reachable || matches!(held.phase, None | Some(RunPhase::Waiting));
+            counts.is_proven |= finished || (is_serving && running_generation >= Some(newest));
+            if finished || (is_pinned && is_out_of_reach && pick.is_none()) {
                 continue;
             }
-            if !is_away
-                && reached >= Some(newest)
-                && matches!(held.run, Some(RunPhase::Starting | RunPhase::Failed))
+            if !is_out_of_reach
+                && running_generation >= Some(newest)
+                && matches!(held.phase, Some(RunPhase::Starting | RunPhase::Failed))
             {
-                census.unproven.push((index, pick.is_some()));
+                counts.unproven.push((index, pick.is_some()));
             }
-            census.moving += u32::from(pick.is_some());
-            census.absent += u32::from(pick.is_some_and(|pick| pick.stop_first) || !serves);
-            let outdated = reached.is_some_and(|reached| reached < newest);
-            // Picking a replica in an unreachable cluster would only waste a turn.
-            let is_due = (outdated && (is_heard || pick.is_some())) || (leaves && reached.is_some());
+            counts.picked += u32::from(pick.is_some());
+            counts.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
+            let is_outdated = running_generation.is_some_and(|reached| reached < newest);
+            // Picking an outdated replica in an unreachable cluster would only waste a slot.
+            let is_due = (is_outdated && (is_reachable || pick.is_some()))
+                || (is_leaving && running_generation.is_some());
             if is_due && !held.recalling {
-                let (fresh, mandate) = (pick.is_none(), held.id);
-                census.candidates.push(Candidate { fresh, serves, index, outdated, mandate, pick });
+                let (is_unpicked, mandate) = (pick.is_none(), held.id);
+                counts.candidates.push(Candidate {
+                    is_unpicked,
+                    is_serving,
+                    index,
+                    is_outdated,
+                    mandate,
+                    pick,
+                });
             }
         }
-        census
+        counts
     }
 
     /// Returns `true` if a copy is known to be serving now, which requires its cluster to be reachable.
     pub(super) fn is_serving(&self, held: &HomeMandate) -> bool {
         !held.recalling
             && held.accepted.is_some()
-            && held.run.is_some_and(is_available)
+            && held.phase.is_some_and(is_available)
             && self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable)
     }
 
@@ -240,31 +261,31 @@ impl Home {
     /// Returns the lead's permission to replace the copy of `replica`, and the token of the copy that it
     /// applies to.
     pub(super) fn replace_permission(&self, replica: &ReplicaId) -> (ReplacePolicy, Option<Token>) {
-        let nothing = (ReplacePolicy::Keep, None);
-        let Some(app) = self.apps.get(&replica.app) else { return nothing };
+        let no_permission = (ReplacePolicy::Keep, None);
+        let Some(app) = self.apps.get(&replica.app) else { return no_permission };
         let service = app.spec.services.iter().find(|s| s.name == replica.service);
         let held = app.replica(&replica.service, replica.index).and_then(|r| r.mandate.as_ref());
-        let (Some(service), Some(held)) = (service, held) else { return nothing };
+        let (Some(service), Some(held)) = (service, held) else { return no_permission };
         match (&held.accepted, held.rolling) {
             // The first copy with a lease must wait until a copy without one in a lost cluster has stopped.
-            _ if app.may_run_unleased(&replica.service, replica.index).is_some() => nothing,
+            _ if app.may_run_unleased(&replica.service, replica.index).is_some() => no_permission,
             // A copy that must move to another cluster stays untouched until that cluster is found.
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
-                nothing
+                no_permission
             }
-            // The rollout's new copy is only awaited: a permission to replace it would outlast the pick. Only
-            // the lead's own report of a drain counts here, because a cluster's drain, and the pick with it,
-            // can end before the lead learns of that.
-            (Some((reached, ..)), Some(pick))
-                if *reached >= pick.generation && held.leaving == DrainOutlook::NotDraining =>
+            // The copy is already the rollout's new one. Give no permission, because it could still be used
+            // after the pick has ended. The exception is a node drain that the lead itself reports; a
+            // cluster's drain is none, because it can end before the lead learns of that.
+            (Some((generation, ..)), Some(pick))
+                if *generation >= pick.generation && held.leaving == DrainOutlook::NotDraining =>
             {
-                nothing
+                no_permission
             }
             (Some((_, _, token)), Some(pick)) if pick.generation == service.spec.generation => {
                 let replace = if pick.stop_first { ReplacePolicy::StopFirst } else { ReplacePolicy::Overlap };
                 (replace, Some(*token))
             }
-            _ => nothing,
+            _ => no_permission,
         }
     }
 
@@ -295,7 +316,7 @@ impl Home {
         true
     }
 
-    /// Clusters that are being drained.
+    /// Returns the clusters that are being drained.
     pub fn drained(&self) -> impl Iterator<Item = &ClusterName> {
         self.drained.iter()
     }
@@ -315,14 +336,14 @@ impl Home {
             let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) else {
                 continue;
             };
-            let newest =
+            let is_newest =
                 held.accepted.as_ref().is_some_and(|(generation, ..)| *generation >= service.spec.generation);
             let (serves, stays) = (self.is_serving(held), !self.is_leaving(held));
             progress.available += u32::from(serves);
-            progress.current += u32::from(serves && newest && stays);
+            progress.current += u32::from(serves && is_newest && stays);
             if held.rolling.is_some() {
                 progress.moving.push(index);
-            } else if held.accepted.is_some() && !(newest && stays) {
+            } else if held.accepted.is_some() && !(is_newest && stays) {
                 progress.waiting.push(index);
             }
         }
@@ -339,18 +360,22 @@ impl App {
         service: ServiceName,
         copy: Option<(u64, u32)>,
     ) -> Option<HomeNote> {
-        let known = self.stalls.remove(&service);
+        let previous = self.stalls.remove(&service);
         let copy = copy?;
-        let mut stall =
-            known.filter(|stall| stall.copy == copy).unwrap_or(Stall { copy, since: now, reported: false });
+        let mut stall = previous.filter(|stall| stall.copy == copy).unwrap_or(Stall {
+            copy,
+            since: now,
+            reported: false,
+        });
         let waited = now.since(stall.since);
-        let is_news = !stall.reported
+        // The time for which a copy must be ready before it counts as serving is added to the limit.
+        let should_report = !stall.reported
             && waited >= STALLED_AFTER
             && waited.0 - STALLED_AFTER.0 >= self.service(&service)?.spec.min_ready(Micros::ZERO).0;
-        stall.reported |= is_news;
+        stall.reported |= should_report;
         self.stalls.insert(service.clone(), stall);
         let replica = ReplicaId { app: self.spec.context.uid, service, index: copy.1 };
-        is_news.then_some(HomeNote::Stalled(replica, copy.0, waited))
+        should_report.then_some(HomeNote::Stalled(replica, copy.0, waited))
     }
 
     /// Returns the index of the replica on which a service's rollout has stalled.

@@ -1,5 +1,5 @@
 //! Take-over: on an operator's command, a hub becomes the home of an application whose home will not return.
-//! As in an adoption, running copies are not affected. Unlike adoption it also covers fenced services,
+//! As in an adoption, running copies are not affected. Unlike adoption it also covers `fence` services,
 //! because the operator guarantees that the former home makes no more decisions.
 
 use codeco_protocol::ids::AppUid;
@@ -24,7 +24,7 @@ pub enum TakeOverError {
     #[error("this hub has an application of that name already")]
     NameTaken,
     /// This hub has too many applications, or the backup is too large.
-    #[error("this hub has {APPS_MAX} applications already, or the copy is too large")]
+    #[error("this hub has {APPS_MAX} applications already, or the backup is too large")]
     Full,
 }
 
@@ -41,7 +41,7 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Result<(), TakeOverError> {
         let context = &backup.spec.context;
-        if self.peers.others.alive.contains(&backup.epoch.owner) {
+        if self.peers.overview.alive.contains(&backup.epoch.owner) {
             return Err(TakeOverError::HomeAlive);
         }
         if self.apps.contains_key(&uid) || self.find(&context.namespace, &context.name).is_some() {
@@ -54,7 +54,8 @@ impl Home {
         self.record(HomeRecord::Restored { app: uid, epoch, records }, out);
         self.note_likely_keepers(uid, out);
         if let Some(app) = self.apps.get_mut(&uid) {
-            app.inquiry = Some(Inquiry { until: Some(now + LEADS_ANSWER_WITHIN), ..Inquiry::default() });
+            // An inquiry that awaits no keeper only blocks decisions until its deadline.
+            app.inquiry = Some(Inquiry { deadline: Some(now + LEADS_ANSWER_WITHIN), ..Inquiry::default() });
         }
         out.push(HomeOutput::Note(HomeNote::TookOver(uid, context.name.clone(), backup.epoch)));
         self.run_full_pass(now, out);
@@ -68,13 +69,14 @@ impl Home {
         }
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.taken_over && !app.retired) {
             self.next_announcement = now + self.config.resend;
-            let held = app.replicas.values().flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
-            let silent: Vec<_> = held
+            let mandates =
+                app.replicas.values().flat_map(|replica| replica.mandate.iter().chain(&replica.lost));
+            let unanswered: Vec<_> = mandates
                 .filter(|held| held.recalling || held.accepted.is_none())
                 .map(|held| &held.cluster)
                 .collect();
             for facts in self.clusters.values().filter(|facts| facts.reachable) {
-                if app.is_awaiting_keepers() || silent.contains(&&facts.name) {
+                if app.is_awaiting_keepers() || unanswered.contains(&&facts.name) {
                     let message = ControlMessage::TakeOver { app: *uid, epoch: app.epoch };
                     out.push(HomeOutput::Send { to: facts.lead, message });
                 }

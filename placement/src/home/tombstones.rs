@@ -34,8 +34,9 @@ impl Tombstones {
     }
 
     /// Returns `true` if a deletion here can be ruled out: it would have left a tombstone, and there is none.
-    /// Versions that numbered epochs from 1 kept no tombstones.
+    /// That holds only for clock-based epochs; versions that numbered epochs from 1 kept no tombstones.
     pub(super) fn rules_out_deletion(&self, app: AppUid, epoch: Epoch) -> bool {
+        // If the set is full, tombstones older than its oldest may have been evicted.
         let oldest = self.by_age.first().filter(|_| self.by_age.len() == TOMBSTONES_MAX);
         epoch.is_clock_based() && self.of(app).is_none() && oldest.is_none_or(|(oldest, _)| *oldest < epoch)
     }
@@ -51,7 +52,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tombstone_that_was_forgotten_or_never_kept_rules_nothing_out() {
+    fn evicted_or_unrecorded_tombstone_does_not_rule_out_a_deletion() {
+        // Numbers this high count as clock-based.
         let epoch = |number: u64| Epoch { number: (1 << 34) + number, ..Epoch::default() };
         let mut tombstones = Tombstones::default();
         assert!(tombstones.rules_out_deletion(AppUid(0), epoch(0)));

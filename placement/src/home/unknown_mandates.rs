@@ -26,20 +26,21 @@ fn accepts_lead_reports(app: &App) -> bool {
 impl Home {
     /// Records a mandate that is later than any in the journal: this home gave it after the restored backup
     /// was made.
-    pub(super) fn learn_mandate(&mut self, holding: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
-        let &ReportedMandate { cluster, term, epoch, mandate, replica } = holding;
-        let may_lag = |app: &&App| app.inherited && app.epoch == epoch && accepts_lead_reports(app);
-        let Some(app) = self.apps.get(&replica.app).filter(may_lag) else { return };
+    pub(super) fn learn_mandate(&mut self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
+        let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
+        let journal_may_lag = |app: &&App| app.inherited && app.epoch == epoch && accepts_lead_reports(app);
+        let Some(app) = self.apps.get(&replica.app).filter(journal_may_lag) else { return };
         let Some(entry) = app.replica(&replica.service, replica.index) else { return };
         if !(entry.next_mandate..=NUMBER_MAX).contains(&mandate.0) || !Rule::HomeHearsLeads.is_enabled() {
             return;
         }
-        // The user may have scaled up since the backup, so do not learn (and then recall) replicas that it
-        // lacks.
+        // The user may have scaled up since the backup. A replica that the restored specification lacks would
+        // be recalled at once, so leave its mandate alone.
         if !app.deleting && !app.wants(&replica.service, replica.index) {
             return;
         }
         let note = HomeNote::CaughtUp(replica.app, app.spec.context.name.clone());
+        // The journal's mandate was superseded by the reported one, so recall it.
         if let Some(earlier) = entry.mandate.as_ref().map(|held| held.id) {
             self.record(HomeRecord::Lost { replica: replica.clone(), mandate: earlier, recalled: true }, out);
         }
@@ -52,16 +53,18 @@ impl Home {
     }
 
     /// Recalls a mandate that the journal shows to be void. A mandate unknown to the journal is left alone.
-    pub(super) fn recall_if_void(&self, holding: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
-        let &ReportedMandate { cluster, term, epoch, mandate, replica } = holding;
+    pub(super) fn recall_if_void(&self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
+        let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
         let is_void = match self.apps.get(&replica.app) {
-            None => {
-                self.tombstones.of(replica.app).is_some_and(|gone| gone.owner == epoch.owner && gone >= epoch)
-            }
+            None => self
+                .tombstones
+                .of(replica.app)
+                .is_some_and(|deleted_epoch| deleted_epoch.owner == epoch.owner && deleted_epoch >= epoch),
             Some(app) => app.replica(&replica.service, replica.index).is_some_and(|entry| {
-                let mut known = entry.mandate.iter().chain(&entry.lost);
-                let is_out = known.any(|held| held.id == mandate && held.cluster == *cluster);
-                accepts_lead_reports(app) && !is_out && mandate.0 < entry.next_mandate
+                let mut mandates = entry.mandate.iter().chain(&entry.lost);
+                let is_held = mandates.any(|held| held.id == mandate && held.cluster == *cluster);
+                // This home gave the mandate, and no longer lists it for that cluster: it was returned.
+                accepts_lead_reports(app) && !is_held && mandate.0 < entry.next_mandate
             }),
         };
         if is_void && epoch.owner == self.config.id {

@@ -28,8 +28,8 @@ impl WriteOffs {
         }
     }
 
-    pub(super) fn of(&self, cluster: &ClusterName) -> impl Iterator<Item = (ReplicaId, MandateId)> {
-        self.mandates.iter().filter(move |(_, of)| *of == cluster).map(|(mandate, _)| mandate.clone())
+    pub(super) fn mandates_of(&self, cluster: &ClusterName) -> impl Iterator<Item = (ReplicaId, MandateId)> {
+        self.mandates.iter().filter(move |(_, holder)| *holder == cluster).map(|(mandate, _)| mandate.clone())
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = HomeRecord> {
@@ -45,6 +45,7 @@ impl WriteOffs {
 }
 
 impl Home {
+    /// Writes off the mandates that lost clusters hold for applications being deleted.
     pub(super) fn write_off(&mut self, out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {

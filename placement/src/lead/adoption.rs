@@ -1,5 +1,5 @@
-//! Adoption of copies that a node reports and the lead does not count as held. Running copies are kept if
-//! possible; of two, the later one is kept.
+//! Adoption of copies that a node reports and the lead does not count as held; unrelated to a keeper's
+//! adoption of an application. Running copies are kept if possible; of two, the later one is kept.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{
@@ -23,8 +23,8 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let HeldBrief { replica, token, phase, run } = copy.brief;
-        // A stopping copy needs no lead, but if it is the only copy, no other may be placed until it has
-        // ended.
+        // A reservation runs nothing. A stopping copy is adopted only so that no other is placed before it
+        // has ended; that is needless if its node was waited out.
         if phase == HeldPhase::Reserved
             || (phase == HeldPhase::Stopping && self.was_waited_out(node, token))
             || self.was_handed_back(&replica, token)
@@ -32,6 +32,7 @@ impl Lead {
         {
             return;
         }
+        // The lead knows no mandate for this replica: rebuild one from the copy.
         if !self.mandates.contains_key(&replica) {
             if self.mandates.len() >= MANDATES_MAX {
                 return;
@@ -63,15 +64,20 @@ impl Lead {
             // This mandate is known only from a node's disk, which may be a restored snapshot.
             self.mark_unconfirmed(&replica, out);
         }
-        let unleased =
+        let earlier_autonomous =
             self.earlier_autonomous_copy(&replica, token).filter(|_| phase == HeldPhase::Committed);
-        if let Some(earlier) = unleased.or_else(|| self.superseded_fenced_copy(&replica, token)) {
+        if let Some(earlier) = earlier_autonomous.or_else(|| self.superseded_fenced_copy(&replica, token)) {
             self.supersede_copy(&replica, earlier, out);
         }
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
-        let same = (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate);
-        let known = mandate.stage.placement().is_some_and(|p| p.token == token);
-        if same && mandate.stage.adopt(Placement { token, node, incarnation }) && !known {
+        let is_same_mandate = (mandate.epoch, mandate.mandate) == (token.epoch, token.mandate);
+        let is_current_attempt = mandate.stage.placement().is_some_and(|p| p.token == token);
+        // `adopt` changes the stage, and refuses if another attempt prevents it. The rest is needed only for
+        // a copy that is new to this lead.
+        if is_same_mandate
+            && mandate.stage.adopt(Placement { token, node, incarnation })
+            && !is_current_attempt
+        {
             mandate.placed.generation = copy.spec.generation;
             mandate.placed.fenced = copy.spec.partition == PartitionPolicy::Fence;
             mandate.placed.resources = copy.spec.resources.clone();
@@ -84,6 +90,8 @@ impl Lead {
             mandate.holds.clone_wait_until = BootTime(0);
             mandate.holds.on_missing_node = false;
             mandate.search.last = Some(Placement { token, node, incarnation });
+            // The copy waits to start, and the home has not confirmed the mandate. If it must be placed
+            // again, it returns to this node.
             if run == RunPhase::Waiting && mandate.holds.unconfirmed {
                 mandate.search.returns_to = Some(node);
             }
@@ -93,9 +101,11 @@ impl Lead {
                 mandate.stage.close();
                 mandate.placed.next_send = now;
             }
+            // A `fence` copy that has started needs no confirmation from the home: see `cold_start`.
             if run != RunPhase::Waiting && copy.spec.partition == PartitionPolicy::Fence {
                 self.confirm(now, &replica, out);
             }
+            // The copy is wanted again, so it is no longer to be closed.
             if self.is_owed(node, &replica, token) {
                 self.record(LeadRecord::Settled { node, replica: replica.clone() }, out);
             }
@@ -111,30 +121,33 @@ impl Lead {
     /// stays.
     fn earlier_autonomous_copy(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.spec.partition == PartitionPolicy::Autonomous)?;
-        let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
+        let is_same_mandate = (m.epoch, m.mandate) == (token.epoch, token.mandate);
         match m.stage {
-            Stage::Held(p) if same && !m.recalled && p.token < token => Some(p),
+            Stage::Held(p) if is_same_mandate && !m.recalled && p.token < token => Some(p),
             _ => None,
         }
     }
 
-    /// Returns the current `fence` copy if it was placed before `token`. The later token proves that it has
-    /// ended: it was adopted from a late report or from a rolled-back disk.
+    /// Returns the current `fence` copy if it was placed before `token`, during a takeover only. The later
+    /// token proves that the current copy has ended, and was adopted from a late report or from a rolled-back
+    /// disk.
     fn superseded_fenced_copy(&self, replica: &ReplicaId, token: Token) -> Option<Placement> {
         let m = self.mandates.get(replica).filter(|m| m.placed.fenced && !self.ready)?;
-        let same = (m.epoch, m.mandate) == (token.epoch, token.mandate);
-        m.stage.placement().filter(|p| same && p.token < token)
+        let is_same_mandate = (m.epoch, m.mandate) == (token.epoch, token.mandate);
+        m.stage.placement().filter(|p| is_same_mandate && p.token < token)
     }
 
-    /// Records the earlier copy as owed. It keeps serving until the later one is ready.
+    /// Records the earlier copy as owed, which means that its node must still close it. It keeps serving
+    /// until the later one is ready.
     fn supersede_copy(&mut self, replica: &ReplicaId, earlier: Placement, out: &mut Vec<LeadOutput>) {
-        let (node, left) = (earlier.node, replica.clone());
-        self.record(LeadRecord::Owed { node, replica: left, token: earlier.token }, out);
+        let (node, owed_replica) = (earlier.node, replica.clone());
+        self.record(LeadRecord::Owed { node, replica: owed_replica, token: earlier.token }, out);
         if let Some(mandate) = self.mandates.get_mut(replica) {
             mandate.stage = Stage::Idle;
         }
     }
 
+    /// Returns `true` if this lead has given up this copy, and `node` has not yet confirmed closing it.
     pub(super) fn is_owed(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         self.owed.get(&node).and_then(|list| list.get(replica)) == Some(&token)
     }
@@ -145,9 +158,12 @@ impl Lead {
         self.members.get(&node).into_iter().flat_map(|member| member.held.values()).any(|brief| {
             brief.phase == HeldPhase::Committed
                 && self.mandates.get(&brief.replica).is_some_and(|m| {
-                    let same = (m.epoch, m.mandate) == (brief.token.epoch, brief.token.mandate);
-                    let later = self.earlier_autonomous_copy(&brief.replica, brief.token).is_some();
-                    same && !m.recalled && (later || matches!(m.stage, Stage::Idle | Stage::Reserving(_)))
+                    let is_same_mandate = (m.epoch, m.mandate) == (brief.token.epoch, brief.token.mandate);
+                    let supersedes_held_copy =
+                        self.earlier_autonomous_copy(&brief.replica, brief.token).is_some();
+                    is_same_mandate
+                        && !m.recalled
+                        && (supersedes_held_copy || matches!(m.stage, Stage::Idle | Stage::Reserving(_)))
                 })
                 && self.may_adopt(node, &brief.replica, brief.token)
         })
@@ -155,27 +171,28 @@ impl Lead {
 
     /// Returns `true` if a copy that this lead does not count as held may be adopted.
     ///
-    /// A copy left on a lost node may have been replaced, and the replacement is known only once all nodes
-    /// have reported. A node that reports after the takeover has been waited out. Its `fence` copy is
-    /// therefore dead, and its token may be older than one that has run since, so the replica is placed
-    /// again.
+    /// During a takeover, a copy left on a lost node may have been replaced, and the replacement is known
+    /// only once all nodes have reported. After the takeover, a node that reports for the first time has
+    /// already been waited out. Its `fence` copy is therefore dead, and its token may be older than one that
+    /// has run since, so the replica is placed again.
     fn may_adopt(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         match self.mandates.get(replica) {
             None => true,
-            // Otherwise the outgoing copy would be stopped in favour of itself, or of an earlier copy that
-            // may have ended since.
+            // A replacement is under way. Adopting its outgoing copy, or an earlier one that may have ended
+            // since, would stop the outgoing copy with no true successor.
             Some(m)
                 if m.change.outgoing.as_ref().is_some_and(|outgoing| token <= outgoing.placement.token) =>
             {
                 false
             }
+            // After the takeover, only copies that run without a lease can still be alive.
             Some(m) if self.ready => !self.needs_lease(m, token),
             // If yet another copy has replaced this one, that copy is later still and will supersede it in
             // turn.
             Some(_) if self.earlier_autonomous_copy(replica, token).is_some() => true,
             Some(m) => {
-                let dead = self.was_waited_out(node, token) && self.needs_lease(m, token);
-                !dead && !self.is_owed(node, replica, token)
+                let is_dead = self.was_waited_out(node, token) && self.needs_lease(m, token);
+                !is_dead && !self.is_owed(node, replica, token)
             }
         }
     }

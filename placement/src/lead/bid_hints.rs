@@ -13,8 +13,8 @@ use codeco_protocol::units::{BootTime, Micros};
 const HINT_TTL: Micros = Micros::from_secs(10);
 /// Maximum number of hints.
 const HINTS_MAX: usize = 1_024;
-/// Tolerated rise in a hinted node's score since the bid, in average replicas. Other replicas may have been
-/// placed there since.
+/// Tolerated rise in a hinted node's score since the bid, since other replicas may have been placed there
+/// meanwhile. Lower scores are better, and the unit is the cost of an average replica.
 const SCORE_TOLERANCE: f64 = 0.25;
 
 /// The nodes that recent bids chose, by replica.
@@ -26,7 +26,7 @@ pub(super) struct BidHints(BTreeMap<ReplicaId, BidHint>);
 struct BidHint {
     home: MemberId,
     node: NodeId,
-    /// Its score.
+    /// The node's score at the time of the bid.
     total: f64,
     until: BootTime,
 }
@@ -34,20 +34,20 @@ struct BidHint {
 impl BidHints {
     /// Removes expired hints, to make room for new ones.
     pub(super) fn remove_expired(&mut self, now: BootTime) {
-        self.0.retain(|_, found| now < found.until);
+        self.0.retain(|_, hint| now < hint.until);
     }
 
-    /// Replaces a replica's hint after a new bid. `found` is the node and score chosen jointly with other
+    /// Replaces a replica's hint after a new bid. `choice` is the node and score chosen jointly with other
     /// replicas, if any.
     pub(super) fn set(
         &mut self,
         now: BootTime,
         home: MemberId,
         replica: &ReplicaId,
-        found: Option<(NodeId, f64)>,
+        choice: Option<(NodeId, f64)>,
     ) {
         self.0.remove(replica);
-        if let Some((node, total)) = found.filter(|_| self.0.len() < HINTS_MAX) {
+        if let Some((node, total)) = choice.filter(|_| self.0.len() < HINTS_MAX) {
             self.0.insert(replica.clone(), BidHint { home, node, total, until: now + HINT_TTL });
         }
     }
@@ -55,14 +55,14 @@ impl BidHints {
     /// Returns the hinted node, unless the hint has expired, and the highest score at which that node is
     /// still acceptable.
     pub(super) fn node(&self, now: BootTime, home: MemberId, replica: &ReplicaId) -> Option<(NodeId, f64)> {
-        let found = self.0.get(replica).filter(|found| found.home == home && now < found.until)?;
-        Some((found.node, found.total + SCORE_TOLERANCE))
+        let hint = self.0.get(replica).filter(|hint| hint.home == home && now < hint.until)?;
+        Some((hint.node, hint.total + SCORE_TOLERANCE))
     }
 
     /// Consumes the hint of a replica that is placed on `node`. If that is not the hinted node, the hints of
     /// the application's other replicas are dropped too, since they assumed it.
     pub(super) fn on_placed(&mut self, replica: &ReplicaId, node: NodeId) {
-        if self.0.remove(replica).is_some_and(|found| found.node != node) {
+        if self.0.remove(replica).is_some_and(|hint| hint.node != node) {
             self.0.retain(|other, _| other.app != replica.app);
         }
     }

@@ -20,7 +20,7 @@ pub enum BrakeError {
     #[error("its brake is not engaged")]
     NotEngaged,
     /// This lead may not decide now.
-    #[error("this lead is not in office now")]
+    #[error("this lead is not in charge now")]
     NotLeading,
 }
 
@@ -38,7 +38,8 @@ pub struct BrakeState {
 impl Member {
     /// Returns the time of the last message from the node or the last lease grant to it, whichever is later.
     fn last_contact(&self) -> BootTime {
-        self.last_report.map_or(self.lease.last_answer(), |heard| heard.max(self.lease.last_answer()))
+        self.last_report
+            .map_or(self.lease.last_answer(), |reported_at| reported_at.max(self.lease.last_answer()))
     }
 }
 
@@ -59,16 +60,18 @@ impl Lead {
     /// node is lost, any node that has been silent for half the wait-out time also counts as missing.
     pub(super) fn update_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wait_out = self.config.lease.wait_out();
-        let late = |member: &Member| member.lost || now.since(member.last_contact()).0 >= wait_out.0 / 2;
-        let long_gone = |member: &Member| {
+        let is_missing =
+            |member: &Member| member.lost || now.since(member.last_contact()).0 >= wait_out.0 / 2;
+        let is_long_lost = |member: &Member| {
             member.lost && member.lost_since.is_some_and(|since| now.since(since) >= BRAKE_WINDOW)
         };
         let counted = || self.members.iter().filter(|(node, _)| !self.excluded_from_brake.contains(node));
         let missing =
-            Missing { silent: counted().filter(|(_, m)| late(m)).count(), total: counted().count() };
-        let due = counted().any(|(_, m)| m.lost);
-        let gone: Vec<NodeId> = counted().filter(|(_, m)| long_gone(m)).map(|(node, _)| *node).collect();
-        match self.brake.update(now, missing, due, wait_out) {
+            Missing { silent: counted().filter(|(_, m)| is_missing(m)).count(), total: counted().count() };
+        let any_lost = counted().any(|(_, m)| m.lost);
+        let long_lost: Vec<NodeId> =
+            counted().filter(|(_, m)| is_long_lost(m)).map(|(node, _)| *node).collect();
+        match self.brake.update(now, missing, any_lost, wait_out) {
             Some(BrakeChange::Engaged) => out.push(LeadOutput::Note(LeadNote::BrakeEngaged(missing))),
             Some(BrakeChange::Released) => {
                 self.resume_held_replicas(now);
@@ -76,8 +79,9 @@ impl Lead {
             }
             None => {}
         }
+        // Nodes that were lost long ago stop counting, so that separate failures do not add up to a majority.
         if !self.brake.is_engaged() {
-            for node in gone {
+            for node in long_lost {
                 self.record(LeadRecord::ExcludedFromBrake { node, out: true }, out);
             }
         }
@@ -107,19 +111,20 @@ impl Lead {
         if held.is_empty() {
             return;
         }
-        let usual = self.score_scale(std::iter::empty());
+        let scale = self.score_scale(std::iter::empty());
         for replica in held {
             let Some(m) = self.mandates.get(&replica) else { continue };
+            // The nodes are ranked only to fill the decision record for `explain`.
             let sites = self.sites(now, &m.node_request(&replica, &m.search.refused));
             let ranking = score::rank_nodes(
                 &sites,
                 &m.spec.resources,
                 &m.node_selector,
                 super::placing::weighing(&m.context),
-                &usual,
+                &scale,
             );
             let why = format!(
-                "the brake is engaged: {silent} of {of} nodes went missing at once, and it waits for its own; \
+                "the brake is engaged: {silent} of {of} nodes went missing at once, and the replica waits for its node; \
                  `codeco brake release {}` places it anew",
                 self.config.cluster
             );
@@ -145,12 +150,13 @@ impl Lead {
         if !self.brake.release() {
             return Err(BrakeError::NotEngaged);
         }
-        let late = Micros(self.config.lease.wait_out().0 / 2);
+        let missing_after = Micros(self.config.lease.wait_out().0 / 2);
         let missing: Vec<NodeId> = self
             .members
             .iter()
             .filter(|(node, m)| {
-                !self.excluded_from_brake.contains(node) && (m.lost || now.since(m.last_contact()) >= late)
+                !self.excluded_from_brake.contains(node)
+                    && (m.lost || now.since(m.last_contact()) >= missing_after)
             })
             .map(|(node, _)| *node)
             .collect();

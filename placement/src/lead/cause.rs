@@ -12,8 +12,11 @@ pub(super) enum Cause {
     ReserveTimedOut,
     /// The replica has a node and needs no other.
     Placed,
+    // A new lead took over, and no node has reported a copy.
     NewLead,
+    // The chosen node refused the reservation.
     NodeRefused,
+    // The node's runtime rejected the copy.
     Rejected,
     NodeRestarted,
     CopyLost,
@@ -22,8 +25,11 @@ pub(super) enum Cause {
     Outdated,
     Drained,
     Preempted,
+    // A planned move to a better node.
     Planned,
+    // A planned move that makes room for other replicas.
     MakesRoom,
+    // A scheduled job is due.
     Scheduled,
 }
 
@@ -65,7 +71,7 @@ impl fmt::Display for Cause {
             Self::New => "new replica",
             Self::ReserveTimedOut => "node did not answer",
             Self::Placed => "placed",
-            Self::NewLead => "lead took office",
+            Self::NewLead => "a new lead took over",
             Self::NodeRefused => "node refused",
             Self::Rejected => "rejected by its node",
             Self::NodeRestarted => "node restarted",
@@ -74,10 +80,10 @@ impl fmt::Display for Cause {
             Self::NodeForgotten => "node forgotten",
             Self::Outdated => "specification changed",
             Self::Drained => "node drained",
-            Self::Preempted => "gave way to a higher class",
+            Self::Preempted => "preempted by a higher class",
             Self::Planned => "a better place was planned",
             Self::MakesRoom => "makes room for others",
-            Self::Scheduled => "its time has come",
+            Self::Scheduled => "its scheduled run is due",
         })
     }
 }

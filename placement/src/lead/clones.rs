@@ -37,9 +37,9 @@ impl Lead {
         token: Token,
         reason: &ClosedReason,
     ) {
-        let open = self.mandates.get(replica).and_then(|m| m.stage.placement());
-        let is_seen = matches!(reason, ClosedReason::Stopped | ClosedReason::Rejected(_));
-        if !is_seen && open.is_some_and(|p| (p.node, p.token) == (node, token)) {
+        let open_attempt = self.mandates.get(replica).and_then(|m| m.stage.placement());
+        let end_was_observed = matches!(reason, ClosedReason::Stopped | ClosedReason::Rejected(_));
+        if !end_was_observed && open_attempt.is_some_and(|p| (p.node, p.token) == (node, token)) {
             self.wait_out_original_node(replica);
         }
     }
@@ -56,8 +56,8 @@ impl Lead {
     }
 
     /// Starts the wait when a home first offers a mandate after a cold start. The whole site may be a clone,
-    /// whose original grants its own leases. The original stops doing so only now, when the home's side
-    /// refuses it.
+    /// and the original site grants its own leases. It stops granting them only now, when the home's side
+    /// starts to refuse it.
     pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
         let lease_ends = now + self.effective_lease().wait_out();
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.unconfirmed) {

@@ -28,8 +28,8 @@ impl Lead {
     }
 
     pub(super) fn mark_unconfirmed(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let asks = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
-        if self.mandates.get(replica).is_some_and(asks) && Rule::ColdStartAsks.is_enabled() {
+        let needs_marker = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
+        if self.mandates.get(replica).is_some_and(needs_marker) && Rule::ColdStartAsks.is_enabled() {
             self.record(HoldMarker::Unconfirmed.set_record(replica), out);
         }
     }
@@ -48,11 +48,11 @@ impl Lead {
 
     /// Reminds homes of mandates that they have not offered in this term, or not recently.
     pub(super) fn remind_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let (due, done) = self.reminders;
-        if now < due {
+        let (next_round, checked) = self.reminders;
+        if now < next_round {
             return;
         }
-        for (replica, m) in self.mandates.iter().skip(done).take(ROUND_MAX) {
+        for (replica, m) in self.mandates.iter().skip(checked).take(ROUND_MAX) {
             if !m.recalled
                 && (m.reporting.offered_at < self.leading_since
                     || now.since(m.reporting.offered_at) > REMIND_AFTER)
@@ -60,10 +60,14 @@ impl Lead {
                 self.send(m.home.owner, self.holds_message(replica, m), out);
             }
         }
-        let done = done + ROUND_MAX;
-        self.reminders = (now + REMIND_PAUSE, if done < self.mandates.len() { done } else { 0 });
+        let checked_after_round = checked + ROUND_MAX;
+        self.reminders = (
+            now + REMIND_PAUSE,
+            if checked_after_round < self.mandates.len() { checked_after_round } else { 0 },
+        );
     }
 
+    /// Builds the reminder that this cluster holds the mandate.
     pub(super) fn holds_message(&self, replica: &ReplicaId, m: &Mandate) -> ControlMessage {
         ControlMessage::Holds { term: self.term, epoch: m.home, mandate: m.mandate, replica: replica.clone() }
     }

@@ -40,6 +40,7 @@ pub(super) struct NodeRequest<'a> {
     /// Labels its node must have.
     pub(super) selector: &'a [(String, String)],
     pub(super) resources: &'a Resources,
+    // Nodes that it must not use.
     pub(super) refused: &'a BTreeSet<NodeId>,
     /// The other replicas of the same bid, with their tentative nodes.
     pub(super) tentative: &'a [(&'a ReplicaId, NodeId, &'a Resources)],
@@ -65,8 +66,8 @@ impl<'a> NodeRequest<'a> {
         resources: &'a Resources,
         refused: &'a BTreeSet<NodeId>,
     ) -> Self {
-        let (given, beside, once, generation) = (&[][..], false, false, None);
-        let (rooms, ports) = (None, None);
+        let (tentative, overlaps, fenced, generation) = (&[][..], false, false, None);
+        let (free_by_node, ports) = (None, None);
         Self {
             replica,
             context,
@@ -74,11 +75,11 @@ impl<'a> NodeRequest<'a> {
             selector,
             resources,
             refused,
-            tentative: given,
-            overlaps: beside,
-            fenced: once,
+            tentative,
+            overlaps,
+            fenced,
             generation,
-            free_by_node: rooms,
+            free_by_node,
             ports,
         }
     }
@@ -89,7 +90,7 @@ impl<'a> NodeRequest<'a> {
         demand: &'a Demand,
         refused: &'a BTreeSet<NodeId>,
     ) -> Self {
-        let Demand { replica, resources, node_selector, rules, once } = demand;
+        let Demand { replica, resources, node_selector, rules, has_fence_policy: once } = demand;
         Self { fenced: *once, ..Self::new(replica, context, rules, node_selector, resources, refused) }
     }
 }
@@ -110,8 +111,8 @@ pub(super) struct Occupant<'a> {
     pub(super) uplink: bool,
 }
 
-/// The other copies, as they affect the placement of one replica. Values that are the same for every node are
-/// computed here once.
+/// The other copies, as they affect the placement of one replica; «its» in the field comments refers to that
+/// replica. Values that are the same for every node are computed here once.
 pub(super) struct Occupants<'a> {
     /// Copies that their nodes may not have reported yet, in replica order. Excludes those already counted in
     /// `free_by_node`.
@@ -147,9 +148,9 @@ pub(super) struct ChannelEnd<'a> {
 impl Occupants<'_> {
     /// Returns the copies on `node` that the node may not have reported yet, in replica order.
     pub(super) fn on(&self, node: NodeId) -> impl Iterator<Item = &Occupant<'_>> {
-        let from = self.by_node.partition_point(|(other, _)| *other < node);
-        let there = self.by_node[from..].iter().take_while(move |(other, _)| *other == node);
-        there.map(move |(_, at)| &self.recent[*at])
+        let start = self.by_node.partition_point(|(other, _)| *other < node);
+        let on_node = self.by_node[start..].iter().take_while(move |(other, _)| *other == node);
+        on_node.map(move |(_, index)| &self.recent[*index])
     }
 
     /// Copies of the same service on a node.
@@ -170,15 +171,15 @@ impl ChannelEnd<'_> {
 /// CPU. Idle power is shared the same way, so the replicas of a full node add up to its whole power.
 #[must_use]
 pub fn power_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<MilliWatts> {
-    let (_, full) = facts.power?;
-    let all = u128::from(facts.capacity.cpu.0);
-    let part = (u128::from(full.0) * u128::from(cpu.0)).checked_div(all)?;
-    Some(MilliWatts(u64::try_from(part).unwrap_or(u64::MAX)))
+    let (_, full_load) = facts.power?;
+    let cpu_capacity = u128::from(facts.capacity.cpu.0);
+    let share = (u128::from(full_load.0) * u128::from(cpu.0)).checked_div(cpu_capacity)?;
+    Some(MilliWatts(u64::try_from(share).unwrap_or(u64::MAX)))
 }
 
 /// Returns a replica's hourly cost on a node, in thousandths of the operator's currency unit.
 pub(super) fn cost_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<u64> {
-    facts.traits.cost.map(|core| core.saturating_mul(cpu.0) / 1_000)
+    facts.traits.cost.map(|price_per_core| price_per_core.saturating_mul(cpu.0) / 1_000)
 }
 
 /// Returns the copies of these mandates, including those being placed.
@@ -195,7 +196,7 @@ pub(super) fn copies_of<'a>(
             channels,
             uplink: m.rules.uplink.0 > 0,
         };
-        let present = m
+        let current = m
             .stage
             .placement()
             .filter(|_| m.holds.finished.is_none())
@@ -205,76 +206,81 @@ pub(super) fn copies_of<'a>(
             .outgoing
             .as_ref()
             .map(|o| occupant(o.placement.node, o.placement.token, o.resources(), o.channels(), true));
-        present.into_iter().chain(outgoing)
+        current.into_iter().chain(outgoing)
     })
 }
 
 pub(super) fn label<'a>(facts: &'a NodeFacts, key: &str) -> Option<&'a str> {
-    facts.labels.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str())
+    facts.labels.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
 }
 
 impl Lead {
     /// Collects all real and tentative copies other than the replica's own, and the values derived from them.
-    pub(super) fn occupants<'a>(&'a self, wanted: &NodeRequest<'a>) -> Occupants<'a> {
-        let context = wanted.context;
-        let given = wanted.tentative.iter().map(|(replica, node, resources)| Occupant {
+    pub(super) fn occupants<'a>(&'a self, request: &NodeRequest<'a>) -> Occupants<'a> {
+        let context = request.context;
+        let tentative = request.tentative.iter().map(|(replica, node, resources)| Occupant {
             replica,
             node: *node,
             token: None,
             resources,
             outgoing: false,
             channels: &context.channels,
-            uplink: wanted.rules.uplink.0 > 0,
+            uplink: request.rules.uplink.0 > 0,
         });
         // If the replica's own copy keeps serving until the new one is ready, it also keeps its link
         // reservations.
-        let seen = |other: Occupant<'a>| {
-            let present = other.replica == wanted.replica && !other.outgoing;
-            match (present, wanted.overlaps) {
+        let count_as = |other: Occupant<'a>| {
+            let is_own_copy = other.replica == request.replica && !other.outgoing;
+            match (is_own_copy, request.overlaps) {
                 (true, false) => None,
                 (true, true) => Some(Occupant { outgoing: true, ..other }),
                 (false, _) => Some(other),
             }
         };
         let has_copy = |m: &Mandate| m.stage.placement().is_some() || m.change.outgoing.is_some();
-        let rooms = wanted.free_by_node.filter(|_| !self.mandates.get(wanted.replica).is_some_and(has_copy));
-        let counted = rooms.is_none().then(|| copies_of(self.mandates.awake()).filter_map(seen));
-        let fresh: Vec<Occupant<'a>> = counted.into_iter().flatten().chain(given.clone()).collect();
+        // The cache has the replica's own copy subtracted, so it is usable only if there is none.
+        let free_by_node =
+            request.free_by_node.filter(|_| !self.mandates.get(request.replica).is_some_and(has_copy));
+        let uncached = free_by_node.is_none().then(|| copies_of(self.mandates.awake()).filter_map(count_as));
+        let recent: Vec<Occupant<'a>> = uncached.into_iter().flatten().chain(tentative.clone()).collect();
         let mut by_node: Vec<(NodeId, usize)> =
-            fresh.iter().enumerate().map(|(at, other)| (other.node, at)).collect();
+            recent.iter().enumerate().map(|(index, other)| (other.node, index)).collect();
         by_node.sort_unstable();
-        let app = wanted.replica.app;
-        let of_app = copies_of(self.mandates.of_app(app)).filter_map(seen).chain(given);
+        let app = request.replica.app;
+        let of_app = copies_of(self.mandates.of_app(app)).filter_map(count_as).chain(tentative);
         let of_app: Vec<Occupant<'a>> = of_app.filter(|other| other.replica.app == app).collect();
-        let mut placed = Occupants {
+        let mut occupants = Occupants {
             by_node,
             copies: BTreeMap::new(),
             in_cluster: 0,
             in_zone: BTreeMap::new(),
-            ends: self.ends(wanted, &of_app),
-            replaced: self.outgoing_node(wanted.replica),
-            links: self.links(wanted, &of_app),
-            ports_taken: self.ports_taken(wanted),
-            free_by_node: rooms,
-            recent: fresh,
+            ends: self.ends(request, &of_app),
+            replaced: self.outgoing_node(request.replica),
+            links: self.links(request, &of_app),
+            ports_taken: self.ports_taken(request),
+            free_by_node,
+            recent,
         };
-        let same = |other: &&Occupant<'_>| other.replica.service == wanted.replica.service && !other.outgoing;
-        for copy in of_app.iter().filter(same) {
-            *placed.copies.entry(copy.node).or_default() += 1;
-            placed.in_cluster += u32::from(copy.token.is_some());
-            if wanted.rules.spread.per_zone.is_some()
+        let is_same_service =
+            |other: &&Occupant<'_>| other.replica.service == request.replica.service && !other.outgoing;
+        for copy in of_app.iter().filter(is_same_service) {
+            *occupants.copies.entry(copy.node).or_default() += 1;
+            occupants.in_cluster += u32::from(copy.token.is_some());
+            if request.rules.spread.per_zone.is_some()
                 && let Some(zone) = self.zone_of(copy.node)
             {
-                *placed.in_zone.entry(zone).or_default() += 1;
+                *occupants.in_zone.entry(zone).or_default() += 1;
             }
         }
-        placed
+        occupants
     }
 
-    fn ports_taken<'a>(&'a self, wanted: &NodeRequest<'a>) -> BTreeMap<NodeId, &'a str> {
+    /// Returns the nodes on which another replica uses one of the requested host ports, each with one such
+    /// port.
+    fn ports_taken<'a>(&'a self, request: &NodeRequest<'a>) -> BTreeMap<NodeId, &'a str> {
         let mut taken = BTreeMap::new();
-        let Some(ports) = wanted.ports.filter(|ports| !ports.is_empty()) else { return taken };
-        for (replica, m) in self.mandates.iter().filter(|(replica, _)| *replica != wanted.replica) {
+        let Some(ports) = request.ports.filter(|ports| !ports.is_empty()) else { return taken };
+        for (replica, m) in self.mandates.iter().filter(|(replica, _)| *replica != request.replica) {
             if let Some(port) = m.ports.intersection(ports).next() {
                 taken.extend(copies_of(std::iter::once((replica, m))).map(|copy| (copy.node, port.as_str())));
             }
@@ -283,17 +289,17 @@ impl Lead {
     }
 
     /// The placed partners of the replica's channels.
-    fn ends<'a>(&'a self, wanted: &NodeRequest<'_>, of_app: &[Occupant<'_>]) -> Vec<ChannelEnd<'a>> {
-        let service = &wanted.replica.service;
+    fn ends<'a>(&'a self, request: &NodeRequest<'_>, of_app: &[Occupant<'_>]) -> Vec<ChannelEnd<'a>> {
+        let service = &request.replica.service;
         let mut ends = Vec::new();
-        for channel in &wanted.context.channels {
+        for channel in &request.context.channels {
             let Some(other) = channel.other_end(service) else { continue };
             for end in of_app.iter().filter(|o| o.replica.service == *other && !o.outgoing) {
                 let facts = self.members.get(&end.node).and_then(|member| member.facts.as_ref());
                 let partner = Partner {
                     delay: None,
                     limit: channel.delay_max,
-                    assured: channel.assured && !self.will_follow(wanted, end.replica),
+                    assured: channel.assured && !self.will_follow(request, end.replica),
                     channel: channel.name.as_str().into(),
                     other: format!("{other} on {}", self.name_of(end.node)).into(),
                 };
@@ -303,45 +309,48 @@ impl Lead {
         ends
     }
 
-    /// Returns `true` if `copy` will be placed again near `wanted`, and so does not constrain its placement.
-    /// The home marks whole services as followers, but their up-to-date copies stay where they are.
-    fn will_follow(&self, wanted: &NodeRequest<'_>, copy: &ReplicaId) -> bool {
-        // A change to a service's placement rules also gives its followers a new generation.
-        let newest = wanted.generation.unwrap_or(u64::MAX);
+    /// Returns `true` if `copy` will be placed again near the requested replica, and so does not constrain
+    /// its placement. The home marks whole services as followers, but their up-to-date copies stay where they
+    /// are.
+    fn will_follow(&self, request: &NodeRequest<'_>, copy: &ReplicaId) -> bool {
+        // A change to a service's placement rules also gives its followers a new generation. A bid has no
+        // generation, so there every follower counts as outdated.
+        let newest = request.generation.unwrap_or(u64::MAX);
         let is_outdated = |m: &Mandate| m.placed.generation < m.reporting.newest_generation.max(newest);
-        wanted.rules.followers.contains(&copy.service) && self.mandates.get(copy).is_some_and(is_outdated)
+        request.rules.followers.contains(&copy.service) && self.mandates.get(copy).is_some_and(is_outdated)
     }
 
     fn zone_of(&self, node: NodeId) -> Option<&str> {
         label(self.members.get(&node)?.facts.as_ref()?, ZONE_LABEL)
     }
 
-    pub(super) fn placed(&self) -> impl Iterator<Item = Occupant<'_>> {
+    /// Returns all copies of this cluster, including those being placed.
+    pub(super) fn all_copies(&self) -> impl Iterator<Item = Occupant<'_>> {
         copies_of(self.mandates.iter())
     }
 
     /// Returns the first constraint, other than resources and labels, that rules out the node.
     pub(super) fn constraint_filter(
         &self,
-        wanted: &NodeRequest<'_>,
+        request: &NodeRequest<'_>,
         node: NodeId,
         member: &Member,
-        placed: &Occupants<'_>,
+        occupants: &Occupants<'_>,
     ) -> Option<FilterReason> {
         let facts = member.facts.as_ref()?;
-        node_property_filter(wanted, facts)
-            .or_else(|| spread(wanted, node, facts, placed))
+        node_property_filter(request, facts)
+            .or_else(|| spread_filter(request, node, facts, occupants))
             .or_else(|| {
-                Some(FilterReason::Other(format!("host port {} is taken", placed.ports_taken.get(&node)?)))
+                Some(FilterReason::Other(format!("host port {} is taken", occupants.ports_taken.get(&node)?)))
             })
-            .or_else(|| power(wanted, facts))
-            .or_else(|| self.link_filter(node, placed.links.as_ref()?))
+            .or_else(|| power_filter(request, facts))
+            .or_else(|| self.link_filter(node, occupants.links.as_ref()?))
     }
 
     /// Returns a filter reason if the uplink lacks `wanted` bandwidth for `replica`.
     pub(super) fn uplink_filter(&self, replica: &ReplicaId, wanted: BitsPerSecond) -> Option<FilterReason> {
-        let others = self.uplink_reserved(Some(replica));
-        let free = self.config.uplink.map(|capacity| capacity.saturating_sub(others));
+        let reserved_by_others = self.uplink_reserved(Some(replica));
+        let free = self.config.uplink.map(|capacity| capacity.saturating_sub(reserved_by_others));
         let link = format!("uplink of {}", self.config.cluster);
         free.is_none_or(|free| wanted > free).then_some(FilterReason::Link { link, wanted, free })
     }
@@ -364,19 +373,19 @@ impl Lead {
         if m.current_copy().is_none() || rules.uplink <= m.rules.uplink {
             return rules;
         }
-        let placed: Vec<Occupant<'_>> = self.placed().collect();
+        let placed: Vec<Occupant<'_>> = self.all_copies().collect();
         let before = usage(placed.iter());
         let grown: Vec<Occupant<'_>> = placed
             .into_iter()
             .map(|other| Occupant { uplink: other.uplink || other.replica == replica, ..other })
             .collect();
         let after = usage(grown.iter());
-        let more = |at: &NodeId| {
-            let before: BitsPerSecond = before.get(at).copied().unwrap_or_default();
-            after.get(at).copied().unwrap_or_default().saturating_sub(before)
+        let increase = |node: &NodeId| {
+            let before: BitsPerSecond = before.get(node).copied().unwrap_or_default();
+            after.get(node).copied().unwrap_or_default().saturating_sub(before)
         };
         let fits = self.uplink_filter(replica, rules.uplink).is_none()
-            && after.keys().all(|at| self.link_shortage(*at, &before, more(at)).is_none());
+            && after.keys().all(|node| self.link_shortage(*node, &before, increase(node)).is_none());
         if fits { rules } else { PlaceRules { uplink: m.rules.uplink, ..rules } }
     }
 
@@ -385,8 +394,8 @@ impl Lead {
     /// moved.
     #[must_use]
     pub fn overbooked_links(&self) -> Vec<String> {
-        let placed: Vec<Occupant<'_>> = self.placed().collect();
-        let mut over: Vec<String> = usage(placed.iter())
+        let placed: Vec<Occupant<'_>> = self.all_copies().collect();
+        let mut overbooked: Vec<String> = usage(placed.iter())
             .into_iter()
             .filter_map(|(node, used)| {
                 let member = self.members.get(&node)?;
@@ -396,23 +405,28 @@ impl Lead {
             .collect();
         let (used, capacity) = (self.uplink_reserved(None), self.config.uplink.unwrap_or_default());
         if used > capacity {
-            over.push(format!("uplink of {}: {used} of {capacity}", self.config.cluster));
+            overbooked.push(format!("uplink of {}: {used} of {capacity}", self.config.cluster));
         }
-        over
+        overbooked
     }
 
     /// Restores the link reservations of an adopted copy, unless other copies have taken the bandwidth
     /// meanwhile. The copy came back without an admission check, and a link must not be overbooked.
     pub(super) fn reserve_for_adopted(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
+        // Compare the overbooked links without and with this copy's reservations.
         let uplink = std::mem::take(&mut m.rules.uplink);
         m.placed.channels.clear();
-        let without = self.overbooked_links();
+        let overbooked_without = self.overbooked_links();
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.rules.uplink = uplink;
         m.placed.channels.clone_from(&m.context.channels);
-        let with = self.overbooked_links();
-        let Some(over) = with.into_iter().find(|link| !without.contains(link)) else { return };
+        let overbooked_with = self.overbooked_links();
+        let Some(newly_overbooked) =
+            overbooked_with.into_iter().find(|link| !overbooked_without.contains(link))
+        else {
+            return;
+        };
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.placed.channels.clear();
         if uplink.0 > 0 {
@@ -420,13 +434,13 @@ impl Lead {
             let context = m.context.clone();
             self.record(LeadRecord::Amended { replica: replica.clone(), context, rules }, out);
         }
-        out.push(LeadOutput::Note(LeadNote::Unassured(replica.clone(), over)));
+        out.push(LeadOutput::Note(LeadNote::Unassured(replica.clone(), newly_overbooked)));
     }
 
     /// Returns the bandwidth reserved on each node's link.
     #[must_use]
     pub fn link_reservations(&self) -> BTreeMap<NodeId, BitsPerSecond> {
-        let placed: Vec<Occupant<'_>> = self.placed().collect();
+        let placed: Vec<Occupant<'_>> = self.all_copies().collect();
         usage(placed.iter())
     }
 
@@ -445,69 +459,70 @@ impl Lead {
 }
 
 /// Returns a filter reason if one more copy on `node` would exceed the service's spread limits.
-fn spread(
-    wanted: &NodeRequest<'_>,
+fn spread_filter(
+    request: &NodeRequest<'_>,
     node: NodeId,
     facts: &NodeFacts,
-    placed: &Occupants<'_>,
+    occupants: &Occupants<'_>,
 ) -> Option<FilterReason> {
-    let limits = &wanted.rules.spread;
-    let reached = |place: &str, name: &str, there: u32, most: Option<u32>| {
-        let most = most.filter(|most| there >= *most)?;
-        Some(FilterReason::Spread { place: format!("{place}{name}"), present: there, max: most })
+    let limits = &request.rules.spread;
+    let limit_reached = |place: &str, name: &str, present: u32, max: Option<u32>| {
+        let max = max.filter(|max| present >= *max)?;
+        Some(FilterReason::Spread { place: format!("{place}{name}"), present, max })
     };
-    reached("node", "", placed.copies_on(node), limits.per_node)
+    limit_reached("node", "", occupants.copies_on(node), limits.per_node)
         // Other replicas of the same bid may go to other clusters; the home decides how many come here.
-        .or_else(|| reached("cluster", "", placed.in_cluster, limits.per_cluster))
+        .or_else(|| limit_reached("cluster", "", occupants.in_cluster, limits.per_cluster))
         .or_else(|| {
-            let most = limits.per_zone?;
+            let max = limits.per_zone?;
             // A node without a zone label could be in any zone, so it does not count as a zone of its own.
             let Some(zone) = label(facts, ZONE_LABEL) else {
                 return Some(FilterReason::Label { key: ZONE_LABEL.into(), value: "(any)".into() });
             };
-            let inside = placed.in_zone.get(zone).copied().unwrap_or(0);
+            let inside = occupants.in_zone.get(zone).copied().unwrap_or(0);
             let elsewhere =
-                wanted.rules.zones_elsewhere.iter().find(|(name, _)| name == zone).map_or(0, |(_, n)| *n);
-            reached("zone ", zone, inside.saturating_add(elsewhere), Some(most))
+                request.rules.zones_elsewhere.iter().find(|(name, _)| name == zone).map_or(0, |(_, n)| *n);
+            limit_reached("zone ", zone, inside.saturating_add(elsewhere), Some(max))
         })
 }
 
 /// Returns a filter reason if the node's own properties rule it out, regardless of other copies.
-fn node_property_filter(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> Option<FilterReason> {
-    if wanted.fenced && facts.traits.unfenced {
+fn node_property_filter(request: &NodeRequest<'_>, facts: &NodeFacts) -> Option<FilterReason> {
+    if request.fenced && facts.traits.unfenced {
         return Some(FilterReason::Unfenced);
     }
-    let demands = &wanted.context.demands;
-    taint(facts, wanted.rules)
-        .or_else(|| level("securityClass", demands.security, facts.traits.security))
-        .or_else(|| level("complianceClass", demands.compliance, facts.traits.compliance))
-        .or_else(|| region(facts, wanted.rules))
+    let demands = &request.context.demands;
+    taint_filter(facts, request.rules)
+        .or_else(|| level_filter("securityClass", demands.security, facts.traits.security))
+        .or_else(|| level_filter("complianceClass", demands.compliance, facts.traits.compliance))
+        .or_else(|| region_filter(facts, request.rules))
 }
 
-/// Returns the node's labels that the selector refers to.
+/// Returns the node's labels that the selector refers to, in a form that plain string comparison can check: a
+/// matching label takes the selector's spelling, and a satisfied affinity appears as a label.
 pub(super) fn selected_labels(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> BTreeMap<String, String> {
-    let asked = |(key, has): &(String, String)| {
-        let (_, value) = wanted.selector.iter().find(|(one, _)| one == key)?;
-        Some((key.clone(), if label_matches(key, has, value) { value } else { has }.clone()))
+    let selected = |(key, actual): &(String, String)| {
+        let (_, value) = wanted.selector.iter().find(|(selector_key, _)| selector_key == key)?;
+        Some((key.clone(), if label_matches(key, actual, value) { value } else { actual }.clone()))
     };
-    let met = wanted
+    let satisfied_affinity = wanted
         .selector
         .iter()
         .filter(|wanted| wanted.0 == NODE_AFFINITY && has_labels(std::slice::from_ref(wanted), facts));
-    facts.labels.iter().filter_map(asked).chain(met.cloned()).collect()
+    facts.labels.iter().filter_map(selected).chain(satisfied_affinity.cloned()).collect()
 }
 
 /// Compares label values. Released agents label their architecture with Rust's name for it and existing
 /// manifests select by that, so both names match.
-fn label_matches(key: &str, has: &str, wanted: &str) -> bool {
-    has == wanted || (key == ARCH_LABEL && architecture(has) == architecture(wanted))
+fn label_matches(key: &str, actual: &str, wanted: &str) -> bool {
+    actual == wanted || (key == ARCH_LABEL && architecture(actual) == architecture(wanted))
 }
 
 /// Returns `true` if the node meets the selector and all constraints that do not depend on other replicas.
-pub(super) fn is_eligible(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> bool {
-    has_labels(wanted.selector, facts)
-        && node_property_filter(wanted, facts).is_none()
-        && power(wanted, facts).is_none()
+pub(super) fn is_eligible(request: &NodeRequest<'_>, facts: &NodeFacts) -> bool {
+    has_labels(request.selector, facts)
+        && node_property_filter(request, facts).is_none()
+        && power_filter(request, facts).is_none()
 }
 
 /// Like `is_eligible`, for a home's demand.
@@ -517,15 +532,16 @@ pub(crate) fn is_eligible_for_demand(context: &AppContext, demand: &Demand, fact
 
 /// Checks a node against the labels and the affinity of a selector.
 pub(crate) fn has_labels(selector: &[(String, String)], facts: &NodeFacts) -> bool {
-    let read =
-        |key: &str| label(facts, key).map(|has| if key == ARCH_LABEL { architecture(has) } else { has });
+    let read_label = |key: &str| {
+        label(facts, key).map(|actual| if key == ARCH_LABEL { architecture(actual) } else { actual })
+    };
     selector.iter().all(|(key, value)| match key.as_str() {
-        NODE_AFFINITY => meets_affinity(value, read),
+        NODE_AFFINITY => meets_affinity(value, read_label),
         _ => label(facts, key).is_some_and(|has| label_matches(key, has, value)),
     })
 }
 
-fn level(field: &str, wanted: Level, declared: Option<Level>) -> Option<FilterReason> {
+fn level_filter(field: &str, wanted: Level, declared: Option<Level>) -> Option<FilterReason> {
     // The levels None and Low need no declaration by the node.
     if wanted <= Level::Low || declared.is_some_and(|declared| declared >= wanted) {
         return None;
@@ -533,7 +549,7 @@ fn level(field: &str, wanted: Level, declared: Option<Level>) -> Option<FilterRe
     Some(FilterReason::Level { field: field.to_owned(), wanted, declared })
 }
 
-fn taint(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
+fn taint_filter(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     let taint = untolerated(&facts.taints, &rules.tolerations)?;
     Some(if taint.key == UNSCHEDULABLE {
         FilterReason::Cordoned
@@ -542,7 +558,7 @@ fn taint(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     })
 }
 
-fn region(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
+fn region_filter(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     let allowed = &rules.regions;
     if allowed.is_empty() {
         return None;
@@ -554,8 +570,8 @@ fn region(facts: &NodeFacts, rules: &PlaceRules) -> Option<FilterReason> {
     Some(FilterReason::Region { region: region.map(str::to_owned), allowed: allowed.clone() })
 }
 
-fn power(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> Option<FilterReason> {
-    let most = wanted.rules.power_max?;
-    let draws = power_of(facts, wanted.resources.cpu);
-    draws.is_none_or(|draws| draws > most).then_some(FilterReason::Power { draws, max: most })
+fn power_filter(request: &NodeRequest<'_>, facts: &NodeFacts) -> Option<FilterReason> {
+    let max = request.rules.power_max?;
+    let draws = power_of(facts, request.resources.cpu);
+    draws.is_none_or(|draws| draws > max).then_some(FilterReason::Power { draws, max })
 }

@@ -28,7 +28,8 @@ pub(super) enum RunPermission {
 
 impl Lead {
     pub(super) fn run_permission(&self, now: BootTime, m: &Mandate) -> RunPermission {
-        // A copy that was started without a lease keeps running; only its successor waits for confirmation.
+        // An unconfirmed mandate may not run, with one exception: a copy that was started without a lease
+        // keeps running, and only its successor waits for confirmation.
         if m.holds.unconfirmed && (m.placed.fenced || !matches!(m.stage, Stage::Held(_))) {
             return RunPermission::Expired;
         }
@@ -37,6 +38,7 @@ impl Lead {
         };
         match self.contacts.get(&m.home.owner).and_then(|contact| contact.until(limit)) {
             Some(until) if now < until => RunPermission::Allowed,
+            // No answer yet in this term: a new lead gives the home a quarter of a lease.
             None if now < self.leading_since + Micros(self.config.lease.duration.0 / 4) => {
                 RunPermission::Pending
             }
@@ -47,6 +49,7 @@ impl Lead {
     /// Returns the send time of the last request that `home` has answered.
     #[must_use]
     pub fn last_home_contact(&self, home: MemberId) -> Option<BootTime> {
+        // With a limit of zero, `until` is the send time itself.
         self.contacts.get(&home).and_then(|contact| contact.until(Micros(0)))
     }
 
@@ -64,8 +67,8 @@ impl Lead {
         let mut homes: std::collections::BTreeMap<MemberId, Micros> = std::collections::BTreeMap::new();
         for (_, m) in self.mandates.awake() {
             if let Some(limit) = m.spec.lost_after {
-                let least = homes.entry(m.home.owner).or_insert(limit);
-                *least = (*least).min(limit);
+                let shortest_limit = homes.entry(m.home.owner).or_insert(limit);
+                *shortest_limit = (*shortest_limit).min(limit);
             }
         }
         self.contacts.retain(|home, _| homes.contains_key(home));
@@ -74,6 +77,7 @@ impl Lead {
             let nonce = self.next_nonce;
             if self.contacts.entry(home).or_default().try_request(now, nonce, pause) {
                 self.next_nonce += 1;
+                // The time that this cluster may need to stop its copies after the limit has passed.
                 let allowance = Micros(self.effective_lease().wait_out().0 + self.config.resend.0);
                 self.send(home, ControlMessage::Watch { nonce, term: self.term, allowance }, out);
             }
@@ -87,22 +91,22 @@ impl Lead {
         }
     }
 
-    /// Handles a home's answer to a contact request. Mandates that the home has reassigned meanwhile are
-    /// recalled first.
+    /// Handles a home's answer to a contact request. The mandates in `reassigned`, which the home has given
+    /// to other clusters meanwhile, are recalled first.
     pub(super) fn handle_watched(
         &mut self,
         now: BootTime,
         from: MemberId,
         (nonce, term): (u64, Term),
-        lost: Vec<(ReplicaId, MandateId)>,
+        reassigned: Vec<(ReplicaId, MandateId)>,
         out: &mut Vec<LeadOutput>,
     ) {
         if term != self.term {
             return;
         }
-        for (replica, mandate) in lost {
-            let known = self.mandates.get(&replica);
-            if known.is_some_and(|m| m.home.owner == from && m.mandate == mandate && !m.recalled) {
+        for (replica, mandate) in reassigned {
+            let held = self.mandates.get(&replica);
+            if held.is_some_and(|m| m.home.owner == from && m.mandate == mandate && !m.recalled) {
                 self.record(LeadRecord::Recalled { replica: replica.clone() }, out);
                 if self.ready {
                     self.close_if_unwanted(now, &replica, out);
@@ -110,6 +114,7 @@ impl Lead {
             }
         }
         if self.contacts.get_mut(&from).is_some_and(|contact| contact.on_answer(nonce)) {
+            // Resume this home's suspended replicas, except those that still need its confirmation.
             self.mandates.for_each_awake(|replica, m| {
                 if m.home.owner == from && !m.holds.unconfirmed && std::mem::take(&mut m.holds.suspended) {
                     m.search.next_try = now;
@@ -121,7 +126,7 @@ impl Lead {
 
     /// Stops replicas whose home has been silent beyond their limit. Their mandates are kept.
     pub(super) fn suspend_without_contact(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let over: Vec<ReplicaId> = self
+        let expired: Vec<ReplicaId> = self
             .mandates
             .awake()
             // During a takeover, a node that has not reported yet may still confirm the mandate.
@@ -129,20 +134,21 @@ impl Lead {
             .filter(|(_, m)| !m.holds.suspended && self.run_permission(now, m) == RunPermission::Expired)
             .map(|(replica, _)| replica.clone())
             .collect();
-        for replica in over {
+        for replica in expired {
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
             m.holds.suspended = true;
+            // If only the outgoing copy runs, make it the current one, so that it is closed below.
             if !m.stage.may_run()
                 && let Some(outgoing) = m.change.outgoing.take()
             {
                 m.stage.close();
                 m.stage.adopt(outgoing.placement);
             }
-            let closes = m.stage.close();
+            let has_copy_to_stop = m.stage.close();
             m.placed.next_send = now;
             if m.holds.unconfirmed {
                 out.push(LeadOutput::Note(LeadNote::AwaitsHome(replica)));
-            } else if closes {
+            } else if has_copy_to_stop {
                 out.push(LeadOutput::Note(LeadNote::HomeLost(replica)));
             }
         }
@@ -150,8 +156,8 @@ impl Lead {
 
     /// Returns the time at which the next permission to run expires.
     pub(super) fn next_permission_expiry(&self) -> Option<BootTime> {
-        let is_bound = |m: &Mandate| !m.holds.suspended && m.spec.partition == PartitionPolicy::Fence;
-        let ends = self.mandates.awake().filter(|(_, m)| is_bound(m));
-        ends.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.spec.lost_after?)).min()
+        let needs_contact = |m: &Mandate| !m.holds.suspended && m.spec.partition == PartitionPolicy::Fence;
+        let mandates = self.mandates.awake().filter(|(_, m)| needs_contact(m));
+        mandates.filter_map(|(_, m)| self.contacts.get(&m.home.owner)?.until(m.spec.lost_after?)).min()
     }
 }

@@ -12,13 +12,13 @@ pub enum ForgetError {
     #[error("it leads the cluster: a lead cannot forget itself")]
     Itself,
     /// This lead may not decide now.
-    #[error("this lead is not in office now")]
+    #[error("this lead is not in charge now")]
     NotLeading,
     /// The node still requests leases.
     #[error("it still answers: it asked for a lease {0} ago; stop its agent first")]
     StillAlive(Micros),
     /// The node's copies may still be running.
-    #[error("what it runs may still run: its lease has not been waited out")]
+    #[error("its copies may still run: its lease has not been waited out")]
     NotWaitedOut,
 }
 
@@ -46,8 +46,8 @@ impl Lead {
         let Some(member) = self.members.get(&node) else { return Ok(()) };
         let name = member.name.clone();
         if !member.lost {
-            let since = member.last_report.map(|heard| now.since(heard));
-            if let Some(since) = since.filter(|since| since.0 < self.config.lease.duration.0 / 2) {
+            let silence = member.last_report.map(|reported_at| now.since(reported_at));
+            if let Some(since) = silence.filter(|since| since.0 < self.config.lease.duration.0 / 2) {
                 return Err(ForgetError::StillAlive(since));
             }
             if !forced {
@@ -60,13 +60,13 @@ impl Lead {
         self.record(LeadRecord::Forgotten { node }, out);
         // Neither a takeover nor a replica waits for this node any more.
         self.takeover.on_reported(node);
-        let left: Vec<ReplicaId> = self
+        let on_node: Vec<ReplicaId> = self
             .mandates
             .iter()
             .filter(|(_, m)| m.stage.placement().is_some_and(|p| p.node == node))
             .map(|(replica, _)| replica.clone())
             .collect();
-        for replica in left {
+        for replica in on_node {
             if let Some(mandate) = self.mandates.get_mut(&replica) {
                 mandate.stage.on_waited_out(node);
                 mandate.holds.on_missing_node = false;

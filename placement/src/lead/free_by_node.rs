@@ -13,17 +13,18 @@ use super::{Lead, Member};
 pub(super) struct FreeByNode(BTreeMap<NodeId, Resources>);
 
 impl FreeByNode {
-    /// Returns the free resources of a node after subtracting `more`, copies that the cache does not include.
+    /// Returns the free resources of a node after subtracting `uncached`, copies that the cache does not
+    /// include.
     pub(super) fn left_on<'a>(
         &self,
         node: NodeId,
         member: &Member,
-        more: impl Iterator<Item = &'a Occupant<'a>>,
+        uncached: impl Iterator<Item = &'a Occupant<'a>>,
     ) -> Resources {
         let (Some(free), Some(facts)) = (self.0.get(&node), &member.facts) else {
             return Resources::default();
         };
-        more.fold(free.clone(), |free, other| free.minus(&other.resources.as_replica_of(&facts.capacity)))
+        uncached.fold(free.clone(), |free, other| free.minus(&other.resources.as_replica_of(&facts.capacity)))
     }
 
     /// Subtracts the resources of a replica that was just placed on `node`.
@@ -35,14 +36,19 @@ impl FreeByNode {
 }
 
 impl Lead {
+    /// Computes the free resources of every node. Copies at rest are already included in their nodes'
+    /// reports.
     pub(super) fn free_by_node(&self) -> FreeByNode {
-        let mut there: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
+        let mut copies_by_node: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
         for copy in copies_of(self.mandates.awake()) {
-            there.entry(copy.node).or_default().push(copy);
+            copies_by_node.entry(copy.node).or_default().push(copy);
         }
-        let on = |node| there.get(node).into_iter().flatten();
+        let copies_on = |node| copies_by_node.get(node).into_iter().flatten();
         FreeByNode(
-            self.members.iter().map(|(node, member)| (*node, self.free_of(member, on(node)))).collect(),
+            self.members
+                .iter()
+                .map(|(node, member)| (*node, self.free_of(member, copies_on(node))))
+                .collect(),
         )
     }
 }

@@ -14,7 +14,7 @@ use super::{Lead, LeadOutput, LeadRecord, Mandate};
 pub(super) struct StoredCheckpoint {
     pub(super) reference: Reference,
     /// The first copy that was given this checkpoint, or was about to be. For any later copy it is not fresh,
-    /// since this one may have run.
+    /// since this one may have run. `Token::default()` stands for an unknown copy.
     pub(super) given_to: Option<Token>,
 }
 
@@ -30,6 +30,7 @@ impl StoredCheckpoint {
         Self { given_to: self.given_to.or_else(|| Some(Token::default())), ..self }
     }
 
+    /// Returns the journal record for this checkpoint.
     pub(super) fn record(&self, replica: &ReplicaId, home: MemberId) -> LeadRecord {
         let (replica, reference) = (replica.clone(), self.reference.clone());
         LeadRecord::Checkpoint { replica, home, reference, given_to: self.given_to }
@@ -48,8 +49,8 @@ impl Mandate {
     /// Returns the specification for the copy with `token`, including the checkpoint left by earlier copies.
     pub(super) fn spec_for(&self, token: Token) -> WorkloadSpec {
         let mut spec = self.spec.clone();
-        if let Some(left) = &self.checkpoint {
-            spec.set_checkpoint(&left.checkpoint(Some(token)));
+        if let Some(stored) = &self.checkpoint {
+            spec.set_checkpoint(&stored.checkpoint(Some(token)));
         }
         spec
     }
@@ -66,27 +67,28 @@ impl Lead {
         reference: Reference,
         out: &mut Vec<LeadOutput>,
     ) {
-        let is_last = self.mandates.get(&replica).is_some_and(|m| {
+        let is_latest_copy = self.mandates.get(&replica).is_some_and(|m| {
             // The node may have been waited out before it could report. Its copy is still the latest until
             // another one may run.
             let last = if m.stage.may_run() { m.stage.placement() } else { m.search.last };
             last.is_some_and(|p| p.node == from && p.token == token)
         });
         // A lead elected since then may know of this copy only from the node's own report.
-        let member = self.members.get(&from).filter(|member| member.reported.is_some());
-        let has_it =
-            member.is_some_and(|member| member.held.get(&replica).is_some_and(|of| of.token == token));
+        let reported_member = self.members.get(&from).filter(|member| member.reported.is_some());
+        let is_listed = reported_member
+            .is_some_and(|member| member.held.get(&replica).is_some_and(|brief| brief.token == token));
         let is_owed = self.is_owed(from, &replica, token);
-        if !is_last && !(self.ready && (is_owed || member.is_some())) {
+        if !is_latest_copy && !(self.ready && (is_owed || reported_member.is_some())) {
             // Until the node has reported, this lead cannot know that this was the latest copy. The node will
             // resend the reference.
             return;
         }
-        if is_last || is_owed || has_it {
+        // The checkpoint of an earlier copy is stored as already given, so that it never counts as fresh.
+        if is_latest_copy || is_owed || is_listed {
             self.store_checkpoint(
                 &replica,
                 token,
-                &StoredCheckpoint { reference, given_to: (!is_last).then_some(token) },
+                &StoredCheckpoint { reference, given_to: (!is_latest_copy).then_some(token) },
                 out,
             );
         }
@@ -98,40 +100,52 @@ impl Lead {
         &mut self,
         replica: &ReplicaId,
         token: Token,
-        left: &StoredCheckpoint,
+        checkpoint: &StoredCheckpoint,
         out: &mut Vec<LeadOutput>,
     ) {
-        let given = (token.epoch, token.mandate);
-        let back = self.handed_back.get(&(replica.clone(), token.epoch.owner));
-        let known = match self.mandates.get(replica) {
+        let token_mandate = (token.epoch, token.mandate);
+        let handed_back = self.handed_back.get(&(replica.clone(), token.epoch.owner));
+        // The checkpoint stored so far, with the mandate or with its hand-back. The outer `None` means that
+        // the new one is not wanted.
+        let stored = match self.mandates.get(replica) {
             // A checkpoint that came with a later mandate may be older or newer than this one, so it is kept.
-            Some(m) => ((m.epoch, m.mandate) == given || m.checkpoint.is_none()).then_some(&m.checkpoint),
-            None => back.filter(|back| (back.epoch, back.mandate) == given).map(|back| &back.left),
+            Some(m) => {
+                ((m.epoch, m.mandate) == token_mandate || m.checkpoint.is_none()).then_some(&m.checkpoint)
+            }
+            None => handed_back
+                .filter(|handed_back| (handed_back.epoch, handed_back.mandate) == token_mandate)
+                .map(|handed_back| &handed_back.checkpoint),
         };
-        let Some(known) = known else { return };
-        // The checkpoint a copy was given is always older than the one it leaves.
-        let is_older = |known: &StoredCheckpoint| {
-            left.given_to.is_none() || known.given_to.is_some_and(|next| next <= token)
+        let Some(stored) = stored else { return };
+        // The new checkpoint wins if it comes from the latest copy, or if the stored one was given to this
+        // copy or an earlier one. The checkpoint a copy was given is always older than the one it leaves.
+        let is_older = |stored: &StoredCheckpoint| {
+            checkpoint.given_to.is_none() || stored.given_to.is_some_and(|recipient| recipient <= token)
         };
-        if known.as_ref() == Some(left) || !known.as_ref().is_none_or(is_older) {
+        if stored.as_ref() == Some(checkpoint) || !stored.as_ref().is_none_or(is_older) {
             return;
         }
-        self.record(left.record(replica, token.epoch.owner), out);
+        self.record(checkpoint.record(replica, token.epoch.owner), out);
+        // The mandate has already gone back, so repeat the hand-back with the checkpoint.
         if !self.mandates.contains_key(replica) {
             let message = self.handed_back_message(replica.clone(), token.epoch, token.mandate, None);
             self.send(token.epoch.owner, message, out);
         }
     }
 
-    /// Gives a new mandate without a checkpoint the one that arrived here too late to reach its home.
+    /// Gives a new mandate that has no checkpoint the one stored with the replica's last hand-back, which may
+    /// have come too late for the home.
     pub(super) fn inherit_checkpoint(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(home) = self.mandates.get(replica).filter(|m| m.checkpoint.is_none()).map(|m| m.epoch.owner)
         else {
             return;
         };
-        if let Some(left) = self.handed_back.get(&(replica.clone(), home)).and_then(|back| back.left.clone())
+        if let Some(checkpoint) = self
+            .handed_back
+            .get(&(replica.clone(), home))
+            .and_then(|handed_back| handed_back.checkpoint.clone())
         {
-            self.record(left.into_stale().record(replica, home), out);
+            self.record(checkpoint.into_stale().record(replica, home), out);
         }
     }
 
@@ -139,9 +153,9 @@ impl Lead {
     /// copy may run and leave no checkpoint of its own.
     pub(super) fn hand_over(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get(replica) else { return };
-        if let Some(left) = m.checkpoint.clone().filter(|left| left.given_to.is_none()) {
-            let left = StoredCheckpoint { given_to: Some(token), ..left };
-            self.record(left.record(replica, m.epoch.owner), out);
+        if let Some(checkpoint) = m.checkpoint.clone().filter(|checkpoint| checkpoint.given_to.is_none()) {
+            let checkpoint = StoredCheckpoint { given_to: Some(token), ..checkpoint };
+            self.record(checkpoint.record(replica, m.epoch.owner), out);
         }
     }
 
@@ -154,11 +168,13 @@ impl Lead {
         declined: Option<String>,
     ) -> ControlMessage {
         let term = self.term;
-        let back = self.handed_back.get(&(replica.clone(), epoch.owner));
-        let left = back.filter(|back| back.mandate == mandate).and_then(|back| back.left.as_ref());
-        match (left, declined) {
-            (Some(left), declined) => {
-                let checkpoint = left.checkpoint(None);
+        let handed_back = self.handed_back.get(&(replica.clone(), epoch.owner));
+        let stored = handed_back
+            .filter(|handed_back| handed_back.mandate == mandate)
+            .and_then(|handed_back| handed_back.checkpoint.as_ref());
+        match (stored, declined) {
+            (Some(stored), declined) => {
+                let checkpoint = stored.checkpoint(None);
                 ControlMessage::HandedBack { term, epoch, mandate, replica, declined, checkpoint }
             }
             (None, Some(reason)) => ControlMessage::Declined { term, epoch, mandate, replica, reason },

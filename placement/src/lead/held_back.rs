@@ -34,6 +34,7 @@ impl Lead {
         }
     }
 
+    /// Returns `true` if an order to stop the copy with `token` is still right.
     fn still_wants_stopped(&self, now: BootTime, replica: &ReplicaId, token: Token) -> bool {
         let Some(m) = self.mandates.get(replica) else { return true };
         if self.run_permission(now, m) == RunPermission::Expired {

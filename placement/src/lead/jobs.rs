@@ -35,11 +35,15 @@ impl Mandate {
     /// Returns the report to the home for a finished job that has no copy.
     pub(super) fn finished_job_report(&self) -> Option<HomeReport> {
         self.holds.finished.filter(|_| self.stage == Stage::Idle)?;
-        let none = || {
+        // A job that this lead has never reported has no known copy, so use placeholders.
+        let without_report = || {
             (Token { epoch: self.epoch, mandate: self.mandate, ..Token::default() }, super::unknown_node())
         };
-        let (token, node) =
-            self.reporting.last_report.as_ref().map_or_else(none, |told| (told.token, told.node.clone()));
+        let (token, node) = self
+            .reporting
+            .last_report
+            .as_ref()
+            .map_or_else(without_report, |report| (report.token, report.node.clone()));
         Some(HomeReport {
             token,
             node,
@@ -51,6 +55,7 @@ impl Mandate {
 }
 
 impl Lead {
+    /// Converts boot time (microseconds) to wall-clock time (milliseconds).
     fn wall(&self, now: BootTime) -> WallTime {
         WallTime(self.config.booted.0.saturating_add(now.0 / 1_000))
     }
@@ -70,21 +75,23 @@ impl Lead {
     /// Journals the jobs that have ended, and restarts those whose scheduled time has come.
     pub(super) fn update_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wall = self.wall(now);
-        let news = |(replica, m): (&ReplicaId, &Mandate)| {
+        // Returns the new value of `holds.finished`, if it changes: `Some` when a run has ended or the clock
+        // was set back, `None` when the next run is due.
+        let change_of = |(replica, m): (&ReplicaId, &Mandate)| {
             let Some(since) = m.holds.finished else {
                 return m.has_just_finished().then(|| (replica.clone(), Some(wall)));
             };
-            let next = m.spec.schedule().filter(|_| self.ready && !m.recalled)?.next_after(since)?;
+            let next_run = m.spec.schedule().filter(|_| self.ready && !m.recalled)?.next_after(since)?;
             match since.0.saturating_sub(wall.0) {
                 ahead if ahead > SKEW_MAX_MS => Some((replica.clone(), Some(wall))),
-                _ => (next <= wall).then(|| (replica.clone(), None)),
+                _ => (next_run <= wall).then(|| (replica.clone(), None)),
             }
         };
-        let news: Vec<_> = self.mandates.awake().filter_map(news).collect();
-        for (replica, since) in news {
+        let changes: Vec<_> = self.mandates.awake().filter_map(change_of).collect();
+        for (replica, finished) in changes {
             let Some(m) = self.mandates.get(&replica) else { continue };
-            self.record(m.finished_marker(&replica, since), out);
-            if let Some(m) = self.mandates.get_mut(&replica).filter(|_| since.is_none()) {
+            self.record(m.finished_marker(&replica, finished), out);
+            if let Some(m) = self.mandates.get_mut(&replica).filter(|_| finished.is_none()) {
                 (m.search.cause, m.search.next_try, m.search.idle_since) = (Cause::Scheduled, now, None);
                 // The previous run's copy was kept until now, for its log.
                 if m.stage.close() {

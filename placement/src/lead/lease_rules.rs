@@ -38,8 +38,8 @@ impl Lead {
     /// Returns `true` if a node lists the copy as committed but not started. Such a copy was placed as
     /// `fence`, regardless of the current policy.
     pub(super) fn waits_for_a_lease(&self, replica: &ReplicaId, token: Token) -> bool {
-        let mut listed = self.members.values().filter_map(|member| member.held.get(replica));
-        listed.any(|brief| {
+        let mut briefs = self.members.values().filter_map(|member| member.held.get(replica));
+        briefs.any(|brief| {
             (brief.token, brief.phase, brief.run) == (token, HeldPhase::Committed, RunPhase::Waiting)
         })
     }
@@ -58,9 +58,10 @@ impl Lead {
     /// Journals this lead's lease duration: a longer one before the first grant, a shorter one after all
     /// longer leases have expired.
     pub(super) fn record_lease(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let (known, duration) = (self.longest_lease, self.config.lease.duration);
-        if duration > known.duration || (duration < known.duration && now >= self.inherited_leases_end) {
-            self.record(LongestLease { version: known.version.saturating_add(1), duration }.record(), out);
+        let (recorded, duration) = (self.longest_lease, self.config.lease.duration);
+        if duration > recorded.duration || (duration < recorded.duration && now >= self.inherited_leases_end)
+        {
+            self.record(LongestLease { version: recorded.version.saturating_add(1), duration }.record(), out);
         }
     }
 
@@ -83,12 +84,13 @@ impl Lead {
     /// Returns the nodes that may run a copy other than the one this lead counts as held.
     pub(super) fn nodes_with_possible_copy(&self, replica: &ReplicaId) -> BTreeSet<NodeId> {
         let held = self.mandates.get(replica).and_then(|m| m.stage.placement()).map(|p| p.token);
-        let may = self.members.iter().filter(|(node, member)| {
+        // Such a node has not reported in this term, lists another copy, or has an owed one.
+        let possible_hosts = self.members.iter().filter(|(node, member)| {
             !self.takeover.has_reported(**node)
                 || member.held.get(replica).is_some_and(|brief| Some(brief.token) != held)
-                || self.owed.get(node).is_some_and(|debts| debts.contains_key(replica))
+                || self.owed.get(node).is_some_and(|owed| owed.contains_key(replica))
         });
-        may.map(|(node, _)| *node).collect()
+        possible_hosts.map(|(node, _)| *node).collect()
     }
 
     /// Allows the first `fence` copy to be placed once all copies without a lease are proven to have ended.
@@ -99,6 +101,8 @@ impl Lead {
             let lost = nodes.iter().filter_map(|node| self.members.get(node)).find(|member| member.lost);
             let lost = lost.map(|member| member.name.clone());
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
+            // The hold ends if the policy is no longer `fence`, or if no earlier copy can be running. If a
+            // lost node prevents that, report it once.
             if m.spec.partition != PartitionPolicy::Fence || (nodes.is_empty() && !m.stage.may_run()) {
                 self.record(HoldMarker::Unleased.clear_record(&replica), out);
             } else if let Some(node) =

@@ -19,10 +19,10 @@ pub(super) struct Links {
     /// True if its channels may leave the cluster.
     uses_uplink: bool,
     /// The bandwidth of each of its channels, and the nodes of the other end.
-    own: Vec<(BitsPerSecond, ServiceNodes)>,
+    channels: Vec<(BitsPerSecond, ServiceNodes)>,
     /// Nodes with partner copies whose link has no room for traffic to this replica. Each reason applies
     /// unless the replica goes to that same node.
-    others: Vec<(NodeId, FilterReason)>,
+    partner_shortages: Vec<(NodeId, FilterReason)>,
     /// The bandwidth currently reserved on each node's link.
     reserved: BTreeMap<NodeId, BitsPerSecond>,
 }
@@ -30,18 +30,18 @@ pub(super) struct Links {
 /// The nodes of a service's copies, reduced to what a partner needs to know: one node or several.
 #[derive(Clone, Copy, Default)]
 struct ServiceNodes {
-    one: Option<NodeId>,
+    first: Option<NodeId>,
     several: bool,
 }
 
 impl ServiceNodes {
     fn add(&mut self, node: NodeId) {
-        self.several |= *self.one.get_or_insert(node) != node;
+        self.several |= *self.first.get_or_insert(node) != node;
     }
 
     /// Returns `true` if a copy is on a node other than `node`.
     fn has_other_than(&self, node: NodeId) -> bool {
-        self.several || self.one.is_some_and(|one| one != node)
+        self.several || self.first.is_some_and(|one| one != node)
     }
 }
 
@@ -52,71 +52,80 @@ impl Lead {
         if links.uplink.is_some() {
             return links.uplink.clone();
         }
-        let others = links.others.iter().find(|(at, _)| *at != node);
-        if let Some((_, obstacle)) = others.filter(|(at, _)| *at < node) {
-            return Some(obstacle.clone());
+        let partner_shortage = links.partner_shortages.iter().find(|(partner_node, _)| *partner_node != node);
+        // A partner's link is named first only if its node sorts before this one.
+        if let Some((_, reason)) = partner_shortage.filter(|(partner_node, _)| *partner_node < node) {
+            return Some(reason.clone());
         }
-        let talks =
+        let leaves_node =
             |(_, ends): &&(BitsPerSecond, ServiceNodes)| links.uses_uplink || ends.has_other_than(node);
-        let more = links.own.iter().filter(talks).map(|(bandwidth, _)| *bandwidth).sum();
-        let here = self.link_shortage(node, &links.reserved, more);
-        here.or_else(|| others.map(|(_, obstacle)| obstacle.clone()))
+        let needed = links.channels.iter().filter(leaves_node).map(|(bandwidth, _)| *bandwidth).sum();
+        let own_shortage = self.link_shortage(node, &links.reserved, needed);
+        own_shortage.or_else(|| partner_shortage.map(|(_, reason)| reason.clone()))
     }
 
-    /// Computes the node-independent part of the link check. Returns `None` if `wanted` reserves no
+    /// Computes the node-independent part of the link check. Returns `None` if the replica reserves no
     /// bandwidth.
-    pub(super) fn links(&self, wanted: &NodeRequest<'_>, of_app: &[Occupant<'_>]) -> Option<Links> {
+    pub(super) fn links(&self, request: &NodeRequest<'_>, of_app: &[Occupant<'_>]) -> Option<Links> {
         let (channels, service, app) =
-            (&wanted.context.channels, &wanted.replica.service, wanted.replica.app);
+            (&request.context.channels, &request.replica.service, request.replica.app);
         if !channels.iter().any(|channel| channel.reserved_bandwidth().is_some()) {
             return None;
         }
-        let (mut reserved, spots) = (self.mandates.reserved_without(app), service_nodes(of_app.iter()));
+        let (mut reserved, nodes_by_service) =
+            (self.mandates.reserved_without(app), service_nodes(of_app.iter()));
         for (node, bandwidth) in usage(of_app.iter()) {
             *reserved.entry(node).or_default() += bandwidth;
         }
-        let ends = |service: &ServiceName| spots.get(&(app, service)).copied().unwrap_or_default();
-        let own =
-            |channel: &ChannelSpec| Some((channel.reserved_bandwidth()?, ends(channel.other_end(service)?)));
+        let nodes_of =
+            |service: &ServiceName| nodes_by_service.get(&(app, service)).copied().unwrap_or_default();
+        let own_channel = |channel: &ChannelSpec| {
+            Some((channel.reserved_bandwidth()?, nodes_of(channel.other_end(service)?)))
+        };
         // A partner copy whose other ends were all on its own node, or not placed, now needs bandwidth on its
         // link too.
-        let mut more: BTreeMap<NodeId, BitsPerSecond> = BTreeMap::new();
-        for other in of_app.iter().filter(|other| !other.uplink && !ends(service).has_other_than(other.node))
+        let mut needed_by_partners: BTreeMap<NodeId, BitsPerSecond> = BTreeMap::new();
+        for other in
+            of_app.iter().filter(|other| !other.uplink && !nodes_of(service).has_other_than(other.node))
         {
-            let talk = |channel: &&ChannelSpec| channel.other_end(&other.replica.service) == Some(service);
-            for bandwidth in other.channels.iter().filter(talk).filter_map(ChannelSpec::reserved_bandwidth) {
-                *more.entry(other.node).or_default() += bandwidth;
+            let connects_to_service =
+                |channel: &&ChannelSpec| channel.other_end(&other.replica.service) == Some(service);
+            for bandwidth in
+                other.channels.iter().filter(connects_to_service).filter_map(ChannelSpec::reserved_bandwidth)
+            {
+                *needed_by_partners.entry(other.node).or_default() += bandwidth;
             }
         }
-        let lacking = |(at, more)| Some((at, self.link_shortage(at, &reserved, more)?));
-        let rules = wanted.rules;
+        let shortage = |(node, needed)| Some((node, self.link_shortage(node, &reserved, needed)?));
+        let rules = request.rules;
         Some(Links {
-            uplink: (rules.uplink.0 > 0).then(|| self.uplink_filter(wanted.replica, rules.uplink)).flatten(),
+            uplink: (rules.uplink.0 > 0).then(|| self.uplink_filter(request.replica, rules.uplink)).flatten(),
             uses_uplink: rules.uplink.0 > 0,
-            own: channels.iter().filter_map(own).collect(),
-            others: more.into_iter().filter_map(lacking).collect(),
+            channels: channels.iter().filter_map(own_channel).collect(),
+            partner_shortages: needed_by_partners.into_iter().filter_map(shortage).collect(),
             reserved,
         })
     }
 
-    /// Returns a filter reason if the link of node `at` has no room for `more` on top of its reservations.
+    /// Returns a filter reason if the link of `node` has no room for `extra` on top of its reservations.
     pub(super) fn link_shortage(
         &self,
-        at: NodeId,
+        node: NodeId,
         reserved: &BTreeMap<NodeId, BitsPerSecond>,
-        more: BitsPerSecond,
+        extra: BitsPerSecond,
     ) -> Option<FilterReason> {
-        let known = reserved.get(&at).copied().unwrap_or_default();
-        let wanted = (known + more).saturating_sub(known);
-        let member = self.members.get(&at).filter(|_| wanted.0 > 0)?;
+        let already_reserved = reserved.get(&node).copied().unwrap_or_default();
+        // Equal to `extra`, unless the sum saturates.
+        let wanted = (already_reserved + extra).saturating_sub(already_reserved);
+        let member = self.members.get(&node).filter(|_| wanted.0 > 0)?;
         let free = member.facts.as_ref().and_then(|facts| facts.traits.link);
-        let free = free.map(|capacity| capacity.saturating_sub(known));
-        let lacks = free.is_none_or(|free| wanted > free);
-        lacks.then(|| FilterReason::Link { link: format!("link of {}", member.name), wanted, free })
+        let free = free.map(|capacity| capacity.saturating_sub(already_reserved));
+        let is_short = free.is_none_or(|free| wanted > free);
+        is_short.then(|| FilterReason::Link { link: format!("link of {}", member.name), wanted, free })
     }
 }
 
-fn has_channels(occupant: &&Occupant<'_>) -> bool {
+fn reserves_bandwidth(occupant: &&Occupant<'_>) -> bool {
     occupant.channels.iter().any(|channel| channel.reserved_bandwidth().is_some())
 }
 
@@ -124,20 +133,23 @@ fn has_channels(occupant: &&Occupant<'_>) -> bool {
 fn service_nodes<'a>(
     occupants: impl Iterator<Item = &'a Occupant<'a>>,
 ) -> BTreeMap<(AppUid, &'a ServiceName), ServiceNodes> {
-    let mut spots: BTreeMap<_, ServiceNodes> = BTreeMap::new();
-    for occupant in occupants.filter(has_channels) {
-        spots.entry((occupant.replica.app, &occupant.replica.service)).or_default().add(occupant.node);
+    let mut nodes_by_service: BTreeMap<_, ServiceNodes> = BTreeMap::new();
+    for occupant in occupants.filter(reserves_bandwidth) {
+        nodes_by_service
+            .entry((occupant.replica.app, &occupant.replica.service))
+            .or_default()
+            .add(occupant.node);
     }
-    spots
+    nodes_by_service
 }
 
 /// Returns the bandwidth that `occupants` reserve on each node's link.
 pub(super) fn usage<'a>(
     occupants: impl Iterator<Item = &'a Occupant<'a>> + Clone,
 ) -> BTreeMap<NodeId, BitsPerSecond> {
-    let spots = service_nodes(occupants.clone());
+    let nodes_by_service = service_nodes(occupants.clone());
     let mut used: BTreeMap<NodeId, BitsPerSecond> = BTreeMap::new();
-    for occupant in occupants.filter(has_channels) {
+    for occupant in occupants.filter(reserves_bandwidth) {
         let replica = occupant.replica;
         for channel in occupant.channels {
             let (Some(bandwidth), Some(other)) =
@@ -145,7 +157,7 @@ pub(super) fn usage<'a>(
             else {
                 continue;
             };
-            let ends = spots.get(&(replica.app, other)).copied().unwrap_or_default();
+            let ends = nodes_by_service.get(&(replica.app, other)).copied().unwrap_or_default();
             // Uplink bandwidth is also reserved on the node's link, even while the other end is still in this
             // cluster. That end may leave at any time, without a check here.
             if occupant.uplink || ends.has_other_than(occupant.node) {

@@ -53,11 +53,11 @@ impl Mandate {
     /// checked here.
     pub(super) fn is_at_rest(&self) -> bool {
         let Stage::Held(p) = self.stage else { return false };
-        let knows = self.reporting.last_report.as_ref().is_some_and(|told| {
-            (told.token, told.run, told.generation, told.leaving)
+        let home_is_up_to_date = self.reporting.last_report.as_ref().is_some_and(|report| {
+            (report.token, report.run, report.generation, report.leaving)
                 == (p.token, self.placed.run, self.placed.generation, DrainOutlook::NotDraining)
         });
-        knows
+        home_is_up_to_date
             && is_available(self.placed.run)
             && !self.has_just_finished()
             // A scheduled job stays awake to wait for its next run.
@@ -76,8 +76,8 @@ impl Mandates {
     }
 
     pub(super) fn get(&self, replica: &ReplicaId) -> Option<&Mandate> {
-        let all = [&self.awake, &self.resting].into_iter().filter_map(|apps| apps.get(&replica.app));
-        all.filter_map(|all| all.get(replica)).next()
+        let maps = [&self.awake, &self.resting].into_iter().filter_map(|apps| apps.get(&replica.app));
+        maps.filter_map(|replicas| replicas.get(replica)).next()
     }
 
     pub(super) fn contains_key(&self, replica: &ReplicaId) -> bool {
@@ -126,10 +126,12 @@ impl Mandates {
     /// Modifies a mandate, and wakes it only if it is no longer at rest. `change` must not alter its demands
     /// or its node.
     pub(super) fn update_in_place(&mut self, replica: &ReplicaId, change: impl FnOnce(&mut Mandate)) {
-        let awake = self.awake.get_mut(&replica.app).and_then(|all| all.get_mut(replica));
+        let awake = self.awake.get_mut(&replica.app).and_then(|replicas| replicas.get_mut(replica));
         if let Some(m) = awake {
             change(m);
-        } else if let Some(m) = self.resting.get_mut(&replica.app).and_then(|all| all.get_mut(replica)) {
+        } else if let Some(m) =
+            self.resting.get_mut(&replica.app).and_then(|replicas| replicas.get_mut(replica))
+        {
             change(m);
             if !m.is_at_rest() {
                 self.wake(replica);
@@ -163,24 +165,25 @@ impl Mandates {
 
     /// Marks a mandate as possibly needing work.
     pub(super) fn wake(&mut self, replica: &ReplicaId) {
-        let Some(all) = self.resting.get_mut(&replica.app) else { return };
-        let Some((replica, m)) = all.remove_entry(replica) else { return };
-        if all.is_empty() {
+        let Some(replicas) = self.resting.get_mut(&replica.app) else { return };
+        let Some((replica, m)) = replicas.remove_entry(replica) else { return };
+        if replicas.is_empty() {
             self.resting.remove(&replica.app);
         }
         self.awake_of(replica.app).insert(replica, m);
     }
 
-    /// Wakes all mandates that match `which`.
-    pub(super) fn wake_matching(&mut self, which: impl Fn(&Mandate) -> bool) {
-        let which: Vec<ReplicaId> =
-            self.iter().filter(|(_, m)| which(m)).map(|(replica, _)| replica.clone()).collect();
-        which.iter().for_each(|replica| self.wake(replica));
+    /// Wakes all mandates that match `predicate`.
+    pub(super) fn wake_matching(&mut self, predicate: impl Fn(&Mandate) -> bool) {
+        let matching: Vec<ReplicaId> =
+            self.iter().filter(|(_, m)| predicate(m)).map(|(replica, _)| replica.clone()).collect();
+        matching.iter().for_each(|replica| self.wake(replica));
     }
 
+    /// Returns the awake mandates of `app`, and drops its cached totals, which may now change.
     fn awake_of(&mut self, app: AppUid) -> &mut Replicas {
-        if let Some(sums) = self.at_rest.remove(&app) {
-            for (node, bandwidth) in sums.reserved {
+        if let Some(totals) = self.at_rest.remove(&app) {
+            for (node, bandwidth) in totals.reserved {
                 if let Some(sum) = self.reserved.get_mut(&node) {
                     *sum -= u128::from(bandwidth.0);
                 }
@@ -189,25 +192,29 @@ impl Mandates {
         self.awake.entry(app).or_default()
     }
 
-    /// Puts to rest the mandates that need no work. `rests` must confirm that their nodes need none either.
-    pub(super) fn put_to_rest(&mut self, rests: impl Fn(&ReplicaId, &Mandate) -> bool) {
+    /// Puts to rest the mandates that need no work. `node_is_stable` must confirm that their nodes need none
+    /// either.
+    pub(super) fn put_to_rest(&mut self, node_is_stable: impl Fn(&ReplicaId, &Mandate) -> bool) {
         let Self { awake, resting, at_rest, reserved, .. } = self;
         awake.retain(|app, replicas| {
-            let found = replicas.extract_if(.., |replica, m| m.is_at_rest() && rests(replica, m));
-            let found: Vec<_> = found.collect();
-            if !found.is_empty() {
-                resting.entry(*app).or_default().extend(found);
+            let at_rest_now =
+                replicas.extract_if(.., |replica, m| m.is_at_rest() && node_is_stable(replica, m));
+            let at_rest_now: Vec<_> = at_rest_now.collect();
+            if !at_rest_now.is_empty() {
+                resting.entry(*app).or_default().extend(at_rest_now);
             }
             if !replicas.is_empty() {
                 return true;
             }
-            if let Some(all) = resting.get(app) {
-                let copies: Vec<_> = copies_of(all.iter()).collect();
-                let sums = AppTotals { demand: AppDemand::of(all.iter()), reserved: usage(copies.iter()) };
-                for (node, bandwidth) in &sums.reserved {
+            // The whole application is at rest: cache its totals.
+            if let Some(mandates) = resting.get(app) {
+                let copies: Vec<_> = copies_of(mandates.iter()).collect();
+                let totals =
+                    AppTotals { demand: AppDemand::of(mandates.iter()), reserved: usage(copies.iter()) };
+                for (node, bandwidth) in &totals.reserved {
                     *reserved.entry(*node).or_default() += u128::from(bandwidth.0);
                 }
-                at_rest.insert(*app, sums);
+                at_rest.insert(*app, totals);
             }
             false
         });
@@ -220,17 +227,19 @@ impl Mandates {
 
     /// Iterates over the cached demands of the applications that are entirely at rest.
     pub(super) fn demands_at_rest(&self) -> impl Iterator<Item = (AppUid, &AppDemand)> {
-        self.at_rest.iter().map(|(app, sums)| (*app, &sums.demand))
+        self.at_rest.iter().map(|(app, totals)| (*app, &totals.demand))
     }
 
     /// Returns the bandwidth reserved on each node's link by all applications except `app`.
     pub(super) fn reserved_without(&self, app: AppUid) -> BTreeMap<NodeId, BitsPerSecond> {
-        let own = self.at_rest.get(&app).map(|sums| &sums.reserved);
-        let without = |(node, sum): (&NodeId, &u128)| {
-            let own = own.and_then(|own| own.get(node)).map_or(0, |own| u128::from(own.0));
-            (*node, BitsPerSecond(u64::try_from(sum - own).unwrap_or(u64::MAX)))
+        let app_share = self.at_rest.get(&app).map(|totals| &totals.reserved);
+        let without_app = |(node, sum): (&NodeId, &u128)| {
+            let app_share = app_share
+                .and_then(|app_share| app_share.get(node))
+                .map_or(0, |app_share| u128::from(app_share.0));
+            (*node, BitsPerSecond(u64::try_from(sum - app_share).unwrap_or(u64::MAX)))
         };
-        let mut reserved: BTreeMap<NodeId, BitsPerSecond> = self.reserved.iter().map(without).collect();
+        let mut reserved: BTreeMap<NodeId, BitsPerSecond> = self.reserved.iter().map(without_app).collect();
         for other in self.apps_awake().filter(|other| *other != app) {
             let copies: Vec<_> = copies_of(self.of_app(other)).collect();
             for (node, bandwidth) in usage(copies.iter()) {
@@ -247,13 +256,13 @@ fn name_of(replica: &ReplicaId, m: &Mandate) -> (Namespace, AppName, AppUid) {
 
 /// Merges two iterators that are sorted by replica.
 fn merge_sorted<'a>(
-    some: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
-    others: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
+    left: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
+    right: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
 ) -> impl Iterator<Item = (&'a ReplicaId, &'a Mandate)> {
-    let (mut some, mut others) = (some.peekable(), others.peekable());
-    std::iter::from_fn(move || match (some.peek(), others.peek()) {
-        (Some((one, _)), Some((other, _))) if other < one => others.next(),
-        (None, _) => others.next(),
-        _ => some.next(),
+    let (mut left, mut right) = (left.peekable(), right.peekable());
+    std::iter::from_fn(move || match (left.peek(), right.peek()) {
+        (Some((one, _)), Some((other, _))) if other < one => right.next(),
+        (None, _) => right.next(),
+        _ => left.next(),
     })
 }

@@ -11,7 +11,9 @@ use codeco_protocol::units::{Micros, WallTime};
 
 use super::{Lead, LeadRecord, Mandate};
 
+/// The pseudo-node of the `LongestLease` marker.
 const LEASES: NodeId = MemberId(u128::MAX);
+/// The pseudo-node of the marker for finished jobs.
 const FINISHED: NodeId = MemberId(u128::MAX - 3);
 
 /// A reason to hold back a mandate's next copy. It is journalled as an `Owed` record, since a copy may be
@@ -27,6 +29,7 @@ pub(super) enum HoldMarker {
 impl HoldMarker {
     const ALL: [Self; 2] = [Self::Unconfirmed, Self::Unleased];
 
+    /// Returns the pseudo-node that identifies this marker.
     fn node(self) -> NodeId {
         match self {
             Self::Unconfirmed => MemberId(u128::MAX - 1),
@@ -52,6 +55,8 @@ pub(super) struct LongestLease {
 }
 
 impl LongestLease {
+    /// Encodes this marker as a `WaitedOut` record. The term's number carries the version, and its owner the
+    /// duration.
     pub(super) fn record(self) -> LeadRecord {
         LeadRecord::WaitedOut {
             node: LEASES,
@@ -71,6 +76,7 @@ impl Mandate {
         }
     }
 
+    /// Packs the generation into a token's term number, and `since` into its attempt.
     fn finished_token(&self, since: WallTime) -> Token {
         let term = Term { number: self.spec.generation, ..Term::default() };
         Token { epoch: self.epoch, mandate: self.mandate, term, attempt: Attempt(since.0) }
@@ -78,19 +84,19 @@ impl Mandate {
 
     /// Returns the marker records for this mandate's current state.
     pub(super) fn markers(&self, replica: &ReplicaId) -> impl Iterator<Item = LeadRecord> {
-        let raised = HoldMarker::ALL
+        let is_set = HoldMarker::ALL
             .into_iter()
             .zip([self.holds.unconfirmed, self.holds.unleased])
-            .filter(|(_, raised)| *raised);
+            .filter(|(_, is_set)| *is_set);
         let finished = self.holds.finished.map(|since| self.finished_marker(replica, Some(since)));
-        raised.map(|(doubt, _)| doubt.set_record(replica)).chain(finished)
+        is_set.map(|(marker, _)| marker.set_record(replica)).chain(finished)
     }
 }
 
 impl Lead {
     /// Applies `record` and returns `true` if it is a marker.
     pub(super) fn replay_marker(&mut self, record: &LeadRecord) -> bool {
-        let (node, replica, raised) = match record {
+        let (node, replica, is_set) = match record {
             LeadRecord::Owed { node, replica, .. } => (node, replica, true),
             LeadRecord::Settled { node, replica } => (node, replica, false),
             LeadRecord::WaitedOut { node: LEASES, term } => {
@@ -104,6 +110,7 @@ impl Lead {
             if let Some(m) = self.mandates.get_mut(replica) {
                 m.holds.finished = match record {
                     LeadRecord::Owed { token, .. } => {
+                        // A marker of another mandate or generation is obsolete.
                         Some(WallTime(token.attempt.0)).filter(|since| m.finished_token(*since) == *token)
                     }
                     _ => None,
@@ -111,12 +118,12 @@ impl Lead {
             }
             return true;
         }
-        let Some(doubt) = HoldMarker::ALL.into_iter().find(|doubt| doubt.node() == *node) else {
+        let Some(marker) = HoldMarker::ALL.into_iter().find(|marker| marker.node() == *node) else {
             return false;
         };
-        match (self.mandates.get_mut(replica), doubt) {
-            (Some(m), HoldMarker::Unconfirmed) => m.holds.unconfirmed = raised,
-            (Some(m), HoldMarker::Unleased) => m.holds.unleased = raised,
+        match (self.mandates.get_mut(replica), marker) {
+            (Some(m), HoldMarker::Unconfirmed) => m.holds.unconfirmed = is_set,
+            (Some(m), HoldMarker::Unleased) => m.holds.unleased = is_set,
             (None, _) => {}
         }
         true

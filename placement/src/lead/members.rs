@@ -45,8 +45,9 @@ impl Lead {
         }
         // A node omits its facts if it has already sent them to this lead. If the lead lacks them, it
         // requests a report below.
-        let known = self.members.get(&from).and_then(|member| member.facts.as_ref());
-        let is_known = facts.is_some() || known.is_some_and(|known| known.incarnation == incarnation);
+        let stored_facts = self.members.get(&from).and_then(|member| member.facts.as_ref());
+        let has_facts = facts.is_some()
+            || stored_facts.is_some_and(|stored_facts| stored_facts.incarnation == incarnation);
         if !term_seen.is_plausible_report() {
             // Adopting such a high term would leave no term numbers for later leads.
             return;
@@ -57,7 +58,7 @@ impl Lead {
             self.request_new_term(term_seen, out);
             return;
         }
-        if is_known {
+        if has_facts {
             self.update_member(now, from, facts, held, order, out);
         }
         let reported = self.members.get(&from).and_then(|member| member.reported);
@@ -121,6 +122,7 @@ impl Lead {
         }
     }
 
+    /// Enrols a node if it is new. Returns `false` if the cluster is full.
     fn enrol(&mut self, now: BootTime, node: NodeId, facts: &NodeFacts, out: &mut Vec<LeadOutput>) -> bool {
         if self.members.contains_key(&node) {
             return true;
@@ -152,35 +154,42 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(member) = self.members.get_mut(&node) else { return };
-        let as_before = held.len() == member.held.len()
+        let copies_unchanged = held.len() == member.held.len()
             && held.iter().all(|brief| member.held.get(&brief.replica) == Some(brief));
         self.needs_reconcile |=
-            facts.is_some() || !as_before || member.free_at_refusal.is_some() || member.lost;
+            facts.is_some() || !copies_unchanged || member.free_at_refusal.is_some() || member.lost;
         if order.is_before(member.order) {
             // A newer message from this node has already been handled.
             member.last_report = Some(now);
             return;
         }
+        // The node was renamed. Replaying `Enrolled` resets the member, so its state is restored afterwards.
         if let Some(facts) = facts.as_ref().filter(|facts| facts.name != member.name) {
             let (node, name) = (node, facts.name.clone());
-            let kept = member.clone();
+            let saved = member.clone();
             self.record(LeadRecord::Enrolled { node, name: name.clone() }, out);
-            self.members.insert(node, super::Member { name, ..kept });
+            self.members.insert(node, super::Member { name, ..saved });
         }
         let Some(member) = self.members.get_mut(&node) else { return };
         if facts.as_ref().is_some_and(|facts| facts.draining != member.is_draining()) {
-            let is_there = |m: &Mandate| m.stage.placement().is_some_and(|p| p.node == node);
-            self.mandates.wake_matching(is_there);
+            let is_on_node = |m: &Mandate| m.stage.placement().is_some_and(|p| p.node == node);
+            self.mandates.wake_matching(is_on_node);
         }
         member.facts = facts.or(member.facts.take());
         member.order = order;
         member.last_report = Some(now);
         member.free_at_refusal = None;
-        if !as_before {
+        if !copies_unchanged {
             let held = held.into_iter().map(|h| (h.replica.clone(), h)).collect();
             let before = std::mem::replace(&mut member.held, held);
-            let listed = |of: &HeldBrief| member.held.get(&of.replica).is_some_and(|h| h.token == of.token);
-            before.values().filter(|of| !listed(of)).for_each(|of| self.mandates.wake(&of.replica));
+            let is_still_listed = |previous: &HeldBrief| {
+                member.held.get(&previous.replica).is_some_and(|h| h.token == previous.token)
+            };
+            // Wake the mandates whose copies have vanished from the list.
+            before
+                .values()
+                .filter(|previous| !is_still_listed(previous))
+                .for_each(|previous| self.mandates.wake(&previous.replica));
         }
         for (replica, brief) in &member.held {
             self.mandates.update_in_place(replica, |mandate| {
@@ -201,13 +210,13 @@ impl Lead {
         now: BootTime,
         out: &mut Vec<LeadOutput>,
     ) {
-        let listed = |token: Token| held.iter().any(|h| h.brief.token == token);
+        let is_listed = |token: Token| held.iter().any(|h| h.brief.token == token);
         let gone: Vec<(ReplicaId, Token)> = self
             .mandates
             .iter()
             .filter_map(|(replica, m)| {
                 let p = m.stage.placement()?;
-                (p.node == node && p.token.term < self.term && !listed(p.token))
+                (p.node == node && p.token.term < self.term && !is_listed(p.token))
                     .then(|| (replica.clone(), p.token))
             })
             .collect();
@@ -220,7 +229,7 @@ impl Lead {
             .get(&node)
             .into_iter()
             .flatten()
-            .filter(|(_, token)| token.term < self.term && !listed(**token))
+            .filter(|(_, token)| token.term < self.term && !is_listed(**token))
             .map(|(replica, _)| replica.clone())
             .collect();
         for replica in settled {
@@ -231,6 +240,8 @@ impl Lead {
     /// Returns `true` if a copy that is being or has been replaced should stop now. A `fence` copy stops at
     /// once. Any other stops when its replacement is ready, so that one copy always serves.
     pub(super) fn should_stop(&self, replica: &ReplicaId, token: Token) -> bool {
+        // In order: the copy needs a lease; its mandate is recalled; its replacement is ready; it belongs to
+        // another mandate; or it has never started and must not start now, because another copy may exist.
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
                 || m.recalled
@@ -253,8 +264,8 @@ impl Lead {
         let mut revoke = self.owed_and_unlisted(node);
         for brief in held {
             let (replica, token) = (brief.replica, brief.token);
-            let owed = self.is_owed(node, &replica, token);
-            if brief.phase == HeldPhase::Reserved && owed && self.should_stop(&replica, token) {
+            let is_owed = self.is_owed(node, &replica, token);
+            if brief.phase == HeldPhase::Reserved && is_owed && self.should_stop(&replica, token) {
                 // This attempt was abandoned while its Commit was in flight. It must be closed before the
                 // Commit arrives, or it would start under the lease being granted now.
                 revoke.push((replica, token));
@@ -264,7 +275,9 @@ impl Lead {
                 continue;
             }
             let Some(mandate) = self.mandates.get(&replica) else {
-                if owed || self.was_handed_back(&replica, token) {
+                // Without a mandate, stop only a copy that is known to be unwanted. Any other may still be
+                // adopted.
+                if is_owed || self.was_handed_back(&replica, token) {
                     revoke.push((replica, token));
                 }
                 continue;
@@ -289,10 +302,10 @@ impl Lead {
         let (Some(member), Some(owed)) = (self.members.get(&node), self.owed.get(&node)) else {
             return Vec::new();
         };
-        let listed = |replica, token| member.held.get(replica).is_some_and(|h| h.token == token);
+        let is_listed = |replica, token| member.held.get(replica).is_some_and(|h| h.token == token);
         let unlisted = owed
             .iter()
-            .filter(|(replica, token)| !listed(*replica, **token) && self.should_stop(replica, **token));
+            .filter(|(replica, token)| !is_listed(*replica, **token) && self.should_stop(replica, **token));
         unlisted.map(|(replica, token)| (replica.clone(), *token)).collect()
     }
 
@@ -318,7 +331,8 @@ impl Lead {
         });
     }
 
-    /// Resends `Fence` to the members that have not reported in this term.
+    /// Resends `Fence`, which announces this term and requests a report, to the members that have not
+    /// reported in it.
     pub(super) fn fence_unreported(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let due: Vec<NodeId> = self
             .members
@@ -343,14 +357,15 @@ impl Lead {
             .filter(|(_, member)| !member.lost && member.lease.is_waited_out(now, &self.config.lease))
             // A node that has just reported is alive and about to request a lease.
             .filter(|(_, member)| {
-                let since = member.last_report.map(|heard| now.since(heard));
-                member.reported.is_none() || since.is_none_or(|since| since >= self.config.lease.wait_out())
+                let silence = member.last_report.map(|reported_at| now.since(reported_at));
+                member.reported.is_none()
+                    || silence.is_none_or(|silence| silence >= self.config.lease.wait_out())
             })
             .map(|(node, _)| *node)
             .collect();
         for node in lost {
             self.takeover.on_waited_out(node);
-            if self.waited_out.get(&node).is_none_or(|known| *known < self.term) {
+            if self.waited_out.get(&node).is_none_or(|recorded_term| *recorded_term < self.term) {
                 self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
             }
             let Some(member) = self.members.get_mut(&node) else { continue };
@@ -369,15 +384,16 @@ impl Lead {
 
     /// Records every copy on a lost node as owed, and frees its replica to be placed again.
     fn abandon_copies_on(&mut self, now: BootTime, node: NodeId, out: &mut Vec<LeadOutput>) {
+        // The flag is `true` if the copy may be running, and `false` for a mere reservation.
         let copies: Vec<(ReplicaId, Token, bool)> = self
             .mandates
             .iter()
             .filter_map(|(replica, m)| {
                 let p = m.stage.placement().filter(|p| p.node == node)?;
                 // An `autonomous` copy may keep running while its node is away, so a recall waits for it.
-                let waits =
+                let recall_waits =
                     m.recalled && m.spec.partition == PartitionPolicy::Autonomous && m.stage.may_run();
-                (!waits).then(|| (replica.clone(), p.token, m.stage.may_run()))
+                (!recall_waits).then(|| (replica.clone(), p.token, m.stage.may_run()))
             })
             .collect();
         self.mandates.for_each_awake(|_, mandate| {
@@ -406,7 +422,7 @@ impl Lead {
         if self.handed_back.len() <= HISTORY_MAX || !self.ready || !self.takeover.all_reported() {
             return;
         }
-        if self.handed_back.values().any(|back| back.term < self.term) {
+        if self.handed_back.values().any(|entry| entry.term < self.term) {
             self.record(LeadRecord::HistoryForgotten, out);
         } else {
             self.request_new_term(self.term, out);
@@ -417,6 +433,6 @@ impl Lead {
     pub(super) fn was_handed_back(&self, replica: &ReplicaId, token: Token) -> bool {
         self.handed_back
             .get(&(replica.clone(), token.epoch.owner))
-            .is_some_and(|back| (back.epoch, back.mandate) >= (token.epoch, token.mandate))
+            .is_some_and(|entry| (entry.epoch, entry.mandate) >= (token.epoch, token.mandate))
     }
 }

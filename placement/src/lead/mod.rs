@@ -83,7 +83,9 @@ pub struct Lead {
     config: LeadConfig,
     term: Term,
     is_leader: bool,
+    // True once this term's takeover is complete: every member has reported or was waited out.
     ready: bool,
+    // End of the lease that the voters have granted to this lead.
     own_lease: BootTime,
     takeover: Takeover,
     members: BTreeMap<NodeId, Member>,
@@ -107,6 +109,7 @@ pub struct Lead {
     /// Nodes that the brake ignores until they report again: missing for long, or declared gone by an
     /// operator.
     excluded_from_brake: BTreeSet<NodeId>,
+    // Number of placement attempts in this term; part of each token.
     attempts: u64,
     /// The current timeout for reservations.
     reserve_timeout: Micros,
@@ -216,11 +219,13 @@ impl Lead {
                         self.detect_lost_nodes(now, out);
                     }
                     self.needs_reconcile = !matches!(message, ControlMessage::LeaseRequest { .. });
-                    let before = out.len();
+                    let first_output = out.len();
                     self.handle_message(now, from, message, out);
-                    self.needs_reconcile |= !out[before..].iter().all(is_plain_grant);
+                    // A lease request that leads to anything but a plain grant needs a pass too.
+                    self.needs_reconcile |= !out[first_output..].iter().all(is_plain_grant);
                 }
             }
+            // Derive the time of boot from the wall clock (milliseconds) and `now` (microseconds).
             LeadInput::Clock(wall) => self.config.booted = WallTime(wall.0.saturating_sub(now.0 / 1_000)),
             LeadInput::Tick => {}
         }
@@ -253,6 +258,7 @@ impl Lead {
         self.ready = false;
         self.attempts = 0;
         self.transfers = transfer::Transfers::default();
+        // Every member must report or be waited out before this lead places anything.
         self.takeover = Takeover::of(self.members.keys().copied());
         self.brake = Brake::default();
         for member in self.members.values_mut() {
@@ -289,13 +295,12 @@ impl Lead {
     ) {
         use ControlMessage as M;
         match message {
-            M::LeaseRequest { nonce, term_seen, incarnation, facts, held, order: told } => {
-                let request =
-                    members::LeaseRequest { nonce, term_seen, incarnation, facts, held, order: told };
+            M::LeaseRequest { nonce, term_seen, incarnation, facts, held, order } => {
+                let request = members::LeaseRequest { nonce, term_seen, incarnation, facts, held, order };
                 self.handle_lease_request(now, from, request, out);
             }
-            M::Report { term, facts, held, order: told } => {
-                self.handle_report(now, from, members::Report { term, facts, held, order: told }, out);
+            M::Report { term, facts, held, order } => {
+                self.handle_report(now, from, members::Report { term, facts, held, order }, out);
             }
             M::Reserved { replica, token } => self.handle_reserved(now, from, &replica, token, out),
             M::Committed { replica, token } => self.handle_committed(now, from, &replica, token, out),
@@ -308,8 +313,8 @@ impl Lead {
                     self.request_new_term(highest, out);
                 }
             }
-            M::Status { replica, token, run, order: told } => {
-                self.handle_status(now, from, &replica, token, run, told);
+            M::Status { replica, token, run, order } => {
+                self.handle_status(now, from, &replica, token, run, order);
             }
             M::BidRequest { request, context, demands } => {
                 self.handle_bid_request(now, from, request, &context, &demands, out);
@@ -327,9 +332,17 @@ impl Lead {
                 rules,
             } => {
                 self.on_home_message(now, from);
-                let allowed = (replace, replaces);
-                let offer =
-                    offers::Offer { epoch, mandate, replica, spec, node_selector, context, rules, allowed };
+                let permission = (replace, replaces);
+                let offer = offers::Offer {
+                    epoch,
+                    mandate,
+                    replica,
+                    spec,
+                    node_selector,
+                    context,
+                    rules,
+                    permission,
+                };
                 self.handle_offer(now, from, term, offer, out);
             }
             M::Recall { epoch, mandate, replica } => {
@@ -382,11 +395,12 @@ impl Lead {
     }
 
     fn resting_mandates_need_no_work(&self) -> bool {
-        let rests =
+        let needs_no_work =
             |replica: &ReplicaId, m: &Mandate| m.is_at_rest() && is_stable_on_node(&self.members, replica, m);
-        self.mandates.iter().all(|(replica, m)| self.mandates.is_awake(replica) || rests(replica, m))
+        self.mandates.iter().all(|(replica, m)| self.mandates.is_awake(replica) || needs_no_work(replica, m))
     }
 
+    /// Returns `true` if every open reservation belongs to this term and to its replica's current mandate.
     fn reservations_are_current(&self) -> bool {
         self.mandates.iter().all(|(_, m)| match m.stage {
             Stage::Reserving(p) => p.token.term == self.term && p.token.mandate == m.mandate,
@@ -473,6 +487,7 @@ impl Lead {
             };
             next = next.min(due);
         }
+        // The lower limit prevents a busy loop on an overdue timer.
         next.max(now + Micros::from_millis(5))
     }
 }

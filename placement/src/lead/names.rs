@@ -12,23 +12,28 @@ use crate::rules::Rule;
 
 impl Lead {
     /// Returns the conflicting mandates: the same replica name under another uid, where either is `fence`.
-    /// `once` is true if `replica` itself is `fence`.
+    /// `is_fenced` is true if `replica` itself is `fence`.
     fn conflicting_mandates(
         &self,
         replica: &ReplicaId,
         context: &AppContext,
-        once: bool,
+        is_fenced: bool,
     ) -> impl Iterator<Item = &Mandate> {
-        let excludes = move |m: &&Mandate| once || m.spec.partition == PartitionPolicy::Fence;
+        let conflicts = move |m: &&Mandate| is_fenced || m.spec.partition == PartitionPolicy::Fence;
         self.mandates
             .with_same_name(replica, context)
-            .filter(excludes)
+            .filter(conflicts)
             .filter(|_| Rule::NameHasOneCopy.is_enabled())
     }
 
     /// Returns the reason for refusing a replica whose name belongs to another application in this cluster.
-    pub(super) fn name_taken(&self, replica: &ReplicaId, context: &AppContext, once: bool) -> Option<String> {
-        let rival = self.conflicting_mandates(replica, context, once).next()?;
+    pub(super) fn name_taken(
+        &self,
+        replica: &ReplicaId,
+        context: &AppContext,
+        is_fenced: bool,
+    ) -> Option<String> {
+        let rival = self.conflicting_mandates(replica, context, is_fenced).next()?;
         let (cluster, uid, home) = (&self.config.cluster, rival.context.uid, rival.home.owner);
         Some(format!("{NAME_TAKEN}: cluster {cluster} has it for app {uid} of home {home}"))
     }
@@ -45,7 +50,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let mut held = Vec::new();
-        for (Demand { replica, once, .. }, line) in demands.iter().zip(lines.iter_mut()) {
+        for (Demand { replica, has_fence_policy: once, .. }, line) in demands.iter().zip(lines.iter_mut()) {
             let refusal = |why| BidLine {
                 replica: replica.clone(),
                 answer: Err(why),
@@ -58,6 +63,7 @@ impl Lead {
                 self.unmet.forget(now, replica);
             }
             if let Some(m) = self.mandates.get(replica).filter(|m| m.home.owner == home) {
+                // The mark is an extra refusal line, appended after the regular lines.
                 held.push(refusal(HELD_HERE.to_owned()));
                 self.send(home, self.holds_message(replica, m), out);
             }
@@ -68,8 +74,8 @@ impl Lead {
     /// Returns `true` if a conflicting mandate has a node. Both can exist if one was adopted from a node or
     /// has since become `fence`.
     pub(super) fn has_placed_conflict(&self, replica: &ReplicaId, m: &Mandate) -> bool {
-        let once = m.spec.partition == PartitionPolicy::Fence;
-        self.conflicting_mandates(replica, &m.context, once).any(|rival| rival.current_copy().is_some())
+        let is_fenced = m.spec.partition == PartitionPolicy::Fence;
+        self.conflicting_mandates(replica, &m.context, is_fenced).any(|rival| rival.current_copy().is_some())
     }
 
     /// Handles a hub's takeover of an application at an operator's request. The hub is sent all mandates,
@@ -84,8 +90,8 @@ impl Lead {
         if home.owner != from {
             return;
         }
-        let former = self.mandates.of_app(app).filter(|(_, m)| m.home < home);
-        for replica in former.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
+        let of_earlier_homes = self.mandates.of_app(app).filter(|(_, m)| m.home < home);
+        for replica in of_earlier_homes.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
             self.record(LeadRecord::Rehomed { replica: replica.clone(), home }, out);
             out.push(LeadOutput::Note(LeadNote::Rehomed(replica, home)));
         }

@@ -36,7 +36,7 @@ pub(super) struct Offer {
     pub(super) context: AppContext,
     pub(super) rules: PlaceRules,
     /// The home's permission to replace the current copy, and the token of the copy it applies to.
-    pub(super) allowed: (ReplacePolicy, Option<Token>),
+    pub(super) permission: (ReplacePolicy, Option<Token>),
 }
 
 impl Offer {
@@ -73,27 +73,28 @@ impl Lead {
             return;
         }
         let Offer { epoch, mandate, replica, .. } = &offer;
-        if let Some(back) = self.handed_back.get(&(replica.clone(), epoch.owner))
-            && (back.epoch, back.mandate) >= (*epoch, *mandate)
+        // A late offer for a mandate that has already gone back: repeat that answer.
+        if let Some(handed_back) = self.handed_back.get(&(replica.clone(), epoch.owner))
+            && (handed_back.epoch, handed_back.mandate) >= (*epoch, *mandate)
         {
             self.send(from, self.handed_back_message(replica.clone(), *epoch, *mandate, None), out);
             return;
         }
         self.rehome(now, replica, *epoch, *mandate, out);
-        match self.mandates.get(replica).map(|known| (known.home, known.mandate)) {
+        match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
-            Some(known) if known == (*epoch, *mandate) => self.handle_repeated_offer(now, offer, out),
+            Some(held) if held == (*epoch, *mandate) => self.handle_repeated_offer(now, offer, out),
             // A home gives a cluster a new mandate only after the last one was handed back, so this cluster's
             // disks must have been rolled back.
-            Some(known) if known.0 == *epoch && known.1 < *mandate => {
-                self.handle_recall(now, from, known.0, known.1, replica, out);
+            Some(held) if held.0 == *epoch && held.1 < *mandate => {
+                self.handle_recall(now, from, held.0, held.1, replica, out);
                 if !self.mandates.contains_key(replica) {
                     self.accept_mandate(now, from, offer, out);
                 }
             }
-            Some(known) => out.push(LeadOutput::Note(LeadNote::Ignored(format!(
+            Some(held) => out.push(LeadOutput::Note(LeadNote::Ignored(format!(
                 "{replica}: offered under {epoch} mandate {}, held under {} mandate {}",
-                mandate.0, known.0, known.1.0
+                mandate.0, held.0, held.1.0
             )))),
         }
     }
@@ -107,6 +108,7 @@ impl Lead {
             return;
         }
         let replica = offer.replica.clone();
+        // A mandate whose name is taken is journalled too, and then handed back like any other.
         let refusal =
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence);
         self.record(offer.into_record(), out);
@@ -114,8 +116,8 @@ impl Lead {
         self.wait_for_first_run(now, &replica, out);
         if refusal.is_some() {
             self.hand_back(&replica, refusal, out);
-        } else if let Some(taken) = self.mandates.get_mut(&replica) {
-            (taken.search.next_try, taken.reporting.offered_at) = (now, now);
+        } else if let Some(accepted) = self.mandates.get_mut(&replica) {
+            (accepted.search.next_try, accepted.reporting.offered_at) = (now, now);
         }
     }
 
@@ -124,39 +126,42 @@ impl Lead {
         let replica = offer.replica.clone();
         self.wait_out_original_site(now, &replica);
         self.confirm(now, &replica, out);
-        let Some(known) = self.mandates.get_mut(&replica) else { return };
+        let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         // A permission for an earlier copy does not apply to the current one.
-        let present = known.current_copy().map(|p| p.token);
-        let replace = if offer.allowed.1 == present { offer.allowed.0 } else { ReplacePolicy::Keep };
-        let serves =
-            known.change.outgoing.is_some() || matches!(known.stage, Stage::Held(_) | Stage::Committing(_));
-        let stands_in = known.search.cause.keeps_its_version()
-            && !known.search.unplaceable_reported
-            && known.holds.finished.is_none();
-        let waits = (serves || stands_in) && replace == ReplacePolicy::Keep;
-        let changes = offer.spec.generation > known.spec.generation && !waits;
+        let current_token = mandate.current_copy().map(|p| p.token);
+        let replace =
+            if offer.permission.1 == current_token { offer.permission.0 } else { ReplacePolicy::Keep };
+        let has_copy = mandate.change.outgoing.is_some()
+            || matches!(mandate.stage, Stage::Held(_) | Stage::Committing(_));
+        // The successor of a lost copy keeps the old version, unless that fits nowhere or the job has
+        // finished.
+        let replaces_lost_copy = mandate.search.cause.keeps_its_version()
+            && !mandate.search.unplaceable_reported
+            && mandate.holds.finished.is_none();
+        let must_keep_version = (has_copy || replaces_lost_copy) && replace == ReplacePolicy::Keep;
+        let takes_new_spec = offer.spec.generation > mandate.spec.generation && !must_keep_version;
         // Drop a reservation for the older specification first, or it would count against the uplink
         // bandwidth requested now.
-        if changes && matches!(known.stage, Stage::Reserving(_)) {
-            known.stage.close();
+        if takes_new_spec && matches!(mandate.stage, Stage::Reserving(_)) {
+            mandate.stage.close();
         }
         let offer = Offer { rules: self.grantable_rules(&replica, offer.rules), ..offer };
-        let Some(known) = self.mandates.get_mut(&replica) else { return };
-        known.reporting.newest_generation = known.reporting.newest_generation.max(offer.spec.generation);
-        known.reporting.offered_at = now;
+        let Some(mandate) = self.mandates.get_mut(&replica) else { return };
+        mandate.reporting.newest_generation = mandate.reporting.newest_generation.max(offer.spec.generation);
+        mandate.reporting.offered_at = now;
         // The mandate keeps the epoch of its tokens, even if its home has changed.
-        let offer = Offer { epoch: known.epoch, ..offer };
-        if changes {
-            let kept = known.clone();
+        let offer = Offer { epoch: mandate.epoch, ..offer };
+        if takes_new_spec {
+            let saved = mandate.clone();
             self.on_policy_change(&replica, &offer.spec, out);
             self.record(offer.into_record(), out);
             if let Some(changed) = self.mandates.get_mut(&replica) {
                 // The record has replaced the whole mandate, so restore the state that is not journalled.
-                (changed.stage, changed.placed, changed.search) = (kept.stage, kept.placed, kept.search);
-                changed.change = Replacement { replace, ..kept.change };
+                (changed.stage, changed.placed, changed.search) = (saved.stage, saved.placed, saved.search);
+                changed.change = Replacement { replace, ..saved.change };
                 changed.holds =
-                    PlacementHolds { unleased: changed.holds.unleased, finished: None, ..kept.holds };
-                changed.reporting = HomeExchange { accepted: false, ..kept.reporting };
+                    PlacementHolds { unleased: changed.holds.unleased, finished: None, ..saved.holds };
+                changed.reporting = HomeExchange { accepted: false, ..saved.reporting };
                 (changed.search.cause, changed.search.next_try) = (Cause::Outdated, now);
                 changed.search.refused.clear();
             }
@@ -165,7 +170,9 @@ impl Lead {
             return;
         }
         let Offer { spec, context, rules, .. } = offer;
-        if spec.generation == known.spec.generation && (known.context != context || known.rules != rules) {
+        if spec.generation == mandate.spec.generation
+            && (mandate.context != context || mandate.rules != rules)
+        {
             self.record(LeadRecord::Amended { replica: replica.clone(), context, rules }, out);
         }
         self.set_replace_permission(now, &replica, replace);
@@ -179,7 +186,8 @@ impl Lead {
             return;
         }
         let report = match (m.stage, m.finished_job_report().or_else(|| m.reporting.last_report.clone())) {
-            (Stage::Idle | Stage::Closing(_), Some(told)) if m.holds.finished.is_some() => told,
+            // A finished job stays reported as finished, even without a copy.
+            (Stage::Idle | Stage::Closing(_), Some(last_report)) if m.holds.finished.is_some() => last_report,
             (Stage::Held(p), _) => HomeReport {
                 token: p.token,
                 node: self.name_of(p.node),
@@ -188,9 +196,10 @@ impl Lead {
                 leaving: self.leaving_status(now, replica),
             },
             // The Commit is being repeated to check that the copy still exists.
-            (Stage::Committing(p), Some(told)) if told.token == p.token => told,
-            (_, Some(told)) => {
-                HomeReport { run: RunPhase::Waiting, leaving: DrainOutlook::NotDraining, ..told }
+            (Stage::Committing(p), Some(last_report)) if last_report.token == p.token => last_report,
+            // The copy last reported is gone.
+            (_, Some(last_report)) => {
+                HomeReport { run: RunPhase::Waiting, leaving: DrainOutlook::NotDraining, ..last_report }
             }
             (_, None) => return,
         };
@@ -226,8 +235,10 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get(replica) else { return };
-        let may = m.context.demands.adopt_after.is_some() && m.spec.partition == PartitionPolicy::Autonomous;
-        if !may || home <= m.home || home.owner == m.home.owner {
+        let is_adoptable =
+            m.context.demands.adopt_after.is_some() && m.spec.partition == PartitionPolicy::Autonomous;
+        // Only another member with a higher epoch is a new home.
+        if !is_adoptable || home <= m.home || home.owner == m.home.owner {
             return;
         }
         if m.mandate == mandate {
@@ -254,30 +265,33 @@ impl Lead {
             return;
         }
         self.rehome(now, replica, epoch, mandate, out);
-        let returned = self.handed_back_message(replica.clone(), epoch, mandate, None);
+        let hand_back_message = self.handed_back_message(replica.clone(), epoch, mandate, None);
         match self.mandates.get_mut(replica) {
             // Ignore a recall by the previous home. It will give up once it learns of the new home.
-            Some(known) if known.home > epoch && known.mandate >= mandate && known.home.owner != from => {}
-            Some(known) if (known.home, known.mandate) == (epoch, mandate) => {
-                if !known.recalled {
+            Some(held) if held.home > epoch && held.mandate >= mandate && held.home.owner != from => {}
+            Some(held) if (held.home, held.mandate) == (epoch, mandate) => {
+                if !held.recalled {
                     self.record(LeadRecord::Recalled { replica: replica.clone() }, out);
                 }
                 self.close_if_unwanted(now, replica, out);
             }
             // A newer mandate is held, so the recalled one ended long ago.
-            Some(known) if (known.home, known.mandate) > (epoch, mandate) => self.send(from, returned, out),
+            Some(held) if (held.home, held.mandate) > (epoch, mandate) => {
+                self.send(from, hand_back_message, out)
+            }
+            // An older mandate is still held, so the recalled one cannot be confirmed as returned.
             Some(_) => {}
             None => {
-                let known = self
+                let is_recorded = self
                     .handed_back
                     .get(&(replica.clone(), epoch.owner))
-                    .is_some_and(|back| (back.epoch, back.mandate) >= (epoch, mandate));
-                if !known {
+                    .is_some_and(|entry| (entry.epoch, entry.mandate) >= (epoch, mandate));
+                if !is_recorded {
                     // The mandate is unknown here. Record it, so that a late offer is refused and a late copy
                     // is stopped.
                     self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
                 }
-                self.send(from, returned, out);
+                self.send(from, hand_back_message, out);
             }
         }
     }
@@ -307,6 +321,8 @@ impl Lead {
         }
         if m.stage.close() {
             m.placed.next_send = now;
+        // No attempt is open. Hand back only if no unseen copy can be running: on an unreported node, without
+        // a lease, or on the original of a clone.
         } else if self.ready && !m.holds.unleased && now >= m.holds.clone_wait_until {
             self.hand_back(replica, None, out);
         }
@@ -322,9 +338,9 @@ impl Lead {
     ) {
         let Some(m) = self.mandates.get(replica) else { return };
         debug_assert!(!m.stage.may_run(), "a mandate goes back only when no copy may run");
-        let (given, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
-        self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: given, mandate }, out);
-        if given != epoch {
+        let (original_epoch, epoch, mandate, home) = (m.epoch, m.home, m.mandate, m.home.owner);
+        self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch: original_epoch, mandate }, out);
+        if original_epoch != epoch {
             // Record both epochs: a late copy carries the original one in its token, and a late offer carries
             // the new home's.
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
@@ -351,41 +367,49 @@ impl Lead {
         }
         let refused = self.earmarked_nodes(now).closed_to(context.demands.priority).collect();
         // Replicas that already have a mandate here are counted on their current nodes.
-        let new: Vec<bool> = demands.iter().map(|of| !self.mandates.contains_key(&of.replica)).collect();
-        let asked = demands.iter().zip(&new).filter(|(_, is_new)| **is_new);
-        let usual = self.score_scale(asked.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
-        let rooms = (demands.len() > 1).then(|| self.free_by_node());
-        let each = demands.len() * (self.mandates.awake().count() + self.members.len() + demands.len());
-        let talks = |at: usize| {
-            let service = &demands[at].replica.service;
-            new[at]
+        let lacks_mandate: Vec<bool> =
+            demands.iter().map(|demand| !self.mandates.contains_key(&demand.replica)).collect();
+        let new_demands = demands.iter().zip(&lacks_mandate).filter(|(_, is_new)| **is_new);
+        let scale =
+            self.score_scale(new_demands.map(|(demand, _)| (&demand.replica, context, &demand.resources)));
+        let free_by_node = (demands.len() > 1).then(|| self.free_by_node());
+        let work_per_round =
+            demands.len() * (self.mandates.awake().count() + self.members.len() + demands.len());
+        let is_placed_jointly = |index: usize| {
+            let service = &demands[index].replica.service;
+            lacks_mandate[index]
                 && demands.len() > 1
-                && each <= JOINT_PLACEMENT_WORK_MAX
+                && work_per_round <= JOINT_PLACEMENT_WORK_MAX
                 && context.channels.iter().any(|channel| channel.other_end(service).is_some())
         };
+        // Each demand's latest result: its line in the bid, and `true` if it fits nowhere for lack of
+        // resources.
         let mut bids: Vec<Option<(BidLine, bool)>> = vec![None; demands.len()];
-        let mut obstacles = 0;
-        let nodes = place_jointly(demands.len(), talks, |at, nodes: &[Option<NodeId>]| {
-            let given = demands.iter().zip(nodes).zip(&new).filter(|(_, is_new)| **is_new);
-            let given: Vec<_> =
-                given.filter_map(|((of, node), _)| Some((&of.replica, (*node)?, &of.resources))).collect();
-            let wanted = NodeRequest {
-                tentative: &given,
-                free_by_node: rooms.as_ref(),
-                ..NodeRequest::from_demand(context, &demands[at], &refused)
+        let mut reason_count = 0;
+        let nodes = place_jointly(demands.len(), is_placed_jointly, |index, nodes: &[Option<NodeId>]| {
+            let tentative = demands.iter().zip(nodes).zip(&lacks_mandate).filter(|(_, is_new)| **is_new);
+            let tentative: Vec<_> = tentative
+                .filter_map(|((demand, node), _)| Some((&demand.replica, (*node)?, &demand.resources)))
+                .collect();
+            let node_request = NodeRequest {
+                tentative: &tentative,
+                free_by_node: free_by_node.as_ref(),
+                ..NodeRequest::from_demand(context, &demands[index], &refused)
             };
-            let (node, mut line, is_short) = self.bid(now, &wanted, &usual);
-            obstacles -= bids[at].take().map_or(0, |(before, _)| before.filter_reasons.len());
-            line.filter_reasons.truncate(FILTER_REASONS_MAX - obstacles);
-            obstacles += line.filter_reasons.len();
-            bids[at] = Some((line, is_short));
+            let (node, mut line, is_short) = self.bid(now, &node_request, &scale);
+            // The whole bid carries at most `FILTER_REASONS_MAX` reasons. A demand that is placed again first
+            // gives back its share.
+            reason_count -= bids[index].take().map_or(0, |(before, _)| before.filter_reasons.len());
+            line.filter_reasons.truncate(FILTER_REASONS_MAX - reason_count);
+            reason_count += line.filter_reasons.len();
+            bids[index] = Some((line, is_short));
             node
         });
         self.bid_hints.remove_expired(now);
-        for (at, node) in nodes.into_iter().enumerate() {
-            let total = bids[at].as_ref().and_then(|(line, _)| Some(line.answer.as_ref().ok()?.0));
-            let found = node.zip(total).filter(|_| talks(at));
-            self.bid_hints.set(now, from, &demands[at].replica, found);
+        for (index, node) in nodes.into_iter().enumerate() {
+            let total = bids[index].as_ref().and_then(|(line, _)| Some(line.answer.as_ref().ok()?.0));
+            let hint = node.zip(total).filter(|_| is_placed_jointly(index));
+            self.bid_hints.set(now, from, &demands[index].replica, hint);
         }
         let (mut met, mut unmet, mut lines) = (Vec::new(), Vec::new(), Vec::with_capacity(demands.len()));
         for (demand, (line, is_short)) in demands.iter().zip(bids.into_iter().flatten()) {
@@ -405,35 +429,35 @@ impl Lead {
     fn bid(
         &self,
         now: BootTime,
-        wanted: &NodeRequest<'_>,
-        usual: &ScoreScale,
+        request: &NodeRequest<'_>,
+        scale: &ScoreScale,
     ) -> (Option<NodeId>, BidLine, bool) {
-        let sites = self.sites(now, wanted);
+        let sites = self.sites(now, request);
         let ranking =
-            score::rank_nodes(&sites, wanted.resources, wanted.selector, weighing(wanted.context), usual);
+            score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
         // Leave out the advice part: other clusters bid without advice, or with another model's.
         let best = ranking.best().map(|best| (best.id, advice::total_without_advice(best)));
         let facts = best.and_then(|(id, _)| self.members.get(&id)?.facts.as_ref());
         let mut line = BidLine {
-            replica: wanted.replica.clone(),
+            replica: request.replica.clone(),
             answer: match best {
                 Some((id, total)) => Ok((total, self.name_of(id))),
                 None => Err(ranking.reasons()),
             },
             filter_reasons: Vec::new(),
-            power: facts.and_then(|facts| power_of(facts, wanted.resources.cpu)),
-            cost: facts.and_then(|facts| cost_of(facts, wanted.resources.cpu)),
+            power: facts.and_then(|facts| power_of(facts, request.resources.cpu)),
+            cost: facts.and_then(|facts| cost_of(facts, request.resources.cpu)),
         };
         if best.is_some() {
             return (best.map(|(id, _)| id), line, false);
         }
-        let is_short = |candidate: &score::Candidate| {
+        let lacks_resources = |candidate: &score::Candidate| {
             matches!(candidate.filter_reason, Some(FilterReason::Insufficient(_)))
         };
-        let is_short = ranking.candidates.iter().any(is_short);
-        let obstacles =
+        let is_short = ranking.candidates.iter().any(lacks_resources);
+        let reasons =
             ranking.candidates.into_iter().filter_map(|c| Some((self.name_of(c.id), c.filter_reason?)));
-        line.filter_reasons.extend(obstacles.take(FILTER_REASONS_MAX));
+        line.filter_reasons.extend(reasons.take(FILTER_REASONS_MAX));
         (None, line, is_short)
     }
 
@@ -441,6 +465,7 @@ impl Lead {
     /// back.
     pub(super) fn has_owed_autonomous_copy(&self, replica: &ReplicaId) -> bool {
         self.mandates.get(replica).is_some_and(|m| m.spec.partition == PartitionPolicy::Autonomous)
+            // The copy may run if its node is lost or still lists it.
             && self.owed.iter().any(|(node, list)| {
                 list.get(replica).is_some_and(|token| {
                     self.members.get(node).is_some_and(|member| {

@@ -60,6 +60,9 @@ impl Lead {
         let idle = self.mandates.awake().filter(|(_, m)| m.stage == Stage::Idle);
         // Higher classes go first, in case there is not room for all. Within a class, replicas with a node
         // selector go before the replicas that may follow them.
+        // Skipped: replicas that are not due, lack their home's permission, are held by the brake or by a
+        // copy without a lease, or are finished jobs. A recalled mandate needs no permission, since it is
+        // only handed back.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
@@ -72,26 +75,30 @@ impl Lead {
         if due.is_empty() {
             return;
         }
-        let (usual, kept) = (self.score_scale(std::iter::empty()), self.earmarked_nodes(now));
-        let (mut rooms, many) = (None, due.len() > 1);
+        let (scale, earmarked) = (self.score_scale(std::iter::empty()), self.earmarked_nodes(now));
+        let (mut free_by_node, is_worth_caching) = (None, due.len() > 1);
         for (_, _, replica) in due {
             if self.mandates.get(&replica).is_some_and(|m| m.recalled) {
                 self.close_if_unwanted(now, &replica, out);
-                rooms = None;
+                // Anything but a successful placement may change free resources, so the cache is dropped.
+                free_by_node = None;
                 continue;
             }
-            let moves = self.move_limiter;
+            let limiter_before = self.move_limiter;
             if !self.throttle_move(now, &replica) {
-                rooms = rooms.or_else(|| many.then(|| self.free_by_node()));
-                if self.place(now, &replica, (&usual, &kept), rooms.as_mut(), out).is_none() {
+                free_by_node = free_by_node.or_else(|| is_worth_caching.then(|| self.free_by_node()));
+                if self.place(now, &replica, (&scale, &earmarked), free_by_node.as_mut(), out).is_none() {
                     // The replica fits nowhere, so refund its move. Otherwise its retries could use up the
                     // rate limit of all others.
-                    self.move_limiter = moves;
-                    rooms = None;
+                    self.move_limiter = limiter_before;
+                    free_by_node = None;
                 }
             }
         }
-        debug_assert!(rooms.is_none_or(|rooms| rooms == self.free_by_node()), "nothing else has changed");
+        debug_assert!(
+            free_by_node.is_none_or(|free_by_node| free_by_node == self.free_by_node()),
+            "nothing else has changed"
+        );
     }
 
     /// Returns `true`, and delays the replica, if the rate limit for moves off lost nodes is reached.
@@ -100,21 +107,21 @@ impl Lead {
         let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.on_missing_node) else {
             return false;
         };
-        let waits = !self.move_limiter.try_step_within(now, per_second);
-        if waits {
+        let is_throttled = !self.move_limiter.try_step_within(now, per_second);
+        if is_throttled {
             m.search.next_try = now + Micros(Micros::from_secs(1).0 / per_second.max(2));
         }
-        waits
+        is_throttled
     }
 
     /// Chooses a node and sends it a reservation. Returns `None` if no node is chosen. Otherwise the
-    /// replica's resources are subtracted from `rooms`, if given.
+    /// replica's resources are subtracted from `free_by_node`, if given.
     fn place(
         &mut self,
         now: BootTime,
         replica: &ReplicaId,
-        (usual, kept): (&ScoreScale, &EarmarkedNodes),
-        rooms: Option<&mut FreeByNode>,
+        (scale, earmarked): (&ScoreScale, &EarmarkedNodes),
+        free_by_node: Option<&mut FreeByNode>,
         out: &mut Vec<LeadOutput>,
     ) -> Option<()> {
         let m = self.mandates.get(replica)?;
@@ -122,21 +129,26 @@ impl Lead {
             self.mandates.get_mut(replica)?.search.next_try = now + RETRY;
             return None;
         }
-        let refused = m.excluded_nodes(kept);
-        let sites = self
-            .sites(now, &NodeRequest { free_by_node: rooms.as_deref(), ..m.node_request(replica, &refused) });
+        let refused = m.excluded_nodes(earmarked);
+        let sites = self.sites(
+            now,
+            &NodeRequest { free_by_node: free_by_node.as_deref(), ..m.node_request(replica, &refused) },
+        );
         let weighing = weighing(&m.context);
-        let ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, usual);
+        let ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, scale);
         // A plan considers all replicas together, so its node overrides the best node for this replica alone.
-        let can_have = |node| ranking.candidates.iter().find(|c| c.id == node && c.filter_reason.is_none());
+        let if_feasible =
+            |node| ranking.candidates.iter().find(|c| c.id == node && c.filter_reason.is_none());
         let chosen = match m.planned_node() {
-            Some(node) => can_have(node),
+            Some(node) => if_feasible(node),
             None => {
-                let foreseen = self.bid_hints.node(now, m.home.owner, replica);
-                let chosen = foreseen.and_then(|(node, most)| {
-                    can_have(node).filter(|c| advice::total_without_advice(c) <= most)
+                let hint = self.bid_hints.node(now, m.home.owner, replica);
+                let hinted = hint.and_then(|(node, score_max)| {
+                    if_feasible(node).filter(|c| advice::total_without_advice(c) <= score_max)
                 });
-                m.search.returns_to.and_then(can_have).or(chosen).or_else(|| ranking.best())
+                // In order of preference: the node that has the last copy's files, the bid's hint, the best
+                // score.
+                m.search.returns_to.and_then(if_feasible).or(hinted).or_else(|| ranking.best())
             }
         };
         let chosen = chosen.map(|best| (best.id, best.name.clone()));
@@ -146,8 +158,8 @@ impl Lead {
         };
         let member = self.members.get(&node)?;
         let incarnation = member.reported?;
-        if let Some(rooms) = rooms {
-            rooms.subtract(node, member, &m.spec.resources);
+        if let Some(free_by_node) = free_by_node {
+            free_by_node.subtract(node, member, &m.spec.resources);
         }
         self.bid_hints.on_placed(replica, node);
         self.attempts += 1;
@@ -175,10 +187,11 @@ impl Lead {
             ttl: Micros(self.reserve_timeout.0 * 2).min(self.config.lease.duration),
         };
         self.send(node, order, out);
-        debug_assert!(self.overbooked_links().len() <= overbooked, "I7: no link is promised twice");
+        debug_assert!(self.overbooked_links().len() <= overbooked, "I7: no link is overbooked");
         Some(())
     }
 
+    /// Builds the decision record that `explain` prints.
     pub(super) fn decision(
         &self,
         replica: &ReplicaId,
@@ -204,53 +217,56 @@ impl Lead {
     }
 
     /// Returns all nodes as candidates for a replica, from their last reports minus reservations made since.
-    pub(super) fn sites(&self, now: BootTime, wanted: &NodeRequest<'_>) -> Vec<Site> {
-        let placed = self.occupants(wanted);
-        self.members.iter().map(|(node, member)| self.site_of(now, wanted, &placed, *node, member)).collect()
+    pub(super) fn sites(&self, now: BootTime, request: &NodeRequest<'_>) -> Vec<Site> {
+        let occupants = self.occupants(request);
+        self.members
+            .iter()
+            .map(|(node, member)| self.site_of(now, request, &occupants, *node, member))
+            .collect()
     }
 
     /// Returns one node as a candidate, if it is a member.
-    pub(super) fn site(&self, now: BootTime, wanted: &NodeRequest<'_>, node: NodeId) -> Option<Site> {
+    pub(super) fn site(&self, now: BootTime, request: &NodeRequest<'_>, node: NodeId) -> Option<Site> {
         let member = self.members.get(&node)?;
-        Some(self.site_of(now, wanted, &self.occupants(wanted), node, member))
+        Some(self.site_of(now, request, &self.occupants(request), node, member))
     }
 
     fn site_of(
         &self,
         now: BootTime,
-        wanted: &NodeRequest<'_>,
-        placed: &Occupants<'_>,
+        request: &NodeRequest<'_>,
+        occupants: &Occupants<'_>,
         node: NodeId,
         member: &Member,
     ) -> Site {
-        let free = match placed.free_by_node {
-            Some(rooms) => rooms.left_on(node, member, placed.on(node)),
-            None => self.free_of(member, placed.on(node)),
+        let free = match occupants.free_by_node {
+            Some(cache) => cache.left_on(node, member, occupants.on(node)),
+            None => self.free_of(member, occupants.on(node)),
         };
         let barred = self
-            .availability_filter(now, node, member, wanted.refused)
-            .or_else(|| (placed.replaced == Some(node)).then_some(FilterReason::Replaced))
+            .availability_filter(now, node, member, request.refused)
+            .or_else(|| (occupants.replaced == Some(node)).then_some(FilterReason::Replaced))
             .or_else(|| no_pod_left(&free))
-            .or_else(|| self.constraint_filter(wanted, node, member, placed));
+            .or_else(|| self.constraint_filter(request, node, member, occupants));
         // Skip the remaining data for a node that is already filtered out.
         let facts = member.facts.as_ref().filter(|_| barred.is_none());
-        let ends = placed.ends.iter().filter(|_| barred.is_none());
+        let ends = occupants.ends.iter().filter(|_| barred.is_none());
         Site {
             name: member.name.to_string(),
             id: node,
             // The score uses only the CPU and memory capacity.
             capacity: facts.map(|f| Resources::new(f.capacity.cpu, f.capacity.memory)).unwrap_or_default(),
-            labels: facts.map(|f| selected_labels(wanted, f)).unwrap_or_default(),
+            labels: facts.map(|f| selected_labels(request, f)).unwrap_or_default(),
             power: facts.and_then(|f| f.power),
-            copies: placed.copies_on(node),
+            copies: occupants.copies_on(node),
             partners: ends.map(|end| end.partner_from(node, member)).collect(),
             bid: None,
-            age: member.last_report.map_or(Micros(u64::MAX), |heard| now.since(heard)),
+            age: member.last_report.map_or(Micros(u64::MAX), |reported_at| now.since(reported_at)),
             free,
-            draws: facts.and_then(|f| power_of(f, wanted.resources.cpu)),
-            cost: facts.and_then(|f| cost_of(f, wanted.resources.cpu)),
+            expected_power: facts.and_then(|f| power_of(f, request.resources.cpu)),
+            cost: facts.and_then(|f| cost_of(f, request.resources.cpu)),
             outlook: self.advice.outlook(now, node),
-            barred,
+            ruled_out: barred,
         }
     }
 
@@ -262,7 +278,7 @@ impl Lead {
         refused: &BTreeSet<NodeId>,
     ) -> Option<FilterReason> {
         if member.lost {
-            return Some(FilterReason::Silent(member.last_report.map(|heard| now.since(heard))));
+            return Some(FilterReason::Silent(member.last_report.map(|reported_at| now.since(reported_at))));
         }
         if member.reported.is_none() {
             return Some(FilterReason::NotReported);
@@ -285,11 +301,13 @@ impl Lead {
         let mut reported = member.held.iter().peekable();
         // The node's report already accounts for outgoing copies.
         for other in placed.filter(|other| !other.outgoing) {
+            // Both lists are in replica order, so walk them together. Subtract only copies that the report
+            // lacks.
             while reported.next_if(|(replica, _)| *replica < other.replica).is_some() {}
-            let same = |(replica, held): &&(&ReplicaId, &HeldBrief)| {
+            let is_same_copy = |(replica, held): &&(&ReplicaId, &HeldBrief)| {
                 *replica == other.replica && Some(held.token) == other.token
             };
-            if reported.peek().filter(same).is_none() {
+            if reported.peek().filter(is_same_copy).is_none() {
                 free = free.minus(&other.resources.as_replica_of(&facts.capacity));
             }
         }
@@ -311,14 +329,14 @@ impl Lead {
         }
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
-        let is_news = matches!(m.stage, Stage::Reserving(_));
+        let is_first_answer = matches!(m.stage, Stage::Reserving(_));
         if !m.stage.on_reserved(token) {
             return;
         }
         m.placed.next_send = now + resend;
         m.search.last = Some(p);
-        if is_news {
-            let took = m.search.reserve_sent_at.map_or(Micros(0), |asked| now.since(asked));
+        if is_first_answer {
+            let took = m.search.reserve_sent_at.map_or(Micros(0), |sent_at| now.since(sent_at));
             self.adapt_reserve_timeout(took);
         }
         self.hand_over(replica, token, out);
@@ -345,7 +363,10 @@ impl Lead {
         if m.stage.placement().is_none_or(|p| p.node != from) || !m.stage.on_committed(token) {
             return;
         }
-        let again = m.reporting.accepted && m.search.idle_since.is_none() && m.search.cause == Cause::Placed;
+        // The answer to a repeated Commit, for a copy that the home already knows, is not reported again.
+        let is_recheck =
+            m.reporting.accepted && m.search.idle_since.is_none() && m.search.cause == Cause::Placed;
+        // After a rejection, the search state is kept until the copy is ready: see `handle_status`.
         if m.search.rejections == 0 {
             m.search.refused.clear();
             m.search.idle_since = None;
@@ -355,13 +376,15 @@ impl Lead {
         m.search.returns_to = None;
         m.search.destination = None;
         m.search.cause = Cause::Placed;
-        if !again {
+        if !is_recheck {
             out.push(LeadOutput::Note(LeadNote::Placed(replica.clone(), name, token)));
             self.report_to_home(now, replica, out);
         }
         self.close_if_unwanted(now, replica, out);
     }
 
+    /// Handles a node's answer that `token` is closed: a refused reservation, a rejected copy, or a stopped
+    /// one. `free` is the node's free resources at that time.
     #[allow(clippy::too_many_arguments)]
     pub(super) fn handle_closed(
         &mut self,
@@ -374,15 +397,19 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         self.wait_out_unobserved_end(from, replica, token, reason);
-        let held =
+        let current =
             self.mandates.get(replica).filter(|m| m.stage.placement().is_some_and(|p| p.token == token));
+        // A copy that ended while it still waited to start is taken as ended by a restart of its node. The
+        // next copy then prefers the same node.
         let restarted = matches!(reason, ClosedReason::Stopped | ClosedReason::AlreadyClosed)
-            && held.is_some_and(|m| {
+            && current.is_some_and(|m| {
                 m.search.returns_to == Some(from)
                     || (matches!(m.stage, Stage::Held(_)) && m.placed.run == RunPhase::Waiting)
             });
-        let refused_with = self.members.get(&from).is_some_and(|member| member.free_at_refusal.is_some());
-        let free = (refused_with || restarted || matches!(reason, ClosedReason::NoRoom(_)))
+        let has_recent_refusal =
+            self.members.get(&from).is_some_and(|member| member.free_at_refusal.is_some());
+        // In these cases the node's last report is misleading, so use the free resources from this answer.
+        let free = (has_recent_refusal || restarted || matches!(reason, ClosedReason::NoRoom(_)))
             .then(|| self.free_before_unlisted(from, free, token));
         if let Some(member) = self.members.get_mut(&from) {
             member.free_at_refusal = free.or(member.free_at_refusal.take());
@@ -391,8 +418,8 @@ impl Lead {
             }
         }
         if self.owed.get(&from).and_then(|list| list.get(replica)) == Some(&token) {
-            let moved = self.mandates.get(replica).filter(|m| m.has_moved_away(token));
-            if let Some(class) = moved.map(|m| m.change.preemptor_class) {
+            let preempted = self.mandates.get(replica).filter(|m| m.has_moved_away(token));
+            if let Some(class) = preempted.map(|m| m.change.preemptor_class) {
                 self.on_room_freed(now, from, class);
             }
             self.record(LeadRecord::Settled { node: from, replica: replica.clone() }, out);
@@ -400,6 +427,7 @@ impl Lead {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
         let rejected = matches!(reason, ClosedReason::Rejected(_));
+        // The node did not accept this attempt, so try other nodes first.
         if rejected || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_)) {
             m.search.refused.insert(p.node);
         }
@@ -407,6 +435,7 @@ impl Lead {
         let cause = match m.search.cause {
             _ if restarted => Cause::NodeRestarted,
             _ if rejected => Cause::Rejected,
+            // A replica that has never been on a node stays new.
             cause if cause.is_new() => cause,
             _ => Cause::NodeRefused,
         };
@@ -449,12 +478,13 @@ impl Lead {
         }
         m.placed.run = RunPhase::Waiting;
         m.search.next_try = now;
-        let left =
+        // If the copy was preempted, its room is set aside for the preempting class.
+        let freed_room =
             m.change.preempt_until.take().and(m.search.last).map(|p| (p.node, m.change.preemptor_class));
         if !m.search.cause.is_deliberate_stop() {
             m.search.cause = cause;
         }
-        if let Some((node, class)) = left {
+        if let Some((node, class)) = freed_room {
             self.on_room_freed(now, node, class);
         }
         self.close_if_unwanted(now, replica, out);
@@ -469,6 +499,7 @@ impl Lead {
         run: RunPhase,
         order: ReportOrder,
     ) {
+        // A copy that has become available ends a series of rejections.
         if let Some(m) = self.mandates.get_mut(replica)
             && m.stage.placement().is_some_and(|p| p.node == from && p.token == token)
             && m.update_run_phase(now, run, order)

@@ -46,6 +46,7 @@ pub struct Preemption {
 
 /// The cost of preempting on a node: the victims' highest class, their number, and their total CPU.
 type PreemptionCost = (Option<Priority>, usize, MilliCpu);
+/// A copy that may be preempted: its replica, mandate and token.
 type Victim<'a> = (&'a ReplicaId, &'a Mandate, Token);
 
 /// Nodes on which room was freed, each with the lowest class that may use it and the end of that restriction.
@@ -68,24 +69,25 @@ impl Lead {
     pub fn preemptions(&self, now: BootTime, waiting: &[ReplicaId]) -> Vec<Preemption> {
         let mut demands: Vec<&UnmetDemand> =
             waiting.iter().filter_map(|replica| self.unmet.eligible_for_preemption(now, replica)).collect();
-        demands.sort_by_key(|wish| Reverse(wish.context.demands.priority));
+        demands.sort_by_key(|unmet| Reverse(unmet.context.demands.priority));
         demands.truncate(PREEMPTORS_MAX);
         // A node that is already being vacated is meant for one of these replicas.
         let mut taken: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
-        let mut all = Vec::new();
-        for wish in demands {
-            let Some((node, copies)) = self.cheapest_preemption(now, wish, &taken) else { continue };
+        let mut preemptions = Vec::new();
+        for unmet in demands {
+            let Some((node, copies)) = self.cheapest_preemption(now, unmet, &taken) else { continue };
             taken.insert(node);
-            let (app, of) = (&wish.context, &wish.demand.replica);
-            let in_favour_of = format!("{}/{}/{}-{}", app.namespace, app.name, of.service, of.index);
-            all.extend(copies.into_iter().map(|(replica, _, token)| Preemption {
+            let (app, preemptor) = (&unmet.context, &unmet.demand.replica);
+            let in_favour_of =
+                format!("{}/{}/{}-{}", app.namespace, app.name, preemptor.service, preemptor.index);
+            preemptions.extend(copies.into_iter().map(|(replica, _, token)| Preemption {
                 replica: replica.clone(),
                 token,
                 in_favour_of: in_favour_of.clone(),
                 class: app.demands.priority,
             }));
         }
-        all
+        preemptions
     }
 
     /// Marks copies for preemption. Copies that have changed since they were chosen are skipped.
@@ -115,11 +117,11 @@ impl Lead {
                 m.change.preempt_until = None;
             }
         });
-        let left: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
-        let lets_pass = now + self.config.freed_room_hold();
+        let being_vacated: BTreeSet<NodeId> = self.nodes_vacated(now).collect();
+        let extended_until = now + self.config.freed_room_hold();
         self.made_room.retain(|node, (_, until)| {
-            if left.contains(node) {
-                *until = lets_pass;
+            if being_vacated.contains(node) {
+                *until = extended_until;
             }
             now < *until
         });
@@ -128,22 +130,22 @@ impl Lead {
     /// Records that a copy has left `node` to make room for a replica of `class`.
     pub(super) fn on_room_freed(&mut self, now: BootTime, node: NodeId, class: Priority) {
         let until = now + self.config.freed_room_hold();
-        let kept = self.made_room.entry(node).or_insert((class, until));
-        *kept = (kept.0.max(class), until);
+        let entry = self.made_room.entry(node).or_insert((class, until));
+        *entry = (entry.0.max(class), until);
     }
 
     /// Returns `true` if all victims on `node` may stop, since stopping only some would be useless. A victim
     /// that is still moving elsewhere may have to stay.
     pub(super) fn all_victims_may_stop(&self, now: BootTime, node: NodeId) -> bool {
         let awake = || self.mandates.awake().map(|(_, m)| m);
-        let there = |m: &&Mandate| {
+        let is_victim_on_node = |m: &&Mandate| {
             m.change.preempt_until.is_some() && m.stage.placement().is_some_and(|p| p.node == node)
         };
-        let may = |m: &Mandate| {
+        let may_stop = |m: &Mandate| {
             m.change.replace == ReplacePolicy::StopFirst || matches!(m.stage, Stage::Closing(_))
         };
-        let moves = |m: &Mandate| m.change.outgoing.is_some() && m.vacates(now) == Some(node);
-        awake().filter(there).all(may) && !awake().any(moves)
+        let is_moving_away = |m: &Mandate| m.change.outgoing.is_some() && m.vacates(now) == Some(node);
+        awake().filter(is_victim_on_node).all(may_stop) && !awake().any(is_moving_away)
     }
 
     /// Returns the nodes that preempted copies are to leave.
@@ -153,15 +155,16 @@ impl Lead {
 
     /// Returns the nodes on which preemption is freeing room or has freed it.
     pub(super) fn earmarked_nodes(&self, now: BootTime) -> EarmarkedNodes {
-        let made = self.made_room.iter().filter(|(_, (_, until))| now < *until);
-        let mut kept: BTreeMap<NodeId, Priority> = made.map(|(node, (class, _))| (*node, *class)).collect();
+        let freed = self.made_room.iter().filter(|(_, (_, until))| now < *until);
+        let mut classes: BTreeMap<NodeId, Priority> =
+            freed.map(|(node, (class, _))| (*node, *class)).collect();
         for m in self.mandates.awake().map(|(_, m)| m) {
             if let Some(node) = m.vacates(now) {
-                let class = kept.entry(node).or_insert(m.change.preemptor_class);
+                let class = classes.entry(node).or_insert(m.change.preemptor_class);
                 *class = m.change.preemptor_class.max(*class);
             }
         }
-        EarmarkedNodes(kept)
+        EarmarkedNodes(classes)
     }
 
     /// Returns the node with the lowest preemption cost, and the victims on it.
@@ -172,35 +175,38 @@ impl Lead {
         taken: &BTreeSet<NodeId>,
     ) -> Option<(NodeId, Vec<Victim<'_>>)> {
         let refused = BTreeSet::new();
-        let wanted = demand.node_request(&refused);
-        let lower = self.victims_below(demand.context.demands.priority);
-        let options = self.sites(now, &wanted).into_iter().filter_map(|site| {
-            if site.barred.is_some() || taken.contains(&site.id) {
+        let request = demand.node_request(&refused);
+        let victims_by_node = self.victims_below(demand.context.demands.priority);
+        let options = self.sites(now, &request).into_iter().filter_map(|site| {
+            if site.ruled_out.is_some() || taken.contains(&site.id) {
                 return None;
             }
-            let there = lower.get(&site.id).map_or(&[][..], Vec::as_slice);
-            let (copies, free) = pick_victims(there, &site.free, wanted.resources)?;
+            let candidates = victims_by_node.get(&site.id).map_or(&[][..], Vec::as_slice);
+            let (copies, free) = pick_victims(candidates, &site.free, request.resources)?;
             let site = Site { free, ..site };
             let id = site.id;
-            score::rank(&[site], wanted.resources, wanted.selector, weighing(wanted.context)).best()?;
+            // With the victims gone, the node must pass the remaining filters too.
+            score::rank(&[site], request.resources, request.selector, weighing(request.context)).best()?;
             Some((preemption_cost(&copies), id, copies))
         });
-        let (_, node, copies) = options.min_by_key(|(harm, node, _)| (*harm, *node))?;
+        let (_, node, copies) = options.min_by_key(|(cost, node, _)| (*cost, *node))?;
         Some((node, copies))
     }
 
     /// Returns the preemptible copies below `class` on each node: lowest class first, and largest first
     /// within a class.
     fn victims_below(&self, class: Priority) -> BTreeMap<NodeId, Vec<Victim<'_>>> {
-        let mut all: BTreeMap<NodeId, Vec<Victim<'_>>> = BTreeMap::new();
+        let mut by_node: BTreeMap<NodeId, Vec<Victim<'_>>> = BTreeMap::new();
         for (replica, m) in self.mandates.iter().filter(|(_, m)| m.class() < class && m.is_preemptible()) {
             if let Some(p) = m.stage.placement() {
-                all.entry(p.node).or_default().push((replica, m, p.token));
+                by_node.entry(p.node).or_default().push((replica, m, p.token));
             }
         }
         let size = |m: &Mandate| (m.placed.resources.cpu, m.placed.resources.memory);
-        all.values_mut().for_each(|there| there.sort_by_key(|(_, m, _)| (m.class(), Reverse(size(m)))));
-        all
+        by_node
+            .values_mut()
+            .for_each(|victims| victims.sort_by_key(|(_, m, _)| (m.class(), Reverse(size(m)))));
+        by_node
     }
 }
 
@@ -228,10 +234,13 @@ impl Mandate {
 
     /// Returns the node that this replica must leave because it is preempted.
     fn vacates(&self, now: BootTime) -> Option<NodeId> {
-        let moves =
-            self.change.outgoing.as_ref().filter(|of| of.preempt_until.is_some_and(|until| now < until));
-        let here = || self.stage.placement().filter(|_| self.change.preempt_until.is_some());
-        moves.map(|of| of.placement).or_else(here).map(|p| p.node)
+        let moving = self
+            .change
+            .outgoing
+            .as_ref()
+            .filter(|outgoing| outgoing.preempt_until.is_some_and(|until| now < until));
+        let current = || self.stage.placement().filter(|_| self.change.preempt_until.is_some());
+        moving.map(|outgoing| outgoing.placement).or_else(current).map(|p| p.node)
     }
 
     /// Returns `true` if `token` is a preempted copy that kept serving until its replacement was ready
@@ -240,35 +249,35 @@ impl Mandate {
         self.change
             .outgoing
             .as_ref()
-            .is_some_and(|of| of.placement.token == token && of.preempt_until.is_some())
+            .is_some_and(|outgoing| outgoing.placement.token == token && outgoing.preempt_until.is_some())
     }
 
     /// Returns the nodes that this replica must avoid: those that refused it, and those set aside for higher
     /// classes. Unless it was preempted, it may return to its last node, for example after being stopped for
     /// an update.
-    pub(super) fn excluded_nodes(&self, kept: &EarmarkedNodes) -> BTreeSet<NodeId> {
-        let own = self.search.last.map(|p| p.node).filter(|_| self.search.cause != Cause::Preempted);
-        let of_others = kept.closed_to(self.class()).filter(|node| Some(*node) != own);
-        self.search.refused.iter().copied().chain(of_others).collect()
+    pub(super) fn excluded_nodes(&self, earmarked: &EarmarkedNodes) -> BTreeSet<NodeId> {
+        let last_node = self.search.last.map(|p| p.node).filter(|_| self.search.cause != Cause::Preempted);
+        let set_aside = earmarked.closed_to(self.class()).filter(|node| Some(*node) != last_node);
+        self.search.refused.iter().copied().chain(set_aside).collect()
     }
 }
 
-/// Picks victims from `there`, in order, until `wanted` fits, then drops those that turn out to be
+/// Picks victims from `candidates`, in order, until `wanted` fits, then drops those that turn out to be
 /// unnecessary. Returns them and the resulting free resources. At most one copy per service is picked, since
 /// most homes allow no more to stop at a time.
 fn pick_victims<'a>(
-    there: &[Victim<'a>],
+    candidates: &[Victim<'a>],
     free: &Resources,
     wanted: &Resources,
 ) -> Option<(Vec<Victim<'a>>, Resources)> {
     let (mut free, mut copies) = (free.clone(), Vec::new());
-    for copy in there {
+    for copy in candidates {
         if wanted.fits_in(&free) {
             break;
         }
-        let of_service =
+        let is_same_service =
             |(other, ..): &Victim<'_>| (other.app, &other.service) == (copy.0.app, &copy.0.service);
-        if copies.iter().any(of_service) {
+        if copies.iter().any(is_same_service) {
             continue;
         }
         free = free.plus(&copy.1.placed.resources);
@@ -277,11 +286,11 @@ fn pick_victims<'a>(
     if !wanted.fits_in(&free) {
         return None;
     }
-    for at in (0..copies.len()).rev() {
-        let without = free.minus(&copies[at].1.placed.resources);
+    for index in (0..copies.len()).rev() {
+        let without = free.minus(&copies[index].1.placed.resources);
         if wanted.fits_in(&without) {
             free = without;
-            copies.remove(at);
+            copies.remove(index);
         }
     }
     Some((copies, free))

@@ -142,7 +142,7 @@ impl Lead {
                 }
             }
             LeadRecord::Mandated { replica, epoch, mandate, spec, node_selector, context, rules } => {
-                let mut fresh = Mandate::new(
+                let mut rebuilt = Mandate::new(
                     *epoch,
                     *mandate,
                     spec.clone(),
@@ -151,22 +151,23 @@ impl Lead {
                     rules.clone(),
                 );
                 // A newer specification that arrives after a recall does not undo the recall.
-                fresh.recalled = self.mandates.get(replica).is_some_and(|known| {
-                    known.recalled && (known.epoch, known.mandate) == (*epoch, *mandate)
+                rebuilt.recalled = self.mandates.get(replica).is_some_and(|previous| {
+                    previous.recalled && (previous.epoch, previous.mandate) == (*epoch, *mandate)
                 });
-                if let Some(known) = self.mandates.get(replica)
-                    && (known.epoch, known.mandate) == (*epoch, *mandate)
+                // The same mandate with a new specification keeps its other journalled state.
+                if let Some(previous) = self.mandates.get(replica)
+                    && (previous.epoch, previous.mandate) == (*epoch, *mandate)
                 {
-                    fresh.home = known.home;
-                    fresh.holds.finished =
-                        known.holds.finished.filter(|_| known.spec.generation == spec.generation);
-                    (fresh.holds.unconfirmed, fresh.holds.unleased) =
-                        (known.holds.unconfirmed, known.holds.unleased);
+                    rebuilt.home = previous.home;
+                    rebuilt.holds.finished =
+                        previous.holds.finished.filter(|_| previous.spec.generation == spec.generation);
+                    (rebuilt.holds.unconfirmed, rebuilt.holds.unleased) =
+                        (previous.holds.unconfirmed, previous.holds.unleased);
                     // A checkpoint that the home supplies later predates the copies that have run here since.
-                    let offered = fresh.checkpoint.take().map(StoredCheckpoint::into_stale);
-                    fresh.checkpoint = known.checkpoint.clone().or(offered);
+                    let offered = rebuilt.checkpoint.take().map(StoredCheckpoint::into_stale);
+                    rebuilt.checkpoint = previous.checkpoint.clone().or(offered);
                 }
-                self.mandates.insert(replica, fresh);
+                self.mandates.insert(replica, rebuilt);
             }
             LeadRecord::Rehomed { replica, home } => {
                 if let Some(mandate) = self.mandates.get_mut(replica) {
@@ -178,22 +179,22 @@ impl Lead {
                     mandate.recalled = true;
                 }
             }
-            LeadRecord::Checkpoint { replica, home, reference, given_to: next } => {
-                let left = Some(StoredCheckpoint { reference: reference.clone(), given_to: *next });
+            LeadRecord::Checkpoint { replica, home, reference, given_to } => {
+                let checkpoint = Some(StoredCheckpoint { reference: reference.clone(), given_to: *given_to });
                 if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.epoch.owner == *home) {
-                    m.checkpoint = left;
-                } else if let Some(back) = self.handed_back.get_mut(&(replica.clone(), *home)) {
-                    back.left = left;
+                    m.checkpoint = checkpoint;
+                } else if let Some(entry) = self.handed_back.get_mut(&(replica.clone(), *home)) {
+                    entry.checkpoint = checkpoint;
                 }
             }
             LeadRecord::HandedBack { replica, epoch, mandate } => {
-                let left = self
+                let checkpoint = self
                     .mandates
                     .remove(replica)
                     .filter(|m| m.mandate == *mandate)
                     .and_then(|m| m.checkpoint);
-                let back = HandedBack { epoch: *epoch, mandate: *mandate, term: self.term, left };
-                self.handed_back.insert((replica.clone(), epoch.owner), back);
+                let entry = HandedBack { epoch: *epoch, mandate: *mandate, term: self.term, checkpoint };
+                self.handed_back.insert((replica.clone(), epoch.owner), entry);
             }
             LeadRecord::Owed { node, replica, token } => {
                 self.owed.entry(*node).or_default().insert(replica.clone(), *token);
@@ -212,19 +213,19 @@ impl Lead {
                 self.stop_waiting_for_node(replica);
             }
             LeadRecord::WaitedOut { node, term } => {
-                let known = self.waited_out.entry(*node).or_default();
-                *known = (*known).max(*term);
+                let latest = self.waited_out.entry(*node).or_default();
+                *latest = (*latest).max(*term);
             }
             LeadRecord::Forgotten { node } => {
                 self.members.remove(node);
-                let left = self.owed.remove(node).unwrap_or_default();
+                let owed = self.owed.remove(node).unwrap_or_default();
                 self.excluded_from_brake.remove(node);
-                for replica in left.keys() {
+                for replica in owed.keys() {
                     self.stop_waiting_for_node(replica);
                 }
                 self.mandates.for_each_awake(|_, mandate| {
                     mandate.change.outgoing =
-                        mandate.change.outgoing.take().filter(|out| out.placement.node != *node);
+                        mandate.change.outgoing.take().filter(|outgoing| outgoing.placement.node != *node);
                 });
             }
             LeadRecord::Amended { replica, context, rules } => {
@@ -241,7 +242,7 @@ impl Lead {
             }
             LeadRecord::HistoryForgotten => {
                 let term = self.term;
-                self.handed_back.retain(|_, back| back.term >= term);
+                self.handed_back.retain(|_, entry| entry.term >= term);
             }
         }
     }
@@ -271,19 +272,19 @@ impl Lead {
         // History comes before mandates, because replaying a `HandedBack` would remove a newer mandate. It is
         // sorted by term, because replay files each entry under the latest `Term` record before it.
         let mut history: Vec<_> = self.handed_back.iter().collect();
-        history.sort_by_key(|(of, back)| (back.term, *of));
+        history.sort_by_key(|(key, entry)| (entry.term, *key));
         let mut term = Term::default();
-        for ((replica, home), back) in history {
-            if back.term > term {
-                term = back.term;
+        for ((replica, home), entry) in history {
+            if entry.term > term {
+                term = entry.term;
                 records.push(LeadRecord::Term(term));
             }
             records.push(LeadRecord::HandedBack {
                 replica: replica.clone(),
-                epoch: back.epoch,
-                mandate: back.mandate,
+                epoch: entry.epoch,
+                mandate: entry.mandate,
             });
-            records.extend(back.left.as_ref().map(|left| left.record(replica, *home)));
+            records.extend(entry.checkpoint.as_ref().map(|checkpoint| checkpoint.record(replica, *home)));
         }
         records.push(LeadRecord::Term(self.term));
         records.push(self.longest_lease.record());
@@ -307,7 +308,7 @@ impl Lead {
             if m.recalled {
                 records.push(LeadRecord::Recalled { replica: replica.clone() });
             }
-            records.extend(m.checkpoint.as_ref().map(|left| left.record(replica, m.epoch.owner)));
+            records.extend(m.checkpoint.as_ref().map(|checkpoint| checkpoint.record(replica, m.epoch.owner)));
         }
         for (node, term) in &self.waited_out {
             records.push(LeadRecord::WaitedOut { node: *node, term: *term });

@@ -90,11 +90,13 @@ impl Lead {
         let planned: BTreeSet<Token> = self.transfers.copies().collect();
         for replica in due {
             let Some(m) = self.mandates.get(&replica) else { continue };
-            let awaits = |p: Placement| planned.contains(&p.token) || self.awaits_plan(now, p.node);
-            let awaits_plan = m.stage.placement().is_some_and(awaits);
-            let leaves =
+            let is_left_to_planner =
+                |p: Placement| planned.contains(&p.token) || self.awaits_plan(now, p.node);
+            let awaits_plan = m.stage.placement().is_some_and(is_left_to_planner);
+            // A copy that is being evicted cannot wait for the planner; any other may.
+            let must_leave_now =
                 m.placed.run == RunPhase::Leaving || (self.must_leave_node(&replica) && !awaits_plan);
-            if m.is_outdated() || leaves {
+            if m.is_outdated() || must_leave_now {
                 self.replace(now, &replica, out);
             }
         }
@@ -156,6 +158,7 @@ impl Lead {
         self.record(LeadRecord::Owed { node, replica, token }, out);
     }
 
+    /// Decides how to go on with a copy that is outdated or must leave its node.
     fn next_replace_step(&self, now: BootTime, replica: &ReplicaId) -> ReplaceStep {
         let Some(m) = self.mandates.get(replica) else { return ReplaceStep::Wait };
         let Some(p) = m.stage.placement() else { return ReplaceStep::Wait };
@@ -166,51 +169,53 @@ impl Lead {
         if m.placed.run == RunPhase::Leaving {
             // The lead cannot delay this copy's end. Start the next one beside it, if overlap is allowed and
             // it fits.
-            let may = m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
-            let goes = may && self.fits_elsewhere(now, replica, p.node, true);
-            return if goes { ReplaceStep::Overlap(p) } else { ReplaceStep::Wait };
+            let may_overlap =
+                m.may_overlap() && m.change.outgoing.is_none() && matches!(m.stage, Stage::Held(_));
+            let can_overlap = may_overlap && self.fits_elsewhere(now, replica, p.node, true);
+            return if can_overlap { ReplaceStep::Overlap(p) } else { ReplaceStep::Wait };
         }
-        let serves = is_available(m.placed.run);
+        let is_serving = is_available(m.placed.run);
         let outdated = m.is_outdated();
-        if serves && matches!(m.stage, Stage::Committing(_)) {
+        if is_serving && matches!(m.stage, Stage::Committing(_)) {
             // The copy was ready at its last report, and a repeated Commit is checking that it still exists.
             return ReplaceStep::Wait;
         }
-        if serves && m.holds.unleased && !self.nodes_with_possible_copy(replica).is_empty() {
+        if is_serving && m.holds.unleased && !self.nodes_with_possible_copy(replica).is_empty() {
             // The next copy would have to wait for the nodes that may run a copy without a lease.
             return ReplaceStep::Wait;
         }
         if m.change.outgoing.is_some() {
             // The copy in `stage` is itself a replacement. Until it is ready the outgoing copy serves, so
             // this one may be stopped. Once it is ready, the outgoing copy stops first.
-            return if serves || !outdated { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
+            return if is_serving || !outdated { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
         }
-        if outdated && !serves {
+        if outdated && !is_serving {
             // An agent that has just restarted does not know yet whether its copies are ready, so do not
             // assume that they are not.
-            let unknown = now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
-            return if unknown { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
+            let may_still_serve =
+                now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
+            return if may_still_serve { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
         }
-        let elsewhere = self.fits_elsewhere(now, replica, p.node, false);
+        let fits_elsewhere = self.fits_elsewhere(now, replica, p.node, false);
         // Overlapping copies need more link bandwidth than consecutive ones, so the fit is checked again.
-        let overlaps = m.may_overlap() && serves;
-        if overlaps && self.fits_elsewhere(now, replica, p.node, true) {
-            let leaving = !outdated;
-            return if leaving && self.moves_in_progress(now, replica) >= MOVES_PER_SERVICE_MAX {
+        let can_overlap = m.may_overlap() && is_serving;
+        if can_overlap && self.fits_elsewhere(now, replica, p.node, true) {
+            let is_move = !outdated;
+            return if is_move && self.moves_in_progress(now, replica) >= MOVES_PER_SERVICE_MAX {
                 ReplaceStep::Wait
             } else {
                 ReplaceStep::Overlap(p)
             };
         }
         // A serving copy stops only if there will be room for its successor, or if it is preempted.
-        let here = outdated && self.fits_in_its_place(now, replica, p);
-        let may_end = here
+        let fits_in_place = outdated && self.fits_in_its_place(now, replica, p);
+        let may_stop = fits_in_place
             || if m.change.preempt_until.is_some() {
                 self.all_victims_may_stop(now, p.node)
             } else {
-                elsewhere
+                fits_elsewhere
             };
-        if m.change.replace == ReplacePolicy::StopFirst && may_end {
+        if m.change.replace == ReplacePolicy::StopFirst && may_stop {
             ReplaceStep::StopFirst
         } else {
             ReplaceStep::Wait
@@ -220,17 +225,19 @@ impl Lead {
     /// Counts the copies of the replica's service that are being replaced by overlap. A replacement that has
     /// not become ready for long may never do so, and is not counted.
     fn moves_in_progress(&self, now: BootTime, replica: &ReplicaId) -> usize {
-        let moves =
+        let is_moving =
             |m: &Mandate| m.change.outgoing.as_ref().is_some_and(|o| now.since(o.since) < MOVE_TIMEOUT);
         let of_app = self.mandates.of_app(replica.app);
-        of_app.filter(|(id, m)| id.service == replica.service && moves(m)).count()
+        of_app.filter(|(id, m)| id.service == replica.service && is_moving(m)).count()
     }
 
-    fn fits_elsewhere(&self, now: BootTime, replica: &ReplicaId, node: NodeId, beside: bool) -> bool {
+    /// Returns `true` if the next copy fits on a node other than `node`. With `overlaps`, the current copy
+    /// keeps its link reservations meanwhile.
+    fn fits_elsewhere(&self, now: BootTime, replica: &ReplicaId, node: NodeId, overlaps: bool) -> bool {
         let Some(m) = self.mandates.get(replica) else { return false };
         let mut refused = m.excluded_nodes(&self.earmarked_nodes(now));
         refused.insert(node);
-        let sites = self.sites(now, &NodeRequest { overlaps: beside, ..m.node_request(replica, &refused) });
+        let sites = self.sites(now, &NodeRequest { overlaps, ..m.node_request(replica, &refused) });
         score::rank(&sites, &m.spec.resources, &m.node_selector, m.context.profile).best().is_some()
     }
 
@@ -263,18 +270,18 @@ impl Lead {
         node.and_then(|node| self.members.get(&node)).is_some_and(Member::is_draining)
     }
 
-    /// Returns the `Leaving` status to report to the home. An outdated copy must also leave if its new
+    /// Returns the drain outlook to report to the home. An outdated copy must also leave if its new
     /// specification fits nowhere in this cluster.
     pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
-        let (drained, outdated) = (self.must_leave_node(replica), m.is_outdated());
-        if (!drained && !outdated) || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
+        let (must_leave, outdated) = (self.must_leave_node(replica), m.is_outdated());
+        if (!must_leave && !outdated) || (m.spec.is_job() && m.placed.run == RunPhase::Finished) {
             return DrainOutlook::NotDraining;
         }
-        let here = !drained && self.fits_in_its_place(now, replica, p);
-        match here || self.fits_elsewhere(now, replica, p.node, false) {
-            true if drained => DrainOutlook::MovableInCluster,
+        let fits_in_place = !must_leave && self.fits_in_its_place(now, replica, p);
+        match fits_in_place || self.fits_elsewhere(now, replica, p.node, false) {
+            true if must_leave => DrainOutlook::MovableInCluster,
             true => DrainOutlook::NotDraining,
             false => DrainOutlook::MustLeaveCluster,
         }
@@ -300,6 +307,7 @@ impl Lead {
         m.search.destination = None;
         m.holds.on_missing_node = false;
         m.placed.generation = outgoing.generation;
+        // Only copies without a lease overlap.
         m.placed.fenced = false;
         m.placed.resources = outgoing.resources;
         m.placed.channels = outgoing.channels;
@@ -323,8 +331,8 @@ impl Lead {
         let mut orders = Vec::new();
         self.mandates.for_each_awake(|replica, m| {
             let Some(outgoing) = &mut m.change.outgoing else { return };
-            let replaced = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
-            if (replaced || m.recalled) && outgoing.next_close <= now {
+            let replacement_is_ready = matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run);
+            if (replacement_is_ready || m.recalled) && outgoing.next_close <= now {
                 outgoing.next_close = now + resend;
                 orders.push((replica.clone(), outgoing.placement));
             }
@@ -340,13 +348,13 @@ impl Lead {
     /// Reports to homes the copies whose status has changed since the last report.
     pub(super) fn report_changes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let draining = self.draining();
-        let news: Vec<ReplicaId> = self
+        let changed: Vec<ReplicaId> = self
             .mandates
             .awake()
             .filter(|(_, m)| !m.recalled && m.has_unreported_change(&draining))
             .map(|(replica, _)| replica.clone())
             .collect();
-        for replica in news {
+        for replica in changed {
             self.report_to_home(now, &replica, out);
         }
     }
@@ -361,8 +369,10 @@ impl Lead {
     ) {
         let leaving = self.must_leave_node(replica);
         let Some(m) = self.mandates.get_mut(replica) else { return };
-        let waits = m.stage == Stage::Idle && m.change.outgoing.is_some();
-        let replace = if leaving || waits || m.is_outdated() { replace } else { ReplacePolicy::Keep };
+        let awaits_successor = m.stage == Stage::Idle && m.change.outgoing.is_some();
+        let replace =
+            if leaving || awaits_successor || m.is_outdated() { replace } else { ReplacePolicy::Keep };
+        // A changed permission is acted on at once.
         if std::mem::replace(&mut m.change.replace, replace) != replace {
             m.search.next_try = m.search.next_try.min(now);
         }
@@ -402,6 +412,7 @@ impl Mandate {
         if order.is_before(self.placed.run_order) {
             return false;
         }
+        // A ready copy seems unready, but has not failed. Its agent may just have restarted.
         if is_available(self.placed.run) && !is_available(run) && run != RunPhase::Failed {
             self.placed.ready_grace_until = now + READY_GRACE;
         }
@@ -423,29 +434,33 @@ impl Mandate {
     /// Returns `true` if the copy's node is in `draining`, or the copy is being evicted or preempted.
     fn must_leave(&self, draining: &BTreeSet<NodeId>) -> bool {
         let node = self.stage.placement().map(|p| p.node);
-        let alone = self.placed.run == RunPhase::Leaving || self.change.preempt_until.is_some();
-        alone || node.is_some_and(|node| draining.contains(&node))
+        let leaves_regardless = self.placed.run == RunPhase::Leaving || self.change.preempt_until.is_some();
+        leaves_regardless || node.is_some_and(|node| draining.contains(&node))
     }
 
+    /// Returns `true` if the home's last report no longer describes this replica.
     fn has_unreported_change(&self, draining: &BTreeSet<NodeId>) -> bool {
-        if let Some(at_rest) = self.finished_job_report() {
-            return self.reporting.last_report.as_ref() != Some(&at_rest);
+        if let Some(finished_report) = self.finished_job_report() {
+            return self.reporting.last_report.as_ref() != Some(&finished_report);
         }
         match (self.stage, &self.reporting.last_report) {
             (Stage::Closing(_), _) if self.holds.finished.is_some() => false,
-            (Stage::Held(p), Some(told)) => {
-                (told.token, told.run, told.generation) != (p.token, self.placed.run, self.placed.generation)
-                    || (told.leaving == DrainOutlook::NotDraining
+            // Report a new token, phase or generation, and the start or end of a need to leave the node.
+            (Stage::Held(p), Some(report)) => {
+                (report.token, report.run, report.generation)
+                    != (p.token, self.placed.run, self.placed.generation)
+                    || (report.leaving == DrainOutlook::NotDraining
                         && self.must_leave(draining)
                         && self.holds.finished.is_none())
-                    || (told.leaving != DrainOutlook::NotDraining
+                    || (report.leaving != DrainOutlook::NotDraining
                         && !self.must_leave(draining)
                         && !self.is_outdated())
             }
             (Stage::Held(_), None) => true,
             // The Commit is being repeated to check that the copy still exists.
-            (Stage::Committing(p), Some(told)) if told.token == p.token => false,
-            (_, Some(told)) => told.run != RunPhase::Waiting,
+            (Stage::Committing(p), Some(report)) if report.token == p.token => false,
+            // No copy is held any more; report that once.
+            (_, Some(report)) => report.run != RunPhase::Waiting,
             (_, None) => false,
         }
     }

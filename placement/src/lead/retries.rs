@@ -16,7 +16,7 @@ use crate::rules::attempt::{Placement, Stage};
 impl Lead {
     /// Resends unanswered orders and abandons reservations that have timed out.
     pub(super) fn repeat_orders(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let (resend, patience) = (self.config.resend, self.reserve_timeout);
+        let (resend, timeout) = (self.config.resend, self.reserve_timeout);
         let mut orders = Vec::new();
         self.mandates.for_each_awake(|replica, m| {
             match m.stage {
@@ -26,7 +26,7 @@ impl Lead {
                     m.search.reserve_sent_at = Some(now)
                 }
                 Stage::Reserving(p)
-                    if m.search.reserve_sent_at.is_some_and(|asked| now.since(asked) >= patience) =>
+                    if m.search.reserve_sent_at.is_some_and(|sent_at| now.since(sent_at) >= timeout) =>
                 {
                     m.search.refused.insert(p.node);
                     m.stage = Stage::Idle;
@@ -34,7 +34,7 @@ impl Lead {
                     if m.search.cause == Cause::New {
                         m.search.cause = Cause::ReserveTimedOut;
                     }
-                    self.reserve_timeout = Micros(patience.0 * 2).min(self.config.lease.duration);
+                    self.reserve_timeout = Micros(timeout.0 * 2).min(self.config.lease.duration);
                 }
                 Stage::Committing(p) if m.placed.next_send <= now => {
                     m.placed.next_send = now + resend;
@@ -67,11 +67,11 @@ impl Lead {
     pub(super) fn free_before_unlisted(&self, node: NodeId, free: Resources, closed: Token) -> Resources {
         let Some(member) = self.members.get(&node) else { return free };
         let Some(facts) = &member.facts else { return free };
-        let promised = self.mandates.awake().filter(|(replica, m)| {
+        let unlisted = self.mandates.awake().filter(|(replica, m)| {
             let listed = member.held.get(*replica).map(|brief| brief.token);
-            let lacks = |p: Placement| p.node == node && p.token != closed && Some(p.token) != listed;
-            m.stage.may_run() && m.stage.placement().is_some_and(lacks)
+            let is_unlisted = |p: Placement| p.node == node && p.token != closed && Some(p.token) != listed;
+            m.stage.may_run() && m.stage.placement().is_some_and(is_unlisted)
         });
-        promised.fold(free, |free, (_, m)| free.plus(&m.spec.resources.as_replica_of(&facts.capacity)))
+        unlisted.fold(free, |free, (_, m)| free.plus(&m.spec.resources.as_replica_of(&facts.capacity)))
     }
 }

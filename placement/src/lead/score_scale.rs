@@ -38,18 +38,19 @@ impl AppDemand {
     fn of_replicas<'a>(replicas: impl Iterator<Item = ReplicaDemand<'a>>) -> Self {
         let mut services: BTreeMap<&ServiceName, (f64, f64)> = BTreeMap::new();
         let mut channels: BTreeMap<&str, &ChannelSpec> = BTreeMap::new();
-        let mut known: Option<&[ChannelSpec]> = None;
+        let mut previous_channels: Option<&[ChannelSpec]> = None;
         for (replica, context, resources) in replicas {
-            let (replicas, cores) = services.entry(&replica.service).or_default();
-            (*replicas, *cores) = (*replicas + 1.0, *cores + resources.cpu.as_f64());
+            let (replicas, millicores) = services.entry(&replica.service).or_default();
+            (*replicas, *millicores) = (*replicas + 1.0, *millicores + resources.cpu.as_f64());
             // All replicas of an application have the same channels, except briefly during an update.
-            if known.replace(&context.channels) != Some(&context.channels) {
-                let inside = context.channels.iter().filter(|channel| channel.to_app.is_none());
-                channels.extend(inside.map(|channel| (channel.name.as_str(), channel)));
+            if previous_channels.replace(&context.channels) != Some(&context.channels) {
+                let internal = context.channels.iter().filter(|channel| channel.to_app.is_none());
+                channels.extend(internal.map(|channel| (channel.name.as_str(), channel)));
             }
         }
-        let replicas = |service: &ServiceName| services.get(service).map_or(0.0, |(replicas, _)| *replicas);
-        let pairs = |channel: &ChannelSpec| replicas(&channel.from) * replicas(&channel.to);
+        let replica_count =
+            |service: &ServiceName| services.get(service).map_or(0.0, |(replicas, _)| *replicas);
+        let pairs = |channel: &ChannelSpec| replica_count(&channel.from) * replica_count(&channel.to);
         let channels = channels.values().map(|channel| (pairs(channel), channel.delay_max)).collect();
         Self { channels, services: services.into_values().collect() }
     }
@@ -58,45 +59,48 @@ impl AppDemand {
 fn replica_demands<'a>(
     mandates: impl Iterator<Item = (&'a ReplicaId, &'a Mandate)>,
 ) -> impl Iterator<Item = ReplicaDemand<'a>> {
-    let held = mandates.filter(|(_, m)| !m.recalled && m.holds.finished.is_none());
-    held.map(|(replica, m)| (replica, &m.context, &m.spec.resources))
+    let active = mandates.filter(|(_, m)| !m.recalled && m.holds.finished.is_none());
+    active.map(|(replica, m)| (replica, &m.context, &m.spec.resources))
 }
 
 impl Lead {
-    /// Computes the score scale over this lead's mandates and the additional replicas in `also`.
-    pub(super) fn score_scale<'a>(&'a self, also: impl Iterator<Item = ReplicaDemand<'a>>) -> ScoreScale {
-        let mut sums = ClusterTotals::default();
-        let there = || self.members.iter().filter(|(_, member)| !member.lost && member.reported.is_some());
-        for facts in there().filter_map(|(_, member)| member.facts.as_ref()) {
-            sums.add_node(&facts.capacity, facts.power, facts.traits.cost);
+    /// Computes the score scale over this lead's mandates and the additional replicas in `extra`.
+    pub(super) fn score_scale<'a>(&'a self, extra: impl Iterator<Item = ReplicaDemand<'a>>) -> ScoreScale {
+        let mut totals = ClusterTotals::default();
+        let available =
+            || self.members.iter().filter(|(_, member)| !member.lost && member.reported.is_some());
+        for facts in available().filter_map(|(_, member)| member.facts.as_ref()) {
+            totals.add_node(&facts.capacity, facts.power, facts.traits.cost);
         }
+        // Applications with awake mandates or extra replicas are summed afresh; all others come from the
+        // cache.
         let mut changing: BTreeMap<AppUid, Vec<ReplicaDemand<'_>>> =
             self.mandates.apps_awake().map(|app| (app, Vec::new())).collect();
-        also.for_each(|one| changing.entry(one.0.app).or_default().push(one));
+        extra.for_each(|demand| changing.entry(demand.0.app).or_default().push(demand));
         let changing: Vec<(AppUid, AppDemand)> = changing
             .into_iter()
-            .map(|(app, also)| {
-                (app, AppDemand::of_replicas(replica_demands(self.mandates.of_app(app)).chain(also)))
+            .map(|(app, extra)| {
+                (app, AppDemand::of_replicas(replica_demands(self.mandates.of_app(app)).chain(extra)))
             })
             .collect();
         let is_changing = |app: &AppUid| changing.binary_search_by_key(app, |(app, _)| *app).is_ok();
-        let others = self.mandates.demands_at_rest().filter(|(app, _)| !is_changing(app));
+        let cached = self.mandates.demands_at_rest().filter(|(app, _)| !is_changing(app));
         let mut all: Vec<(AppUid, &AppDemand)> =
-            others.chain(changing.iter().map(|(app, demand)| (*app, demand))).collect();
+            cached.chain(changing.iter().map(|(app, demand)| (*app, demand))).collect();
         // Floating-point sums depend on order, so use the same order whichever mandates are at rest.
         all.sort_unstable_by_key(|(app, _)| *app);
-        for (replicas, cores) in all.iter().flat_map(|(_, demand)| &demand.services) {
-            sums.add_service(*replicas, *cores);
+        for (replicas, millicores) in all.iter().flat_map(|(_, demand)| &demand.services) {
+            totals.add_service(*replicas, *millicores);
         }
         if all.iter().all(|(_, demand)| demand.channels.is_empty()) {
-            return sums.score_scale();
+            return totals.score_scale();
         }
-        let nodes: Vec<(NodeId, &Member)> = there().map(|(id, member)| (*id, member)).collect();
+        let nodes: Vec<(NodeId, &Member)> = available().map(|(id, member)| (*id, member)).collect();
         let mean = mean_delay(&nodes);
         for (pairs, limit) in all.iter().flat_map(|(_, demand)| &demand.channels) {
-            sums.add_channel(*pairs, *limit, mean);
+            totals.add_channel(*pairs, *limit, mean);
         }
-        sums.score_scale()
+        totals.score_scale()
     }
 }
 
@@ -105,19 +109,20 @@ impl Lead {
 #[allow(clippy::cast_precision_loss)]
 fn mean_delay(nodes: &[(NodeId, &Member)]) -> f64 {
     let sample: Vec<_> = nodes.iter().step_by(nodes.len().div_ceil(DELAY_SAMPLE_NODES).max(1)).collect();
-    let (mut known, mut unknown, mut longest) = (0.0, 0.0, DELAY_REFERENCE.as_f64());
-    for (at, (one, member)) in sample.iter().enumerate() {
-        for (other, there) in &sample[..at] {
-            match Delay::between_nodes((*one, member.facts.as_ref()), (*other, there.facts.as_ref())) {
+    let (mut known_sum, mut unknown_count, mut longest) = (0.0, 0.0, DELAY_REFERENCE.as_f64());
+    for (index, (one, member)) in sample.iter().enumerate() {
+        for (other, other_member) in &sample[..index] {
+            match Delay::between_nodes((*one, member.facts.as_ref()), (*other, other_member.facts.as_ref())) {
                 Some(delay) => {
-                    known += delay.one_way.as_f64();
+                    known_sum += delay.one_way.as_f64();
                     longest = longest.max(delay.one_way.as_f64());
                 }
-                None => unknown += 1.0,
+                None => unknown_count += 1.0,
             }
         }
     }
     let pairs = (sample.len() * sample.len().saturating_sub(1) / 2).max(1) as f64;
-    let others = nodes.len().saturating_sub(1) as f64 / nodes.len().max(1) as f64;
-    (known + unknown * longest) / pairs * others
+    // A node's delay to itself is zero, so scale by the share of the other nodes.
+    let share_of_other_nodes = nodes.len().saturating_sub(1) as f64 / nodes.len().max(1) as f64;
+    (known_sum + unknown_count * longest) / pairs * share_of_other_nodes
 }

@@ -27,7 +27,7 @@ pub struct Member {
     pub last_report: Option<BootTime>,
     /// The lead's side of its lease.
     pub lease: LeadLease,
-    /// The incarnation that reported to this term.
+    /// The incarnation that has reported its copies in this term; `None` until then.
     pub reported: Option<Incarnation>,
     /// The copies it last listed.
     pub held: BTreeMap<ReplicaId, HeldBrief>,
@@ -41,6 +41,7 @@ pub struct Member {
     pub(super) lost_since: Option<BootTime>,
     /// The order of the message that `held` came from.
     pub order: ReportOrder,
+    // The time at which `Fence`, the request for a report, is next sent.
     pub(super) next_fence: BootTime,
 }
 
@@ -105,12 +106,15 @@ pub struct PlacedCopy {
 pub(super) struct NodeSearch {
     pub(super) cause: Cause,
     pub(super) next_try: BootTime,
+    // Nodes that refused the replica or did not answer, and are skipped for now.
     pub(super) refused: BTreeSet<NodeId>,
     /// Number of nodes that committed and then rejected the replica since it was last ready.
     pub(super) rejections: u32,
     /// The start of the wait for the answer to a reservation.
     pub(super) reserve_sent_at: Option<BootTime>,
+    // The time since which no node has been found.
     pub(super) idle_since: Option<BootTime>,
+    // True once an event has reported that the replica cannot be placed.
     pub(super) unplaceable_reported: bool,
     /// The node chosen by a plan, which may be the current node.
     pub(super) destination: Option<NodeId>,
@@ -143,9 +147,9 @@ pub(super) struct PlacementHolds {
     pub(super) on_missing_node: bool,
     /// True once an event has reported that the brake holds this replica.
     pub(super) brake_reported: bool,
-    /// See [`super::marks::HoldMarker::Unconfirmed`].
+    /// True if the home has not confirmed the mandate since a cold start: see `HoldMarker::Unconfirmed`.
     pub(super) unconfirmed: bool,
-    /// See [`super::marks::HoldMarker::Unleased`].
+    /// True if an earlier copy may still run without a lease: see `HoldMarker::Unleased`.
     pub(super) unleased: bool,
     /// No node lists its copy, but the original of a cloned node may still run it until this time.
     pub(super) clone_wait_until: BootTime,
@@ -160,6 +164,7 @@ pub(super) struct HomeExchange {
     pub(super) newest_generation: u64,
     /// The time of the home's last offer.
     pub(super) offered_at: BootTime,
+    // True once the home has been sent a report of a held copy of the current specification.
     pub(super) accepted: bool,
     /// The last report to the home.
     pub(super) last_report: Option<replace::HomeReport>,
@@ -173,7 +178,7 @@ pub(super) struct HandedBack {
     /// The lead's term at the time.
     pub(super) term: Term,
     /// The checkpoint that goes back with it, for a copy in another cluster.
-    pub(super) left: Option<StoredCheckpoint>,
+    pub(super) checkpoint: Option<StoredCheckpoint>,
 }
 
 impl Member {

@@ -23,13 +23,13 @@ impl Lead {
     #[must_use]
     pub fn survey(&self, now: BootTime) -> Survey {
         let mut survey = Survey { stable_for: self.stable_for(now), ..Survey::default() };
-        let mut nodes: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut node_indices: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (node, member) in &self.members {
             let Some(facts) = member.facts.as_ref().filter(|_| !member.lost && member.reported.is_some())
             else {
                 continue;
             };
-            nodes.insert(*node, survey.nodes.len());
+            node_indices.insert(*node, survey.nodes.len());
             survey.nodes.push(SurveyNode {
                 id: *node,
                 name: member.name.clone(),
@@ -45,19 +45,20 @@ impl Lead {
                 },
             });
         }
-        self.add_replicas(now, &nodes, &mut survey);
-        self.add_free_resources(&nodes, &mut survey);
+        self.add_replicas(now, &node_indices, &mut survey);
+        self.add_free_resources(&node_indices, &mut survey);
         if survey.channels.is_empty() {
             // Without channels, the delays are not needed.
             return survey;
         }
         let facts_of = |id| self.members.get(&id).and_then(|member| member.facts.as_ref());
-        for one in &survey.nodes {
-            let to = |other: &SurveyNode| {
-                let delay = Delay::between_nodes((one.id, facts_of(one.id)), (other.id, facts_of(other.id)));
+        for from in &survey.nodes {
+            let delay_to = |other: &SurveyNode| {
+                let delay =
+                    Delay::between_nodes((from.id, facts_of(from.id)), (other.id, facts_of(other.id)));
                 delay.map(|delay| delay.one_way)
             };
-            survey.delays.extend(survey.nodes.iter().map(to));
+            survey.delays.extend(survey.nodes.iter().map(delay_to));
         }
         survey
     }
@@ -77,45 +78,49 @@ impl Lead {
         Some(now.since(lost.fold(self.leading_since, BootTime::max)))
     }
 
+    /// Adds the running and the waiting replicas, their services and their channels. `nodes` maps each node
+    /// to its index in the survey.
     fn add_replicas(&self, now: BootTime, nodes: &BTreeMap<NodeId, usize>, survey: &mut Survey) {
-        let mut groups: BTreeMap<(AppUid, &ServiceName), usize> = BTreeMap::new();
+        let mut service_indices: BTreeMap<(AppUid, &ServiceName), usize> = BTreeMap::new();
         let mut channels: BTreeMap<(AppUid, &str), &ChannelSpec> = BTreeMap::new();
         let refused = BTreeSet::new();
         let held = self.mandates.iter().filter_map(|(replica, m)| match m.stage {
             Stage::Held(p) if m.holds.finished.is_none() => Some((replica, m, p, *nodes.get(&p.node)?)),
             _ => None,
         });
-        for (replica, m, p, at) in held {
-            let group = *groups.entry((replica.app, &replica.service)).or_insert_with(|| {
-                survey.services.push(self.group(&m.node_request(replica, &refused), nodes));
-                survey.services.len() - 1
-            });
+        for (replica, m, p, node_index) in held {
+            let service_index =
+                *service_indices.entry((replica.app, &replica.service)).or_insert_with(|| {
+                    survey.services.push(self.survey_service(&m.node_request(replica, &refused), nodes));
+                    survey.services.len() - 1
+                });
             survey.running.push(SurveyReplica {
                 replica: replica.clone(),
                 token: p.token,
-                service: group,
-                at,
+                service: service_index,
+                node: node_index,
                 resources: m.placed.resources.clone(),
                 may_move: m.may_transfer() && m.placed.run != RunPhase::Leaving,
             });
-            let inside = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
-            channels.extend(inside.map(|channel| ((replica.app, channel.name.as_str()), channel)));
+            let internal = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
+            channels.extend(internal.map(|channel| ((replica.app, channel.name.as_str()), channel)));
         }
-        for wish in self.unmet.due(now) {
-            let Demand { replica, resources, .. } = &wish.demand;
-            let group = *groups.entry((replica.app, &replica.service)).or_insert_with(|| {
-                survey.services.push(self.group(&wish.node_request(&refused), nodes));
-                survey.services.len() - 1
-            });
+        for unmet in self.unmet.due(now) {
+            let Demand { replica, resources, .. } = &unmet.demand;
+            let service_index =
+                *service_indices.entry((replica.app, &replica.service)).or_insert_with(|| {
+                    survey.services.push(self.survey_service(&unmet.node_request(&refused), nodes));
+                    survey.services.len() - 1
+                });
             survey.waiting.push(UnplacedReplica {
                 replica: replica.clone(),
-                service: group,
+                service: service_index,
                 resources: resources.clone(),
             });
         }
         for ((app, _), channel) in channels {
-            let group = |service| groups.get(&(app, service)).copied();
-            let ends = group(&channel.from).zip(group(&channel.to)).filter(|(one, other)| one != other);
+            let index_of = |service| service_indices.get(&(app, service)).copied();
+            let ends = index_of(&channel.from).zip(index_of(&channel.to)).filter(|(one, other)| one != other);
             let Some((one, other)) = ends else { continue };
             survey.channels.push(SurveyChannel {
                 one,
@@ -126,30 +131,33 @@ impl Lead {
         }
     }
 
-    fn group(&self, wanted: &NodeRequest<'_>, nodes: &BTreeMap<NodeId, usize>) -> SurveyService {
-        let may = |node: &NodeId| {
+    /// Describes the service of a replica for the planner: its eligible nodes, weights and spread limits.
+    fn survey_service(&self, request: &NodeRequest<'_>, nodes: &BTreeMap<NodeId, usize>) -> SurveyService {
+        let is_allowed = |node: &NodeId| {
             let facts = self.members.get(node).and_then(|member| member.facts.as_ref());
-            facts.is_some_and(|facts| !facts.cordoned && is_eligible(wanted, facts))
+            facts.is_some_and(|facts| !facts.cordoned && is_eligible(request, facts))
         };
-        let (context, rules) = (wanted.context, wanted.rules);
+        let (context, rules) = (request.context, request.rules);
+        // The planner has one limit for all zones, so subtract the highest count that other clusters have in
+        // any zone.
         let elsewhere = rules.zones_elsewhere.iter().map(|(_, copies)| *copies).max().unwrap_or(0);
         SurveyService {
             app: (context.namespace.clone(), context.name.clone()),
-            weighing: weighing(context),
-            nodes: nodes.keys().map(may).collect(),
+            weights: weighing(context),
+            nodes: nodes.keys().map(is_allowed).collect(),
             per_node: rules.spread.per_node,
-            per_zone: rules.spread.per_zone.map(|most| most.saturating_sub(elsewhere)),
+            per_zone: rules.spread.per_zone.map(|max| max.saturating_sub(elsewhere)),
         }
     }
 
     /// Fills in the free resources of each node, after subtracting the copies placed there.
     fn add_free_resources(&self, nodes: &BTreeMap<NodeId, usize>, survey: &mut Survey) {
         let mut placed: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
-        self.placed().for_each(|occupant| placed.entry(occupant.node).or_default().push(occupant));
-        for (node, at) in nodes {
+        self.all_copies().for_each(|occupant| placed.entry(occupant.node).or_default().push(occupant));
+        for (node, index) in nodes {
             let Some(member) = self.members.get(node) else { continue };
-            let there = placed.get(node).map(Vec::as_slice).unwrap_or_default();
-            survey.nodes[*at].free = self.free_of(member, there.iter());
+            let occupants = placed.get(node).map(Vec::as_slice).unwrap_or_default();
+            survey.nodes[*index].free = self.free_of(member, occupants.iter());
         }
     }
 }

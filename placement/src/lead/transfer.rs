@@ -49,6 +49,7 @@ pub struct Transfer {
 pub(super) struct Transfers {
     /// Moves that have not started.
     waiting: Vec<Transfer>,
+    // The time at which the moves that have not started are dropped.
     until: BootTime,
     /// The node to which this plan has moved each replica. It identifies a replica on an intermediate node,
     /// which has a new token there.
@@ -111,7 +112,7 @@ impl Lead {
     pub fn transfer(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
         match self.transfers.waiting.len() {
             0 => self.start_plan(now, plan),
-            left => Err(TransferError::Busy(left)),
+            remaining => Err(TransferError::Busy(remaining)),
         }
     }
 
@@ -122,6 +123,7 @@ impl Lead {
     /// [`TransferError`]. The state is unchanged on error.
     pub fn evacuate(&mut self, now: BootTime, plan: Vec<Transfer>) -> Result<(), TransferError> {
         self.start_plan(now, plan)?;
+        // The plan has come, so no copy waits for one any longer.
         self.transfers.drained.values_mut().for_each(|waits_until| *waits_until = now);
         Ok(())
     }
@@ -153,8 +155,9 @@ impl Lead {
 
     /// Records that the planner is searching for room for the replicas that fit nowhere.
     pub fn on_room_search(&mut self, now: BootTime) {
-        let sum: u64 = self.config.cluster.as_str().bytes().map(u64::from).sum();
-        self.unmet.mark_tried(now, Micros::from_secs(sum % 8 * 2));
+        // An offset of 0 to 14 s, derived from the name, keeps clusters from retrying at the same time.
+        let name_hash: u64 = self.config.cluster.as_str().bytes().map(u64::from).sum();
+        self.unmet.mark_tried(now, Micros::from_secs(name_hash % 8 * 2));
     }
 
     /// Returns `true` if `node` is being drained and its copies should still wait for a plan.
@@ -174,7 +177,7 @@ impl Lead {
         let service = |replica: &ReplicaId| (replica.app, replica.service.clone());
         let moves = self.mandates.awake().filter(|(_, m)| m.change.outgoing.is_some());
         let mut moving: BTreeSet<_> = moves.map(|(replica, _)| service(replica)).collect();
-        let (mut tries, mut again) = (0, Vec::new());
+        let (mut tries, mut deferred) = (0, Vec::new());
         for transfer in std::mem::take(&mut self.transfers.waiting) {
             // Move only one copy of a service at a time.
             if tries >= TRIES_PER_STEP || moving.contains(&service(&transfer.replica)) {
@@ -189,19 +192,21 @@ impl Lead {
             if !moving.is_empty() {
                 // A move in progress may be blocking this one. Retry it after the moves that were not tried
                 // yet.
-                again.push(transfer);
+                deferred.push(transfer);
             } else {
                 let to = self.name_of(transfer.to);
                 out.push(LeadOutput::Note(LeadNote::MoveSkipped(transfer.replica, to, why)));
             }
         }
-        self.transfers.waiting.append(&mut again);
+        self.transfers.waiting.append(&mut deferred);
     }
 
+    /// Updates the set of draining nodes. A new one starts its wait for a plan; the others keep their
+    /// deadlines.
     pub(super) fn track_draining_nodes(&mut self, now: BootTime) {
-        let known = std::mem::take(&mut self.transfers.drained);
+        let previous = std::mem::take(&mut self.transfers.drained);
         let drained = self.members.iter().filter(|(_, member)| member.is_draining());
-        let waits_until = |node| known.get(node).copied().unwrap_or(now + self.config.plan_within);
+        let waits_until = |node| previous.get(node).copied().unwrap_or(now + self.config.plan_within);
         self.transfers.drained = drained.map(|(node, _)| (*node, waits_until(node))).collect();
     }
 
@@ -211,20 +216,23 @@ impl Lead {
         self.mandates.for_each_awake(|replica, m| {
             let is_late = |outgoing: &&mut OutgoingCopy| outgoing.deadline.is_some_and(|until| now >= until);
             let Some(outgoing) = m.change.outgoing.as_mut().filter(is_late) else { return };
-            let next = m.stage.placement().filter(|_| !is_available(m.placed.run));
-            let Some(next) = next.filter(|_| m.stage.close()) else { return };
+            // Close the new copy if it is not ready. `close` returns `false` for a mere reservation, which it
+            // just drops.
+            let new_copy = m.stage.placement().filter(|_| !is_available(m.placed.run));
+            let Some(new_copy) = new_copy.filter(|_| m.stage.close()) else { return };
             outgoing.deadline = None;
             // Set the old copy's node as the destination, so that no other node is tried.
             m.search.destination = Some(outgoing.placement.node);
             m.placed.next_send = now;
-            failed.push((replica.clone(), next.node));
+            failed.push((replica.clone(), new_copy.node));
         });
         for (replica, node) in failed {
-            let why = format!("its next copy there did not serve within {} s", MOVE_TIMEOUT.0 / 1_000_000);
+            let why = format!("its new copy there was not ready within {} s", MOVE_TIMEOUT.0 / 1_000_000);
             out.push(LeadOutput::Note(LeadNote::MoveSkipped(replica, self.name_of(node), why)));
         }
     }
 
+    /// Starts one planned move. The error is the reason why it cannot start now.
     fn begin_transfer(
         &mut self,
         now: BootTime,
@@ -233,24 +241,24 @@ impl Lead {
     ) -> Result<(), String> {
         let Transfer { replica, token, to, gain } = transfer;
         let m = self.mandates.get(replica).filter(|m| m.may_transfer());
-        let is_known = |p: Placement| {
+        let is_planned_copy = |p: Placement| {
             p.token == *token || self.transfers.moved_to.get(replica).is_some_and(|node| *node == p.node)
         };
-        let present = m.and_then(|m| Some((m, m.stage.placement()?))).filter(|(_, p)| is_known(*p));
-        let Some((m, p)) = present else { return Err("it has changed since the plan was made".into()) };
+        let current = m.and_then(|m| Some((m, m.stage.placement()?))).filter(|(_, p)| is_planned_copy(*p));
+        let Some((m, p)) = current else { return Err("it has changed since the plan was made".into()) };
         if p.node == *to {
             return Err("it is there already".into());
         }
-        let comes = |m: &&Mandate| {
+        let is_heading_there = |m: &&Mandate| {
             let node = m.search.destination.or_else(|| m.stage.placement().map(|p| p.node));
             m.change.outgoing.is_some() && node == Some(*to)
         };
-        if self.mandates.awake().map(|(_, m)| m).filter(comes).count() >= MOVES_PER_NODE_MAX {
-            return Err("enough others are on their way there".into());
+        if self.mandates.awake().map(|(_, m)| m).filter(is_heading_there).count() >= MOVES_PER_NODE_MAX {
+            return Err("too many copies are moving to that node".into());
         }
         let refused = BTreeSet::new();
-        let wanted = NodeRequest { overlaps: true, ..m.node_request(replica, &refused) };
-        let sites: Vec<score::Site> = self.site(now, &wanted, *to).into_iter().collect();
+        let request = NodeRequest { overlaps: true, ..m.node_request(replica, &refused) };
+        let sites: Vec<score::Site> = self.site(now, &request, *to).into_iter().collect();
         let ranking = score::rank(&sites, &m.spec.resources, &m.node_selector, weighing(&m.context));
         if ranking.best().is_none() {
             return Err(ranking.reasons());

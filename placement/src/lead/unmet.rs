@@ -34,8 +34,8 @@ pub(super) struct UnmetDemands(BTreeMap<ReplicaId, UnmetDemand>);
 pub(super) struct UnmetDemand {
     pub(super) context: AppContext,
     pub(super) demand: Demand,
-    first: BootTime,
-    last: BootTime,
+    first_requested: BootTime,
+    last_requested: BootTime,
     /// The earliest time for the next search for room.
     due: BootTime,
     /// Number of searches for room so far.
@@ -50,8 +50,8 @@ impl UnmetDemand {
 
     /// Returns `true` if a search for room is due. A dry run asks only once, so it never triggers one.
     fn is_due(&self, now: BootTime) -> bool {
-        self.last.since(self.first) >= REQUESTED_FOR_MIN
-            && now.since(self.last) < DEMAND_TTL
+        self.last_requested.since(self.first_requested) >= REQUESTED_FOR_MIN
+            && now.since(self.last_requested) < DEMAND_TTL
             && now >= self.due
     }
 }
@@ -59,13 +59,15 @@ impl UnmetDemand {
 impl UnmetDemands {
     /// Records that no node had room for a replica.
     pub(super) fn record(&mut self, now: BootTime, context: &AppContext, demand: &Demand) {
-        self.0.retain(|_, wish| now.since(wish.last) < DEMAND_TTL);
-        if let Some(known) = self.0.get_mut(&demand.replica).filter(|known| known.demand == *demand) {
-            known.last = now;
+        self.0.retain(|_, unmet| now.since(unmet.last_requested) < DEMAND_TTL);
+        if let Some(existing) = self.0.get_mut(&demand.replica).filter(|existing| existing.demand == *demand)
+        {
+            existing.last_requested = now;
         } else if let Some(due) = self.admit(now, &demand.replica) {
             let (context, demand) = (context.clone(), demand.clone());
-            let wish = UnmetDemand { context, demand, first: now, last: now, due, tries: 0 };
-            self.0.insert(wish.demand.replica.clone(), wish);
+            let unmet =
+                UnmetDemand { context, demand, first_requested: now, last_requested: now, due, tries: 0 };
+            self.0.insert(unmet.demand.replica.clone(), unmet);
         }
     }
 
@@ -75,37 +77,41 @@ impl UnmetDemands {
         if self.0.len() < DEMANDS_MAX || self.0.contains_key(replica) {
             return Some(now);
         }
-        let (tried, _) = self.0.iter().find(|(_, wish)| wish.tries > 0)?;
+        let (tried, _) = self.0.iter().find(|(_, unmet)| unmet.tries > 0)?;
         let tried = tried.clone();
-        self.0.remove(&tried).map(|wish| wish.due)
+        self.0.remove(&tried).map(|unmet| unmet.due)
     }
 
     /// Returns the demand if it may preempt lower classes: it is still being requested, and an earlier search
     /// found no moves that make room.
     pub(super) fn eligible_for_preemption(&self, now: BootTime, replica: &ReplicaId) -> Option<&UnmetDemand> {
-        self.0.get(replica).filter(|wish| wish.tries > 1 && now.since(wish.last) < PREEMPTION_DEMAND_TTL)
+        // `tries` includes the search that is running now, so more than one means that an earlier search has
+        // failed.
+        self.0
+            .get(replica)
+            .filter(|unmet| unmet.tries > 1 && now.since(unmet.last_requested) < PREEMPTION_DEMAND_TTL)
     }
 
     /// Drops a demand that now fits, or fails for a reason other than room. A demand that was already tried
     /// is kept, so that its retry delay still applies.
     pub(super) fn forget(&mut self, now: BootTime, replica: &ReplicaId) {
         match self.0.get_mut(replica) {
-            Some(wish) if wish.tries > 0 => wish.last = now,
+            Some(unmet) if unmet.tries > 0 => unmet.last_requested = now,
             _ => drop(self.0.remove(replica)),
         }
     }
 
     /// Returns the demands for which a search for room is due.
     pub(super) fn due(&self, now: BootTime) -> impl Iterator<Item = &UnmetDemand> {
-        self.0.values().filter(move |wish| wish.is_due(now))
+        self.0.values().filter(move |unmet| unmet.is_due(now))
     }
 
-    /// Records a search for all due demands. `together` is added to the retry delay, so that clusters asked
-    /// for the same replica do not retry at the same time.
-    pub(super) fn mark_tried(&mut self, now: BootTime, together: Micros) {
-        for wish in self.0.values_mut().filter(|wish| wish.is_due(now)) {
-            wish.due = now + Micros(RETRY_DELAY.0 << wish.tries.min(DOUBLINGS_MAX)) + together;
-            wish.tries += 1;
+    /// Records a search for all due demands. `offset` is added to the retry delay, so that clusters asked for
+    /// the same replica do not retry at the same time.
+    pub(super) fn mark_tried(&mut self, now: BootTime, offset: Micros) {
+        for unmet in self.0.values_mut().filter(|unmet| unmet.is_due(now)) {
+            unmet.due = now + Micros(RETRY_DELAY.0 << unmet.tries.min(DOUBLINGS_MAX)) + offset;
+            unmet.tries += 1;
         }
     }
 }
@@ -119,7 +125,7 @@ mod tests {
     fn demand(index: u32) -> Demand {
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index };
         let (resources, rules) = (Default::default(), Default::default());
-        Demand { replica, resources, node_selector: vec![], rules, once: false }
+        Demand { replica, resources, node_selector: vec![], rules, has_fence_policy: false }
     }
 
     fn context() -> AppContext {
@@ -134,21 +140,21 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_when_all_places_are_taken_has_its_turn_too() {
+    fn demand_arriving_at_a_full_table_gets_its_turn() {
         let mut unmet = UnmetDemands::default();
         let mut seen = std::collections::BTreeSet::new();
-        let most = u32::try_from(DEMANDS_MAX).unwrap();
+        let max = u32::try_from(DEMANDS_MAX).unwrap();
         for second in 0..40 {
             let now = BootTime(Micros::from_secs(second).0);
-            (0..=most).for_each(|index| unmet.record(now, &context(), &demand(index)));
-            seen.extend(unmet.due(now).map(|wish| wish.demand.replica.index));
+            (0..=max).for_each(|index| unmet.record(now, &context(), &demand(index)));
+            seen.extend(unmet.due(now).map(|entry| entry.demand.replica.index));
             unmet.mark_tried(now, Micros(0));
         }
         assert_eq!(seen.len(), DEMANDS_MAX + 1);
     }
 
     #[test]
-    fn only_who_goes_on_asking_is_given_room_and_not_all_the_time() {
+    fn only_repeated_demands_trigger_searches_with_growing_delays() {
         let (demand, context) = (demand(0), context());
         let (mut unmet, second) = (UnmetDemands::default(), |second| BootTime(Micros::from_secs(second).0));
         unmet.record(second(0), &context, &demand);

@@ -17,44 +17,54 @@ struct HandBackInputs {
     /// True if the home has offered the replica recently. A silent home could not give it to another cluster
     /// either.
     offered_recently: bool,
-    /// True if a copy without a lease may still come back.
-    has_owed_copy: bool,
+    /// True if an `autonomous` copy was left on a node that has not confirmed its end. It may still be
+    /// running, so the mandate must stay here.
+    has_owed_autonomous_copy: bool,
     /// True if the replica has had no node for `hand_back_after`.
-    waited: bool,
+    waited_long_enough: bool,
 }
 
 impl HandBackInputs {
     /// Returns `true` if the mandate should be handed back. The first matching arm decides.
     fn should_hand_back(self) -> bool {
         match self {
+            // A replica that never ran here goes back at once, so that its home can try another cluster.
             Self { cause: Cause::New, accepted: false, .. } => true,
-            Self { offered_recently: false, .. } | Self { has_owed_copy: true, .. } => false,
+            Self { offered_recently: false, .. } | Self { has_owed_autonomous_copy: true, .. } => false,
+            // A preempted replica has lost its room, so waiting is pointless.
             Self { cause: Cause::Preempted, .. } => true,
-            Self { waited, .. } => waited,
+            Self { waited_long_enough: waited, .. } => waited,
         }
     }
 }
 
 impl Mandate {
-    /// Allows nodes that refused the replica to be asked again. While `patient`, a node that has just
-    /// rejected it stays excluded if other nodes only lack room, since they may have room soon.
-    fn reset_refusals(&mut self, ranking: &Ranking, patient: bool) {
+    /// Clears the nodes that refused the replica, so that they are asked again.
+    ///
+    /// One node may stay excluded: the one whose runtime has just rejected the copy. That happens only if
+    /// `may_wait` is set and another node may soon take the replica.
+    fn reset_refusals(&mut self, ranking: &Ranking, may_wait: bool) {
         let search = &mut self.search;
+        // Only after a first rejection; after several, no node is a better bet than another.
         let rejected_by = search.last.map(|p| p.node).filter(|_| search.rejections == 1);
-        let is_full = |c: &Candidate| {
+        let may_take_it_soon = |c: &Candidate| {
             Some(c.id) != rejected_by
                 && matches!(c.filter_reason, Some(FilterReason::Insufficient(_) | FilterReason::Refused))
         };
-        let waits = patient && ranking.candidates.iter().any(is_full);
-        search.refused.retain(|node| waits && Some(*node) == rejected_by);
+        let waits_for_others = may_wait && ranking.candidates.iter().any(may_take_it_soon);
+        // Keeps at most the rejecting node.
+        search.refused.retain(|node| waits_for_others && Some(*node) == rejected_by);
         if search.cause == Cause::ReserveTimedOut {
-            // A timeout is not a refusal, so the replica gets one more round before it is handed back.
+            // A timeout is not a refusal, so the replica gets one more round. The caller has already read the
+            // old cause; `New` hands the mandate back only if that next round fails too.
             search.cause = Cause::New;
         }
     }
 }
 
 impl Lead {
+    /// Handles a search that found no node: keeps the outgoing copy if there is one, and otherwise schedules
+    /// a retry or hands the mandate back.
     pub(super) fn cannot_place(
         &mut self,
         now: BootTime,
@@ -65,28 +75,29 @@ impl Lead {
         if self.keep_outgoing(now, replica, out) {
             return;
         }
-        let (leaves_copies, limit) = (self.has_owed_autonomous_copy(replica), self.config.hand_back_after);
+        let (has_owed_autonomous_copy, limit) =
+            (self.has_owed_autonomous_copy(replica), self.config.hand_back_after);
         let Some(m) = self.mandates.get_mut(replica) else { return };
         m.search.next_try = now + RETRY;
-        let idle = now.since(*m.search.idle_since.get_or_insert(now));
-        let situation = HandBackInputs {
+        let without_node_for = now.since(*m.search.idle_since.get_or_insert(now));
+        let inputs = HandBackInputs {
             cause: m.search.cause,
             accepted: m.reporting.accepted,
             offered_recently: now.since(m.reporting.offered_at) < limit,
-            has_owed_copy: leaves_copies,
-            waited: idle >= limit,
+            has_owed_autonomous_copy,
+            waited_long_enough: without_node_for >= limit,
         };
-        m.reset_refusals(&ranking, idle.0 < limit.0 / 2);
-        let is_news = !std::mem::replace(&mut m.search.unplaceable_reported, true);
-        if !is_news && !situation.should_hand_back() {
+        m.reset_refusals(&ranking, without_node_for.0 < limit.0 / 2);
+        let is_first_failure = !std::mem::replace(&mut m.search.unplaceable_reported, true);
+        if !is_first_failure && !inputs.should_hand_back() {
             return;
         }
         let reason = ranking.reasons();
-        if is_news {
+        if is_first_failure {
             out.push(LeadOutput::Decided(Box::new(self.decision(replica, ranking, None, None))));
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica.clone(), reason.clone())));
         }
-        if situation.should_hand_back() {
+        if inputs.should_hand_back() {
             self.hand_back(replica, Some(reason), out);
         }
     }

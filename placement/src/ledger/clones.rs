@@ -25,9 +25,11 @@ impl Ledger {
         }
         let running: BTreeSet<_> = running.iter().map(|run| (&run.replica, run.token)).collect();
         for (replica, entry) in &mut self.entries {
-            let fenced = entry.spec.as_ref().is_some_and(|spec| spec.partition == PartitionPolicy::Fence);
-            let runs = entry.slot.held.is_some_and(|(token, _)| running.contains(&(replica, token)));
-            entry.vanished = fenced && !runs && entry.run == RunPhase::Waiting && entry.checkpoint.is_none();
+            let is_fenced = entry.spec.as_ref().is_some_and(|spec| spec.partition == PartitionPolicy::Fence);
+            let is_running = entry.slot.held.is_some_and(|(token, _)| running.contains(&(replica, token)));
+            // A copy that has finished or left a checkpoint has ended here, so it has not vanished.
+            entry.vanished =
+                is_fenced && !is_running && entry.run == RunPhase::Waiting && entry.checkpoint.is_none();
         }
     }
 
@@ -77,6 +79,7 @@ impl Ledger {
     }
 }
 
+/// Journals that the entry's copy is stopping, unless it already is, and tells the runtime to stop it.
 fn stop(replica: &ReplicaId, entry: &mut Entry, out: &mut Vec<LedgerOutput>) {
     let Some((token, phase)) = entry.slot.held else { return };
     if phase != HeldPhase::Stopping {

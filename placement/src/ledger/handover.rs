@@ -35,9 +35,15 @@ impl Ledger {
         }
     }
 
-    /// Sends a lead the pending checkpoint of one replica, or of all replicas if `of` is `None`.
-    pub(super) fn send_checkpoints(&self, to: MemberId, of: Option<&ReplicaId>, out: &mut Vec<LedgerOutput>) {
-        for (replica, entry) in self.entries.iter().filter(|(replica, _)| of.is_none_or(|of| of == *replica))
+    /// Sends a lead the pending checkpoint of one replica, or of all replicas if `only` is `None`.
+    pub(super) fn send_checkpoints(
+        &self,
+        to: MemberId,
+        only: Option<&ReplicaId>,
+        out: &mut Vec<LedgerOutput>,
+    ) {
+        for (replica, entry) in
+            self.entries.iter().filter(|(replica, _)| only.is_none_or(|only| only == *replica))
         {
             if let (Some((token, _)), Some(reference)) = (entry.slot.held, entry.checkpoint.clone()) {
                 let message = ControlMessage::Left { replica: replica.clone(), token, reference };
@@ -57,11 +63,14 @@ impl Ledger {
         out: &mut Vec<LedgerOutput>,
     ) {
         let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
-        let holds = held.is_some_and(|(held, _)| held == token);
-        if term.owner != from || term < self.term || (!holds && token.term >= self.term) {
+        let holds_token = held.is_some_and(|(held, _)| held == token);
+        // A wrong sender, a stale term, or an unknown token of this term or a later one: a Close has the
+        // right answer for each.
+        if term.owner != from || term < self.term || (!holds_token && token.term >= self.term) {
             return self.handle_close(from, term, replica, token, out);
         }
-        match self.entries.get_mut(replica).filter(|_| holds).and_then(|entry| entry.checkpoint.take()) {
+        match self.entries.get_mut(replica).filter(|_| holds_token).and_then(|entry| entry.checkpoint.take())
+        {
             Some(_) => {
                 // Raise the term now: a repeated acknowledgement finds no checkpoint, and must not be the
                 // first to raise it.
@@ -70,7 +79,8 @@ impl Ledger {
             }
             // The copy was closed earlier and has since been pruned. The current term refuses its token
             // anyway.
-            None if !holds => self.send_closed(from, replica, token, ClosedReason::AlreadyClosed, out),
+            None if !holds_token => self.send_closed(from, replica, token, ClosedReason::AlreadyClosed, out),
+            // The copy is held but has left no checkpoint, so treat this as a Close.
             None => self.handle_close(from, term, replica, token, out),
         }
     }

@@ -217,6 +217,7 @@ impl Default for Entry {
 pub struct Ledger {
     config: LedgerConfig,
     incarnation: Incarnation,
+    // True once a lead with a valid lease has accepted this incarnation. Until then, orders are not answered.
     admitted: bool,
     term: Term,
     entries: BTreeMap<ReplicaId, Entry>,
@@ -232,12 +233,13 @@ pub struct Ledger {
     facts_in_flight: Option<(u64, NodeFacts)>,
     /// Facts that the lead has acknowledged, with the term and time of the acknowledgement.
     facts_acked: Option<(Term, BootTime, NodeFacts)>,
+    // True if `LeaseEnded` has been emitted since the last grant.
     lease_ended_noted: bool,
     lead: Option<MemberId>,
     next_lease_request: BootTime,
     maintenance: Maintenance,
     /// Duration of the last lease granted.
-    granted: Micros,
+    granted_duration: Micros,
     /// End of the wait for copies that have vanished.
     earlier_life_ends: Option<BootTime>,
     /// The other member that owns this journal, and the incarnation that starts once its copies have ended.
@@ -248,8 +250,9 @@ impl Ledger {
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: LedgerInput, out: &mut Vec<LedgerOutput>) {
         // A node whose capacity has shrunk keeps its copies, so it may already be overcommitted.
-        let overdrawn = cfg!(debug_assertions) && !self.is_within_capacity();
+        let was_overcommitted = cfg!(debug_assertions) && !self.is_within_capacity();
         match input {
+            // No order is obeyed while another member's copies are being stopped.
             LedgerInput::Message { .. } if self.former_owner.is_some() => {}
             // A new journal must not confirm the end of a copy before the lead has admitted the new
             // incarnation.
@@ -267,13 +270,14 @@ impl Ledger {
             LedgerInput::Capacity { capacity, foreign } => {
                 self.capacity = capacity;
                 self.foreign = foreign;
+                // Skip the check below: the new capacity may be less than what is allocated.
                 return;
             }
             LedgerInput::Taints(taints) => self.set_taints(now, taints, out),
             LedgerInput::RoundTrips(list) => self.round_trips = list,
             LedgerInput::Coordinate(coordinate) => self.coordinate = Some(coordinate),
             LedgerInput::Power(idle, full) => self.config.power = Some((idle, full)),
-            LedgerInput::Maintenance(upkeep) => self.set_maintenance(now, upkeep, out),
+            LedgerInput::Maintenance(maintenance) => self.set_maintenance(now, maintenance, out),
             LedgerInput::Listed(running) => self.handle_listed(now, &running, out),
             LedgerInput::Runtime { replica, token, fact } => {
                 // The former member's copy has no successor in this cluster, so its checkpoint is dropped.
@@ -283,7 +287,7 @@ impl Ledger {
                 self.reopen_if_empty(out);
             }
         }
-        debug_assert!(overdrawn || self.is_within_capacity(), "I1: never more promised than there is");
+        debug_assert!(was_overcommitted || self.is_within_capacity(), "I1: allocations fit the capacity");
     }
 
     /// Journals the maintenance state, then reports it to the lead at once.
@@ -320,7 +324,7 @@ impl Ledger {
             })
             .collect();
         for (replica, token) in expired {
-            self.end(&replica, token, out);
+            self.close_token(&replica, token, out);
         }
         self.close_vanished(now, out);
         if !self.lease.is_valid(now) && !self.lease_ended_noted {
@@ -334,7 +338,7 @@ impl Ledger {
 
     /// Requests a lease. It asks three times per lease, so that two lost answers do no harm.
     fn request_lease(&mut self, now: BootTime, out: &mut Vec<LedgerOutput>) {
-        self.next_lease_request = now + Micros(self.granted.0 / 3);
+        self.next_lease_request = now + Micros(self.granted_duration.0 / 3);
         let Some(lead) = self.lead.filter(|_| self.former_owner.is_none()) else { return };
         let nonce = self.lease.start_request(now);
         let (term_seen, incarnation, held) = (self.term, self.incarnation, self.held_briefs());
@@ -354,20 +358,22 @@ impl Ledger {
     /// Returns the node's facts if the lead lacks them or a periodic resend is due.
     fn facts_to_send(&mut self, now: BootTime, nonce: u64) -> Option<NodeFacts> {
         let facts = self.facts();
-        let again = Micros(self.config.lease.duration.0.saturating_mul(FACTS_EVERY_LEASES));
-        let known = self.facts_acked.as_ref().is_some_and(|(term, since, told)| {
-            *term == self.term && now.since(*since) < again && *told == facts
+        let resend_after = Micros(self.config.lease.duration.0.saturating_mul(FACTS_EVERY_LEASES));
+        let lead_has_them = self.facts_acked.as_ref().is_some_and(|(term, acked_at, acked)| {
+            *term == self.term && now.since(*acked_at) < resend_after && *acked == facts
         });
-        if known {
+        if lead_has_them {
             return None;
         }
+        // The lead may receive these facts even if its answer is lost, so the earlier acknowledgement is
+        // void.
         self.facts_acked = None;
         self.facts_in_flight = Some((nonce, facts.clone()));
         Some(facts)
     }
 
     /// Closes `token`, journals that, and frees its resources.
-    fn end(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LedgerOutput>) {
+    fn close_token(&mut self, replica: &ReplicaId, token: Token, out: &mut Vec<LedgerOutput>) {
         let Some(entry) = self.entries.get_mut(replica) else { return };
         if entry.slot.on_stopped(token) {
             *entry = Entry { slot: entry.slot, ..Entry::default() };
@@ -505,7 +511,7 @@ impl Ledger {
             .map(|entry| entry.expires)
             .chain(self.earlier_life_ends)
             .min();
-        expiry.map_or(self.next_lease_request, |at| at.min(self.next_lease_request))
+        expiry.map_or(self.next_lease_request, |expiry| expiry.min(self.next_lease_request))
     }
 
     fn may_run(&self, now: BootTime, spec: &WorkloadSpec) -> bool {

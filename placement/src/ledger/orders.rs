@@ -12,7 +12,7 @@ use crate::rules::slot::OrderOutcome;
 
 /// Lower bound on the lease duration that sets the request interval, so that a very short grant cannot cause
 /// a flood of requests.
-const ASKING_LEASE_MIN: Micros = Micros::from_millis(30);
+const REQUEST_LEASE_MIN: Micros = Micros::from_millis(30);
 
 /// The term that an order is given under.
 fn term_of(message: &ControlMessage) -> Option<Term> {
@@ -124,8 +124,8 @@ impl Ledger {
         if !self.lease.on_granted(nonce, duration) {
             return;
         }
-        self.granted = duration.max(ASKING_LEASE_MIN);
-        self.next_lease_request = self.next_lease_request.min(now + Micros(self.granted.0 / 3));
+        self.granted_duration = duration.max(REQUEST_LEASE_MIN);
+        self.next_lease_request = self.next_lease_request.min(now + Micros(self.granted_duration.0 / 3));
         self.begin_to_wait_out(now, duration, out);
         if self.facts_in_flight.as_ref().is_some_and(|(sent_nonce, _)| *sent_nonce == nonce) {
             self.facts_acked = self.facts_in_flight.take().map(|(_, facts)| (term, now, facts));
@@ -185,12 +185,14 @@ impl Ledger {
     ) {
         let before = self.entries.get(&replica).cloned().unwrap_or_default();
         let as_replica = |resources: &Resources| resources.as_replica_of(&self.capacity);
-        let own = before.slot.held.map(|_| as_replica(&before.resources)).unwrap_or_default();
-        let shortage = as_replica(&resources).shortage_in(&self.free().plus(&own));
-        let closed_to_work = self.maintenance != Maintenance::Open;
+        // A newer attempt takes over the replica's old reservation, so that counts as free.
+        let replaced_reservation =
+            before.slot.held.map(|_| as_replica(&before.resources)).unwrap_or_default();
+        let shortage = as_replica(&resources).shortage_in(&self.free().plus(&replaced_reservation));
+        let is_cordoned = self.maintenance != Maintenance::Open;
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
-        let verdict = entry.slot.reserve(&mut term, token, shortage.is_none() && !closed_to_work);
+        let verdict = entry.slot.reserve(&mut term, token, shortage.is_none() && !is_cordoned);
         match verdict {
             OrderOutcome::Done => {
                 *entry = Entry {
@@ -221,17 +223,17 @@ impl Ledger {
                     message: ControlMessage::Reserved { replica, token },
                 });
             }
-            OrderOutcome::Closed(news) => {
+            OrderOutcome::Closed(slot_changed) => {
                 let reason = match (shortage, before.slot.held) {
                     (_, Some(_)) => ClosedReason::Occupied,
-                    (_, None) if closed_to_work => ClosedReason::Cordoned,
-                    (Some(what), None) => ClosedReason::NoRoom(what),
+                    (_, None) if is_cordoned => ClosedReason::Cordoned,
+                    (Some(missing), None) => ClosedReason::NoRoom(missing),
                     (None, None) => ClosedReason::AlreadyClosed,
                 };
                 if entry.slot.held.is_none() {
                     *entry = Entry { slot: entry.slot, ..Entry::default() };
                 }
-                self.answer_closed(from, &replica, token, news, term, reason, out);
+                self.answer_closed(from, &replica, token, slot_changed, term, reason, out);
             }
             OrderOutcome::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });
@@ -250,8 +252,8 @@ impl Ledger {
     ) {
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
-        let reserved = entry.slot.held == Some((token, HeldPhase::Reserved));
-        if reserved && !spec.resources.fits_in(&entry.resources) {
+        let is_reserved = entry.slot.held == Some((token, HeldPhase::Reserved));
+        if is_reserved && !spec.resources.fits_in(&entry.resources) {
             // A Commit for more than was reserved would allocate unchecked resources. That is a fault and is
             // not answered. An already committed token is still answered, because a lead that rechecks it
             // sends its current specification.
@@ -280,8 +282,8 @@ impl Ledger {
                     message: ControlMessage::Committed { replica, token },
                 });
             }
-            OrderOutcome::Closed(news) => {
-                self.answer_closed(from, &replica, token, news, term, ClosedReason::Expired, out);
+            OrderOutcome::Closed(slot_changed) => {
+                self.answer_closed(from, &replica, token, slot_changed, term, ClosedReason::Expired, out);
             }
             OrderOutcome::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });
@@ -307,11 +309,12 @@ impl Ledger {
         }
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
+        // A vanished copy is stopped only after the earlier life is waited out: see `close_vanished`.
         let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });
         // A node confirms the end only of a copy that it holds, because its disk may be an older clone of the
         // node that runs the copy.
-        let holds = entry.slot.held.is_some_and(|(held, _)| held == token);
-        let reason = if holds { ClosedReason::Stopped } else { ClosedReason::AlreadyClosed };
+        let holds_token = entry.slot.held.is_some_and(|(held, _)| held == token);
+        let reason = if holds_token { ClosedReason::Stopped } else { ClosedReason::AlreadyClosed };
         match entry.slot.order_close(&mut term, order_term, token) {
             OrderOutcome::Done => {
                 self.raise_term(term, out);
@@ -323,11 +326,11 @@ impl Ledger {
                 self.send_checkpoints(from, Some(replica), out)
             }
             OrderOutcome::Duplicate => out.extend(stop),
-            OrderOutcome::Closed(news) => {
+            OrderOutcome::Closed(slot_changed) => {
                 if entry.slot.held.is_none() {
                     *entry = Entry { slot: entry.slot, ..Entry::default() };
                 }
-                self.answer_closed(from, replica, token, news, term, reason, out);
+                self.answer_closed(from, replica, token, slot_changed, term, reason, out);
             }
             OrderOutcome::Stale(highest) => {
                 out.push(LedgerOutput::Send { to: from, message: ControlMessage::Stale { highest } });
@@ -335,19 +338,20 @@ impl Ledger {
         }
     }
 
+    /// Journals the term and, if `slot_changed`, the closed token. Then answers `Closed`.
     #[allow(clippy::too_many_arguments)]
     fn answer_closed(
         &mut self,
         to: MemberId,
         replica: &ReplicaId,
         token: Token,
-        news: bool,
+        slot_changed: bool,
         term: Term,
         reason: ClosedReason,
         out: &mut Vec<LedgerOutput>,
     ) {
         self.raise_term(term, out);
-        if news {
+        if slot_changed {
             out.push(LedgerOutput::Journal(LedgerRecord::Closed { replica: replica.clone(), token }));
         }
         self.send_closed(to, replica, token, reason, out);

@@ -24,7 +24,7 @@ impl Ledger {
         let mut ledger = Self {
             lease: NodeLease::new(config.first_nonce),
             report_sequence: 0,
-            granted: config.lease.duration,
+            granted_duration: config.lease.duration,
             earlier_life_ends: None,
             former_owner: None,
             facts_in_flight: None,
@@ -59,6 +59,8 @@ impl Ledger {
         (ledger, out)
     }
 
+    /// Applies one record. `fresh` is the incarnation to start later if the journal turns out to be another
+    /// member's.
     pub(super) fn replay(&mut self, record: &LedgerRecord, fresh: Incarnation) {
         match record {
             LedgerRecord::Opened { node, incarnation } => {
@@ -68,7 +70,7 @@ impl Ledger {
             }
             LedgerRecord::Admitted => self.admitted = true,
             LedgerRecord::Term(term) => self.term = self.term.max(*term),
-            LedgerRecord::Maintenance(upkeep) => self.maintenance = *upkeep,
+            LedgerRecord::Maintenance(maintenance) => self.maintenance = *maintenance,
             LedgerRecord::Reserved { replica, token, resources } => {
                 let entry = self.entries.entry(replica.clone()).or_default();
                 entry.slot.held = Some((*token, HeldPhase::Reserved));
@@ -128,7 +130,7 @@ impl Ledger {
             })
             .collect();
         for (replica, token) in open {
-            self.end(&replica, token, out);
+            self.close_token(&replica, token, out);
         }
     }
 

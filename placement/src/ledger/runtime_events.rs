@@ -58,6 +58,7 @@ impl Ledger {
                 }
                 // The copy was being stopped; the stop is repeated below.
                 Some((held, HeldPhase::Stopping)) if held == token => {}
+                // The journal is new, so the copy is presumably from before its loss.
                 None if !self.admitted && self.entries.len() < SLOTS_MAX => self.take_over(workload, out),
                 _ => {
                     out.push(LedgerOutput::Note(LedgerNote::UnknownWorkload(replica.clone(), token)));
@@ -109,6 +110,7 @@ impl Ledger {
     ) {
         let Some(entry) = self.entries.get_mut(replica) else { return };
         let Some((held, phase)) = entry.slot.held else { return };
+        // Ignore reports about other copies, and about one that has already ended with a checkpoint.
         if held != token || entry.checkpoint.is_some() {
             return;
         }
@@ -122,7 +124,7 @@ impl Ledger {
         {
             out.push(LedgerOutput::Stop { replica: replica.clone(), token });
         }
-        let ended = match (fact, phase) {
+        let close_reason = match (fact, phase) {
             (RuntimeFact::Stopped | RuntimeFact::Rejected(_), HeldPhase::Stopping) => {
                 Some(ClosedReason::Stopped)
             }
@@ -130,7 +132,7 @@ impl Ledger {
             (RuntimeFact::Rejected(why), _) => Some(ClosedReason::Rejected(why.clone())),
             _ => None,
         };
-        if let Some(reason) = ended {
+        if let Some(reason) = close_reason {
             *entry = Entry { slot: entry.slot, ..Entry::default() };
             entry.slot.on_stopped(token);
             out.push(LedgerOutput::Journal(LedgerRecord::Closed { replica: replica.clone(), token }));
@@ -182,6 +184,7 @@ impl Ledger {
         let (replica, spec) = (replica.clone(), spec.clone());
         let record = match (*run, before) {
             (RunPhase::Finished, _) => LedgerRecord::Finished { replica, token },
+            // Replaying `Committed` cancels `Finished`.
             (_, RunPhase::Finished) => LedgerRecord::Committed { replica, token, spec },
             _ => return,
         };

@@ -61,13 +61,14 @@ impl Node {
     fn new() -> Self {
         let (ledger, out) = Ledger::recover(config(), &[], Incarnation(5));
         let mut node = Node { ledger, journal: vec![], now: BootTime(1_000_000) };
-        node.write(out);
+        node.journal_outputs(out);
         let size = Resources::new(MilliCpu(1_000), Bytes(0));
         node.feed(LedgerInput::Capacity { capacity: size, foreign: Resources::default() });
         node
     }
 
-    fn write(&mut self, out: Vec<LedgerOutput>) -> Vec<LedgerOutput> {
+    /// Journals the records in `out`, and returns the other outputs.
+    fn journal_outputs(&mut self, out: Vec<LedgerOutput>) -> Vec<LedgerOutput> {
         let (records, rest): (Vec<_>, Vec<_>) =
             out.into_iter().partition(|o| matches!(o, LedgerOutput::Journal(_)));
         self.journal.extend(records.into_iter().map(|o| match o {
@@ -80,18 +81,20 @@ impl Node {
     fn feed(&mut self, input: LedgerInput) -> Vec<LedgerOutput> {
         let mut out = vec![];
         self.ledger.handle(self.now, input, &mut out);
-        self.write(out)
+        self.journal_outputs(out)
     }
 
     fn order(&mut self, message: ControlMessage) -> Vec<LedgerOutput> {
         self.feed(LedgerInput::Message { from: LEAD, message })
     }
 
-    fn lease(&mut self) -> Vec<LedgerOutput> {
-        self.lease_of(1)
+    /// Obtains a lease in term 1.
+    fn obtain_lease(&mut self) -> Vec<LedgerOutput> {
+        self.obtain_lease_in(1)
     }
 
-    fn lease_of(&mut self, term: u64) -> Vec<LedgerOutput> {
+    /// Reports to the lead of `term` and obtains a lease from it. Returns the outputs of the grant.
+    fn obtain_lease_in(&mut self, term: u64) -> Vec<LedgerOutput> {
         let term = Term { number: term, owner: LEAD };
         self.feed(LedgerInput::LeadIs(LEAD));
         self.order(ControlMessage::Fence { term });
@@ -126,11 +129,12 @@ impl Node {
         self.order(ControlMessage::Commit { incarnation, replica: replica(index), token, spec })
     }
 
+    /// Recovers the ledger from its journal, with a runtime that runs nothing.
     fn restart(&mut self) -> Vec<LedgerOutput> {
         let (ledger, out) = Ledger::recover(config(), &self.journal, Incarnation(6));
         self.ledger = ledger;
         let size = Resources::new(MilliCpu(1_000), Bytes(0));
-        let mut rest = self.write(out);
+        let mut rest = self.journal_outputs(out);
         rest.extend(self.feed(LedgerInput::Capacity { capacity: size, foreign: Resources::default() }));
         rest.extend(self.feed(LedgerInput::Listed(vec![])));
         rest
@@ -146,7 +150,7 @@ fn answers(out: &[LedgerOutput]) -> Vec<&ControlMessage> {
         .collect()
 }
 
-fn starts(out: &[LedgerOutput]) -> usize {
+fn count_starts(out: &[LedgerOutput]) -> usize {
     out.iter().filter(|o| matches!(o, LedgerOutput::Start(_))).count()
 }
 
@@ -154,14 +158,14 @@ fn starts(out: &[LedgerOutput]) -> usize {
 fn ledger_before_admission_promises_nothing() {
     let mut node = Node::new();
     assert!(node.reserve(0, token(1, 1), 100).is_empty());
-    node.lease();
+    node.obtain_lease();
     assert!(matches!(answers(&node.reserve(0, token(1, 1), 100))[..], [ControlMessage::Reserved { .. }]));
 }
 
 #[test]
 fn ledger_never_promises_more_than_it_has() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 600);
     let out = node.reserve(1, token(1, 2), 600);
     assert!(
@@ -172,14 +176,14 @@ fn ledger_never_promises_more_than_it_has() {
 }
 
 #[test]
-fn ledger_keeps_to_what_was_reserved_and_answers_for_what_it_has_committed() {
+fn ledger_ignores_an_oversized_commit_unless_already_committed() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 600);
-    let more = spec(700, PartitionPolicy::Fence);
-    assert!(answers(&node.commit(0, token(1, 1), more.clone())).is_empty(), "nobody checked for that much");
+    let oversized = spec(700, PartitionPolicy::Fence);
+    assert!(answers(&node.commit(0, token(1, 1), oversized.clone())).is_empty(), "more than was reserved");
     node.commit(0, token(1, 1), spec(600, PartitionPolicy::Fence));
-    let again = node.commit(0, token(1, 1), more);
+    let again = node.commit(0, token(1, 1), oversized);
     assert!(matches!(answers(&again)[..], [ControlMessage::Committed { .. }]), "{again:?}");
     assert_eq!(node.ledger.allocated(), Resources::new(MilliCpu(600), Bytes(0)), "and changes nothing");
 }
@@ -187,69 +191,69 @@ fn ledger_keeps_to_what_was_reserved_and_answers_for_what_it_has_committed() {
 #[test]
 fn ledger_foreign_use_counts_against_new_promises() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let foreign = Resources::new(MilliCpu(900), Bytes(0));
     node.feed(LedgerInput::Capacity { capacity: Resources::new(MilliCpu(1_000), Bytes(0)), foreign });
     assert!(matches!(answers(&node.reserve(0, token(1, 1), 200))[..], [ControlMessage::Closed { .. }]));
 }
 
 #[test]
-fn ledger_reservation_that_runs_out_frees_its_resources_and_stays_closed() {
+fn expired_reservation_frees_its_resources_and_stays_closed() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 600);
     node.now = node.now + Micros::from_secs(2);
     node.feed(LedgerInput::Tick);
     assert_eq!(node.ledger.free().cpu, MilliCpu(1_000));
     let out = node.commit(0, token(1, 1), spec(600, PartitionPolicy::Autonomous));
     assert!(matches!(answers(&out)[..], [ControlMessage::Closed { .. }]), "{out:?}");
-    assert_eq!(starts(&out), 0);
+    assert_eq!(count_starts(&out), 0);
 }
 
 #[test]
 fn ledger_fence_replica_waits_for_a_lease_and_an_autonomous_one_does_not() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     for (index, attempt) in [(0, 1), (1, 2)] {
         node.reserve(index, token(1, attempt), 100);
     }
     node.now = node.now + Micros::from_millis(500);
-    assert_eq!(starts(&node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence))), 1);
+    assert_eq!(count_starts(&node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence))), 1);
     node.commit(1, token(1, 2), spec(100, PartitionPolicy::Autonomous));
     // The process restarts long after the lease has ended, and its guard reports that.
     node.now = node.now + Micros::from_secs(60);
     let out = node.restart();
-    assert_eq!(starts(&out), 1, "only the autonomous one: {out:?}");
+    assert_eq!(count_starts(&out), 1, "only the autonomous one: {out:?}");
     assert_eq!(
-        starts(&node.feed(LedgerInput::Runtime {
+        count_starts(&node.feed(LedgerInput::Runtime {
             replica: replica(0),
             token: token(1, 1),
             fact: RuntimeFact::Fenced
         })),
         0
     );
-    let out = node.lease();
-    assert_eq!(starts(&out), 1, "the other with the lease: {out:?}");
+    let out = node.obtain_lease();
+    assert_eq!(count_starts(&out), 1, "the other with the lease: {out:?}");
 }
 
 fn with_a_fenced_copy() -> Node {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 100);
     node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
     node
 }
 
-fn stops(out: &[LedgerOutput]) -> bool {
+fn has_stop(out: &[LedgerOutput]) -> bool {
     out.iter().any(|o| matches!(o, LedgerOutput::Stop { .. }))
 }
 
 #[test]
-fn ledger_whose_fenced_copy_has_vanished_proves_its_end_only_a_lease_after_the_first_grant() {
+fn vanished_fence_copy_is_closed_only_a_lease_after_the_first_grant() {
     let mut node = with_a_fenced_copy();
     let mut out = node.restart();
     node.now = node.now + Micros::from_secs(60);
-    out.extend(node.lease());
+    out.extend(node.obtain_lease());
     out.extend(node.order(ControlMessage::Close {
         term: token(1, 1).term,
         replica: replica(0),
@@ -257,13 +261,13 @@ fn ledger_whose_fenced_copy_has_vanished_proves_its_end_only_a_lease_after_the_f
     }));
     node.now = node.now + config().lease.duration;
     out.extend(node.feed(LedgerInput::Tick));
-    assert!(starts(&out) == 0 && !stops(&out), "{out:?}");
+    assert!(count_starts(&out) == 0 && !has_stop(&out), "{out:?}");
     node.now = node.now + Micros::from_secs(1);
-    assert!(stops(&node.feed(LedgerInput::Tick)));
+    assert!(has_stop(&node.feed(LedgerInput::Tick)));
 }
 
 #[test]
-fn ledger_starts_no_vanished_copy_because_another_one_runs() {
+fn copy_counts_as_vanished_even_if_another_one_runs() {
     let mut node = with_a_fenced_copy();
     let other =
         Workload { replica: replica(1), token: token(1, 2), spec: spec(100, PartitionPolicy::Autonomous) };
@@ -285,7 +289,7 @@ fn ledger_under_another_id_asks_for_no_lease_until_the_former_copies_have_ended(
     node.ledger = Ledger::recover(other.clone(), &compacted, Incarnation(7)).0;
     let running =
         Workload { replica: replica(0), token: token(1, 1), spec: spec(100, PartitionPolicy::Fence) };
-    assert!(stops(&node.feed(LedgerInput::Listed(vec![running]))));
+    assert!(has_stop(&node.feed(LedgerInput::Listed(vec![running]))));
     assert_eq!(node.feed(LedgerInput::LeadIs(LEAD)), []);
     node.feed(LedgerInput::Runtime { replica: replica(0), token: token(1, 1), fact: RuntimeFact::Stopped });
     let ledger = Ledger::recover(other, &node.journal, Incarnation(8)).0;
@@ -296,9 +300,9 @@ fn ledger_under_another_id_asks_for_no_lease_until_the_former_copies_have_ended(
 }
 
 #[test]
-fn ledger_lease_that_revokes_a_token_never_starts_it() {
+fn revoked_copy_never_starts_under_the_new_lease() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 100);
     node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
     node.now = node.now + Micros::from_secs(60);
@@ -311,10 +315,11 @@ fn ledger_lease_that_revokes_a_token_never_starts_it() {
     let duration = config().lease.duration;
     let revoke = vec![(replica(0), token(1, 1))];
     let mut out = node.order(ControlMessage::Fence { term });
+    // Try every nonce that the node may have used.
     for nonce in 0..9 {
         out.extend(node.order(ControlMessage::LeaseGrant { nonce, term, duration, revoke: revoke.clone() }));
     }
-    assert_eq!(starts(&out), 0, "{out:?}");
+    assert_eq!(count_starts(&out), 0, "{out:?}");
     assert!(out.iter().any(|o| matches!(o, LedgerOutput::Stop { .. })));
     let out = node.feed(LedgerInput::Runtime {
         replica: replica(0),
@@ -326,23 +331,23 @@ fn ledger_lease_that_revokes_a_token_never_starts_it() {
 }
 
 #[test]
-fn ledger_grant_asked_for_before_a_newer_term_does_not_count() {
+fn ledger_ignores_a_grant_requested_before_a_newer_term() {
     let mut node = Node::new();
     node.feed(LedgerInput::LeadIs(LEAD));
-    let asked = node.ledger.lease_until();
+    let lease_before = node.ledger.lease_until();
     // The request with nonce 1 was sent before the node learned of term 2.
     node.order(ControlMessage::Fence { term: Term { number: 2, owner: LEAD } });
     let term = Term { number: 2, owner: LEAD };
     let duration = config().lease.duration;
     node.order(ControlMessage::LeaseGrant { nonce: 1, term, duration, revoke: vec![] });
-    assert_eq!(node.ledger.lease_until(), asked);
+    assert_eq!(node.ledger.lease_until(), lease_before);
     assert!(!node.ledger.is_admitted());
 }
 
 #[test]
-fn ledger_of_another_incarnation_closes_orders_meant_for_the_last() {
+fn ledger_closes_orders_for_another_incarnation() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let out = node.order(ControlMessage::Commit {
         incarnation: Incarnation(4),
         replica: replica(0),
@@ -356,9 +361,9 @@ fn ledger_of_another_incarnation_closes_orders_meant_for_the_last() {
 }
 
 #[test]
-fn ledger_orders_of_a_term_come_only_from_its_owner() {
+fn ledger_obeys_only_the_owner_of_a_term() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let incarnation = node.ledger.incarnation();
     let resources = Resources::new(MilliCpu(1), Bytes(0));
     let ttl = Micros::from_secs(1);
@@ -369,9 +374,9 @@ fn ledger_orders_of_a_term_come_only_from_its_owner() {
 }
 
 #[test]
-fn ledger_recovered_from_its_snapshot_is_the_ledger_recovered_from_its_records() {
+fn ledger_snapshot_and_journal_recover_the_same_state() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 100);
     node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
     node.reserve(1, token(1, 2), 100);
@@ -383,7 +388,7 @@ fn ledger_recovered_from_its_snapshot_is_the_ledger_recovered_from_its_records()
 }
 
 #[test]
-fn ledger_without_its_journal_keeps_what_still_runs() {
+fn ledger_without_its_journal_keeps_running_copies() {
     let (ledger, _) = Ledger::recover(config(), &[], Incarnation(6));
     let mut node = Node { ledger, journal: vec![], now: BootTime(1) };
     let size = Resources::new(MilliCpu(1_000), Bytes(0));
@@ -396,9 +401,10 @@ fn ledger_without_its_journal_keeps_what_still_runs() {
 }
 
 #[test]
-fn lease_request_leaves_out_facts_its_lead_has_answered_to_until_they_change() {
+fn lease_request_omits_acknowledged_facts_until_they_change() {
     let mut node = Node::new();
-    let told = |node: &mut Node, answer: bool| {
+    // Returns the facts in the next lease request, and grants that request if `grant` is set.
+    let sent_facts = |node: &mut Node, grant: bool| {
         node.now = node.ledger.next_tick().max(node.now);
         let (nonce, facts) = node
             .feed(LedgerInput::Tick)
@@ -410,61 +416,62 @@ fn lease_request_leaves_out_facts_its_lead_has_answered_to_until_they_change() {
                 _ => None,
             })
             .expect("asks for a lease");
-        if answer {
+        if grant {
             let (term, duration) = (Term { number: 1, owner: LEAD }, config().lease.duration);
             node.order(ControlMessage::LeaseGrant { nonce, term, duration, revoke: vec![] });
         }
         facts
     };
-    node.lease();
-    assert_eq!(told(&mut node, false), None, "answered to within `lease`");
+    node.obtain_lease();
+    assert_eq!(sent_facts(&mut node, false), None, "acknowledged with the first grant");
     let size = |cpu| Resources::new(MilliCpu(cpu), Bytes(0));
     node.feed(LedgerInput::Capacity { capacity: size(1_000), foreign: size(100) });
-    assert!(told(&mut node, false).is_some(), "they have changed");
+    assert!(sent_facts(&mut node, false).is_some(), "they have changed");
     node.feed(LedgerInput::Capacity { capacity: size(1_000), foreign: size(0) });
-    assert!(told(&mut node, false).is_some(), "as before, but the lead may have heard of the change");
-    assert!(told(&mut node, true).is_some(), "not answered to yet");
-    assert_eq!(told(&mut node, true), None);
-    let again = (0..100).any(|_| told(&mut node, true).is_some());
-    assert!(again, "everything, now and then");
+    assert!(sent_facts(&mut node, false).is_some(), "as before, but the lead may have heard of the change");
+    assert!(sent_facts(&mut node, true).is_some(), "not answered to yet");
+    assert_eq!(sent_facts(&mut node, true), None);
+    let again = (0..100).any(|_| sent_facts(&mut node, true).is_some());
+    assert!(again, "the facts are resent periodically");
     node.order(ControlMessage::Fence { term: Term { number: 2, owner: LEAD } });
-    assert!(told(&mut node, false).is_some(), "a new term");
+    assert!(sent_facts(&mut node, false).is_some(), "a new term");
 }
 
 #[test]
-fn ledger_ordered_under_a_term_above_which_there_is_none_does_not_obey() {
+fn ledger_ignores_orders_of_an_impossibly_high_term() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let term = node.ledger.term();
-    let last = token(u64::MAX, 1);
+    let impossible = token(u64::MAX, 1);
     let incarnation = node.ledger.incarnation();
     let (replica, resources, ttl) = (replica(0), Resources::new(MilliCpu(1), Bytes(0)), Micros::from_secs(1));
     let orders = [
-        ControlMessage::Fence { term: last.term },
-        ControlMessage::Reserve { incarnation, replica: replica.clone(), token: last, resources, ttl },
+        ControlMessage::Fence { term: impossible.term },
+        ControlMessage::Reserve { incarnation, replica: replica.clone(), token: impossible, resources, ttl },
         ControlMessage::Commit {
             incarnation,
             replica: replica.clone(),
-            token: last,
+            token: impossible,
             spec: spec(1, PartitionPolicy::Fence),
         },
-        ControlMessage::Close { term: last.term, replica, token: last },
+        ControlMessage::Close { term: impossible.term, replica, token: impossible },
     ];
     for order in orders {
         let out = node.order(order.clone());
         assert!(answers(&out).is_empty(), "{order:?}: {out:?}");
         assert_eq!(node.ledger.term(), term, "{order:?}");
     }
-    // A lead that had to pick a term above the highest accepted hearsay term is still obeyed.
+    // A lead may have to pick a term just above the highest one that nodes may report. That term is still
+    // obeyed.
     let term = Term { number: Term::REPORTED_MAX + 1, owner: LEAD };
     node.order(ControlMessage::Fence { term });
     assert_eq!(node.ledger.term(), term);
 }
 
 #[test]
-fn ledger_of_a_node_that_counts_its_replicas_takes_no_more_of_them() {
+fn ledger_respects_its_nodes_pod_limit() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let mut capacity = Resources::new(MilliCpu(1_000), Bytes(0));
     capacity.extended.insert(codeco_protocol::resources::PODS.into(), 2);
     let mut foreign = Resources::default();
@@ -479,9 +486,9 @@ fn ledger_of_a_node_that_counts_its_replicas_takes_no_more_of_them() {
 }
 
 #[test]
-fn ledger_closes_for_good_what_its_runtime_rejects_and_keeps_promises_when_its_node_shrinks() {
+fn ledger_keeps_copies_when_capacity_shrinks_and_closes_rejected_ones() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     for index in 0..2 {
         let token = token(1, u64::from(index) + 1);
         node.reserve(index, token, 400);
@@ -500,44 +507,44 @@ fn ledger_closes_for_good_what_its_runtime_rejects_and_keeps_promises_when_its_n
     );
     let again = node.commit(0, token(1, 1), spec(400, PartitionPolicy::Autonomous));
     assert!(matches!(answers(&again)[..], [ControlMessage::Closed { .. }]), "never again: {again:?}");
-    assert_eq!(starts(&node.restart()), 1, "the other one");
+    assert_eq!(count_starts(&node.restart()), 1, "the other one");
 }
 
 #[test]
-fn ledger_does_not_run_again_after_a_restart_what_has_done_its_work() {
+fn ledger_does_not_rerun_a_finished_copy_after_a_restart() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let (replica, token) = (replica(0), token(1, 1));
     node.reserve(0, token, 400);
     node.commit(0, token, spec(400, PartitionPolicy::Autonomous));
-    let told =
+    let report =
         |node: &mut Node, fact| node.feed(LedgerInput::Runtime { replica: replica.clone(), token, fact });
-    told(&mut node, RuntimeFact::Finished);
-    assert_eq!(starts(&node.restart()), 0, "its runtime has forgotten it, with a reboot");
+    report(&mut node, RuntimeFact::Finished);
+    assert_eq!(count_starts(&node.restart()), 0, "its runtime has forgotten it, with a reboot");
     let compacted = node.ledger.snapshot();
     assert_eq!(
         Ledger::recover(config(), &compacted, Incarnation(6)).0.held_briefs(),
         node.ledger.held_briefs()
     );
     // The finished pod was removed, so the runtime starts the copy again and it is no longer finished.
-    assert_eq!(starts(&told(&mut node, RuntimeFact::Stopped)), 1);
-    assert_eq!(starts(&node.restart()), 1);
+    assert_eq!(count_starts(&report(&mut node, RuntimeFact::Stopped)), 1);
+    assert_eq!(count_starts(&node.restart()), 1);
 }
 
 mod handover;
 
 #[test]
-fn ledger_frees_the_room_of_a_finished_job_for_good() {
+fn ledger_permanently_frees_the_room_of_a_finished_job() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     let (empty, token) = (node.ledger.free(), token(1, 1));
     node.reserve(0, token, 400);
     let restart = codeco_protocol::workload::RestartPolicy::OnFailure;
     node.commit(0, token, WorkloadSpec { restart, ..spec(400, PartitionPolicy::Autonomous) });
     assert_ne!(node.ledger.free(), empty);
     for fact in [RuntimeFact::Finished, RuntimeFact::Stopped] {
-        assert_eq!(starts(&node.feed(LedgerInput::Runtime { replica: replica(0), token, fact })), 0);
+        assert_eq!(count_starts(&node.feed(LedgerInput::Runtime { replica: replica(0), token, fact })), 0);
         assert_eq!(node.ledger.free(), empty);
     }
-    assert_eq!((starts(&node.restart()), node.ledger.free()), (0, empty));
+    assert_eq!((count_starts(&node.restart()), node.ledger.free()), (0, empty));
 }

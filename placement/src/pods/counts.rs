@@ -20,8 +20,9 @@ pub(super) struct PodFilter {
 #[derive(Debug, Default, Clone)]
 pub(super) struct Count {
     pub(super) on_node: Vec<u32>,
-    pub(super) all: u32,
-    used: u64,
+    pub(super) total: u32,
+    // The value of `Counts::uses` at the last use, for evicting the least recently used.
+    last_used: u64,
 }
 
 impl Count {
@@ -31,7 +32,7 @@ impl Count {
         }
         let step = |count: u32| if is_added { count + 1 } else { count.saturating_sub(1) };
         self.on_node[node] = step(self.on_node[node]);
-        self.all = step(self.all);
+        self.total = step(self.total);
     }
 
     pub(super) fn on(&self, node: usize) -> u32 {
@@ -52,11 +53,12 @@ pub(super) struct Counts {
 
 impl PodSelector {
     pub(super) fn selects(&self, pod: &PodSpec, namespaces: &Namespaces) -> bool {
-        let like = |wanted: &codeco_protocol::api::Selector| {
+        let matches_namespace = |wanted: &codeco_protocol::api::Selector| {
             let labels = namespaces.get(&pod.namespace);
             wanted.matches(|key| labels.and_then(|labels| labels.get(key)).map(String::as_str))
         };
-        (self.namespaces.contains(&pod.namespace) || self.namespace_selector.as_ref().is_some_and(like))
+        (self.namespaces.contains(&pod.namespace)
+            || self.namespace_selector.as_ref().is_some_and(matches_namespace))
             && self.labels.matches(|key| pod.labels.get(key).map(String::as_str))
     }
 }
@@ -71,15 +73,15 @@ impl PodFilter {
 impl Counts {
     /// Updates the counts when a pod is added to or removed from a node.
     pub(super) fn change(&mut self, pod: &PodSpec, node: usize, is_added: bool, namespaces: &Namespaces) {
-        for (kind, count) in &mut self.by_filter {
-            if kind.selects(pod, namespaces) {
+        for (filter, count) in &mut self.by_filter {
+            if filter.selects(pod, namespaces) {
                 count.change(node, is_added);
             }
         }
         for term in &pod.anti_affinity {
             let count = self.by_anti_affinity.entry(term.clone()).or_default();
             count.change(node, is_added);
-            if count.all == 0 {
+            if count.total == 0 {
                 self.by_anti_affinity.remove(term);
             }
         }
@@ -88,25 +90,25 @@ impl Counts {
     /// Returns the counts for a filter, scanning `pods` if they are not cached.
     pub(super) fn of<'a>(
         &mut self,
-        kind: &PodFilter,
+        filter: &PodFilter,
         pods: impl Iterator<Item = (&'a PodSpec, usize)>,
         namespaces: &Namespaces,
     ) -> &Count {
         self.uses += 1;
-        if !self.by_filter.contains_key(kind) {
+        if !self.by_filter.contains_key(filter) {
             if self.by_filter.len() >= FILTERS_MAX {
-                let oldest = self.by_filter.iter().min_by_key(|(_, count)| count.used);
-                if let Some(oldest) = oldest.map(|(kind, _)| kind.clone()) {
+                let oldest = self.by_filter.iter().min_by_key(|(_, count)| count.last_used);
+                if let Some(oldest) = oldest.map(|(filter, _)| filter.clone()) {
                     self.by_filter.remove(&oldest);
                 }
             }
             let mut count = Count::default();
-            pods.filter(|(pod, _)| kind.selects(pod, namespaces))
+            pods.filter(|(pod, _)| filter.selects(pod, namespaces))
                 .for_each(|(_, node)| count.change(node, true));
-            self.by_filter.insert(kind.clone(), count);
+            self.by_filter.insert(filter.clone(), count);
         }
-        let count = self.by_filter.entry(kind.clone()).or_default();
-        count.used = self.uses;
+        let count = self.by_filter.entry(filter.clone()).or_default();
+        count.last_used = self.uses;
         count
     }
 

@@ -30,7 +30,7 @@ pub(super) struct NodeMatch {
 pub(super) struct TemplateMatches {
     /// Number of the last node change that these results include.
     computed_at: u64,
-    used: u64,
+    last_used: u64,
     /// For each node, true if it passes the filters.
     pub(super) feasible: Vec<bool>,
     pub(super) matches: Vec<NodeMatch>,
@@ -41,7 +41,7 @@ pub(super) struct TemplateMatches {
 
 #[derive(Debug, Default)]
 pub(super) struct Templates {
-    known: BTreeMap<Arc<Demand>, Arc<TemplateMatches>>,
+    cache: BTreeMap<Arc<Demand>, Arc<TemplateMatches>>,
     uses: u64,
 }
 
@@ -54,32 +54,33 @@ impl Templates {
         changes: u64,
     ) -> Arc<TemplateMatches> {
         self.uses += 1;
-        if self.known.len() >= TEMPLATES_MAX && !self.known.contains_key(demand) {
-            let oldest = self.known.iter().min_by_key(|(_, fitness)| fitness.used);
+        if self.cache.len() >= TEMPLATES_MAX && !self.cache.contains_key(demand) {
+            let oldest = self.cache.iter().min_by_key(|(_, template)| template.last_used);
             if let Some(oldest) = oldest.map(|(demand, _)| Arc::clone(demand)) {
-                self.known.remove(&oldest);
+                self.cache.remove(&oldest);
             }
         }
-        let entry = self.known.entry(Arc::clone(demand)).or_default();
-        let fitness = Arc::make_mut(entry);
-        fitness.used = self.uses;
-        if fitness.computed_at < changes {
-            for (at, node) in nodes.iter().enumerate() {
-                let known = at < fitness.matches.len();
-                if known && node.changed <= fitness.computed_at {
+        let entry = self.cache.entry(Arc::clone(demand)).or_default();
+        let template = Arc::make_mut(entry);
+        template.last_used = self.uses;
+        if template.computed_at < changes {
+            for (index, node) in nodes.iter().enumerate() {
+                let is_cached = index < template.matches.len();
+                if is_cached && node.last_change <= template.computed_at {
                     continue;
                 }
-                let (view, liking) = (demand.match_node(node), demand.preference_scores(&node.spec));
-                if known {
-                    (fitness.feasible[at], fitness.scores[at]) = (view.filter_reason.is_none(), liking);
-                    fitness.matches[at] = view;
+                let (node_match, scores) = (demand.match_node(node), demand.preference_scores(&node.spec));
+                if is_cached {
+                    (template.feasible[index], template.scores[index]) =
+                        (node_match.filter_reason.is_none(), scores);
+                    template.matches[index] = node_match;
                 } else {
-                    fitness.feasible.push(view.filter_reason.is_none());
-                    fitness.scores.push(liking);
-                    fitness.matches.push(view);
+                    template.feasible.push(node_match.filter_reason.is_none());
+                    template.scores.push(scores);
+                    template.matches.push(node_match);
                 }
             }
-            fitness.computed_at = changes;
+            template.computed_at = changes;
         }
         Arc::clone(entry)
     }
@@ -89,8 +90,8 @@ impl NodeTerm {
     /// Returns `true` if the term matches the node.
     #[must_use]
     pub fn matches(&self, node: &NodeSpec) -> bool {
-        let any = Selector::default();
-        (self.labels != any || self.fields != any)
+        let empty = Selector::default();
+        (self.labels != empty || self.fields != empty)
             && self.labels.matches(|key| node.labels.get(key).map(String::as_str))
             && self.fields.matches(|field| (field == "metadata.name").then_some(node.name.as_str()))
     }
@@ -109,15 +110,15 @@ impl Demand {
 
     /// Returns `true` if the pod tolerates all of the node's taints, other than `PreferNoSchedule` ones.
     fn is_tolerated(&self, node: &NodeSpec) -> bool {
-        let away = |taint: &&Taint| taint.effect != Effect::PreferNoSchedule;
-        node.taints.iter().filter(away).all(|taint| self.tolerates(taint))
+        let is_hard = |taint: &&Taint| taint.effect != Effect::PreferNoSchedule;
+        node.taints.iter().filter(is_hard).all(|taint| self.tolerates(taint))
     }
 
     fn match_node(&self, node: &Node) -> NodeMatch {
         let node = &node.spec;
         let (is_selected, is_tolerated) = (self.is_selected(node), self.is_tolerated(node));
         let cordoned = Taint { key: CORDONED.to_owned(), value: String::new(), effect: Effect::NoSchedule };
-        let obstacle = if node.unschedulable && !self.tolerates(&cordoned) {
+        let reason = if node.unschedulable && !self.tolerates(&cordoned) {
             Some(Reason::Unschedulable)
         } else if !is_tolerated {
             Some(Reason::Taint)
@@ -128,16 +129,19 @@ impl Demand {
         } else {
             None
         };
-        NodeMatch { filter_reason: obstacle, is_selected, is_tolerated }
+        NodeMatch { filter_reason: reason, is_selected, is_tolerated }
     }
 
     #[allow(clippy::cast_precision_loss)]
     fn preference_scores(&self, node: &NodeSpec) -> [f32; 2] {
-        let all: u32 = self.preferred.iter().map(|(weight, _)| weight).sum();
-        let met: u32 =
+        let total_weight: u32 = self.preferred.iter().map(|(weight, _)| weight).sum();
+        let matched_weight: u32 =
             self.preferred.iter().filter(|(_, term)| term.matches(node)).map(|(weight, _)| weight).sum();
         let avoided = node.taints.iter().filter(|taint| taint.effect == Effect::PreferNoSchedule);
         let avoided = avoided.filter(|taint| !self.tolerates(taint)).count();
-        [if all == 0 { 0.0 } else { met as f32 / all as f32 }, 1.0 / (1 + avoided) as f32]
+        [
+            if total_weight == 0 { 0.0 } else { matched_weight as f32 / total_weight as f32 },
+            1.0 / (1 + avoided) as f32,
+        ]
     }
 }

@@ -43,7 +43,7 @@ pub use spec::{
 use spec::{CPU, MEMORY, PODS};
 
 /// Names and weights of the score's parts; the weights are those of kube-scheduler.
-const PARTS: [(&str, f32); 6] = [
+const SCORE_PARTS: [(&str, f32); 6] = [
     ("room", 1.0),
     ("balance", 1.0),
     ("affinity", 2.0),
@@ -58,7 +58,7 @@ struct Node {
     /// True if the node exists. Its pods may be reported before it appears and after it is removed.
     is_known: bool,
     /// Number of the last change to the node's labels, taints or cordon.
-    changed: u64,
+    last_change: u64,
     pods: BTreeSet<String>,
     /// Usage of other resources, such as devices.
     others_used: BTreeMap<String, u64>,
@@ -84,7 +84,7 @@ struct PlacedPod {
 struct Nomination {
     node: usize,
     priority: i32,
-    wants: Amounts,
+    requests: Amounts,
 }
 
 /// The node chosen for a pod, with its score.
@@ -118,7 +118,7 @@ pub struct Scheduler {
     /// Number of the last change of any node.
     changes: u64,
     /// Index at which the next search starts, so that equal nodes are chosen round-robin.
-    turn: usize,
+    search_start: usize,
     /// True for bin packing: prefer full nodes, so that others stay empty.
     packs: bool,
 }
@@ -126,58 +126,60 @@ pub struct Scheduler {
 impl Scheduler {
     /// Adds or updates a node.
     pub fn set_node(&mut self, spec: NodeSpec) {
-        let at = self.node_at(&spec.name);
-        let (node, room) = (&mut self.nodes[at], &mut self.resources[at]);
-        room.allocatable = spec.allocatable.common;
+        let index = self.node_index(&spec.name);
+        let (node, resources) = (&mut self.nodes[index], &mut self.resources[index]);
+        resources.allocatable = spec.allocatable.common;
         #[allow(clippy::cast_precision_loss)]
         let per_unit = |amount: u64| if amount == 0 { 0.0 } else { 1.0 / amount as f32 };
-        room.per_unit = room.allocatable.map(per_unit);
-        let was = std::mem::replace(&mut node.spec, spec);
+        resources.per_unit = resources.allocatable.map(per_unit);
+        let previous = std::mem::replace(&mut node.spec, spec);
         let is_same = node.is_known
-            && was.labels == node.spec.labels
-            && was.taints == node.spec.taints
-            && was.unschedulable == node.spec.unschedulable;
+            && previous.labels == node.spec.labels
+            && previous.taints == node.spec.taints
+            && previous.unschedulable == node.spec.unschedulable;
         if !is_same {
             self.changes += 1;
-            (node.changed, node.is_known) = (self.changes, true);
+            (node.last_change, node.is_known) = (self.changes, true);
         }
     }
 
     /// Removes a node. Its pods are still counted until they are removed too.
     pub fn remove_node(&mut self, name: &str) {
-        let Some(at) = self.by_name.get(name).copied() else { return };
+        let Some(index) = self.by_name.get(name).copied() else { return };
         self.changes += 1;
-        let node = &mut self.nodes[at];
-        (node.is_known, node.changed) = (false, self.changes);
-        self.vacate(at);
+        let node = &mut self.nodes[index];
+        (node.is_known, node.last_change) = (false, self.changes);
+        self.vacate(index);
     }
 
-    fn node_at(&mut self, name: &str) -> usize {
-        if let Some(at) = self.by_name.get(name) {
-            return *at;
+    /// Returns a node's index, creating a placeholder if the name is new.
+    fn node_index(&mut self, name: &str) -> usize {
+        if let Some(index) = self.by_name.get(name) {
+            return *index;
         }
         self.changes += 1;
         let spec = NodeSpec { name: name.to_owned(), ..NodeSpec::default() };
         let (pods, others_used) = (BTreeSet::new(), BTreeMap::new());
-        let node = Node { spec, is_known: false, changed: self.changes, pods, others_used };
-        let at = if let Some(at) = self.vacant.pop() {
-            (self.nodes[at], self.resources[at]) = (node, NodeResources::default());
-            at
+        let node = Node { spec, is_known: false, last_change: self.changes, pods, others_used };
+        let index = if let Some(index) = self.vacant.pop() {
+            (self.nodes[index], self.resources[index]) = (node, NodeResources::default());
+            index
         } else {
             self.nodes.push(node);
             self.resources.push(NodeResources::default());
             self.nodes.len() - 1
         };
-        self.by_name.insert(name.to_owned(), at);
-        at
+        self.by_name.insert(name.to_owned(), index);
+        index
     }
 
-    fn vacate(&mut self, at: usize) {
-        let node = &self.nodes[at];
+    /// Frees a node's index once the node is removed and has no pods.
+    fn vacate(&mut self, index: usize) {
+        let node = &self.nodes[index];
         if !node.is_known && node.pods.is_empty() {
             self.by_name.remove(&node.spec.name);
-            self.nominations.retain(|_, promise| promise.node != at);
-            self.vacant.push(at);
+            self.nominations.retain(|_, nomination| nomination.node != index);
+            self.vacant.push(index);
         }
     }
 
@@ -196,28 +198,29 @@ impl Scheduler {
 
     /// Records that a pod is on a node, or is being bound to it.
     pub fn set_pod(&mut self, pod: Arc<PodSpec>, node: &str) {
-        if let Some(known) = self.pods.get(&pod.uid) {
-            if known.pod == pod && self.nodes[known.node].spec.name == node {
+        if let Some(placed) = self.pods.get(&pod.uid) {
+            if placed.pod == pod && self.nodes[placed.node].spec.name == node {
                 return;
             }
             self.remove_pod(&pod.uid.clone());
         }
         self.nominations.remove(&pod.uid);
-        let at = self.node_at(node);
-        self.count(&pod, at, true);
-        self.pods.insert(pod.uid.clone(), PlacedPod { pod, node: at });
+        let index = self.node_index(node);
+        self.account_for(&pod, index, true);
+        self.pods.insert(pod.uid.clone(), PlacedPod { pod, node: index });
     }
 
     /// Removes a pod that has ended or failed to bind.
     pub fn remove_pod(&mut self, uid: &str) {
         self.nominations.remove(uid);
         let Some(PlacedPod { pod, node }) = self.pods.remove(uid) else { return };
-        self.count(&pod, node, false);
+        self.account_for(&pod, node, false);
         self.vacate(node);
     }
 
-    fn count(&mut self, pod: &PodSpec, at: usize, is_added: bool) {
-        let (node, used) = (&mut self.nodes[at], &mut self.resources[at].used);
+    /// Adds a pod to, or removes it from, a node's usage and the filter counts.
+    fn account_for(&mut self, pod: &PodSpec, index: usize, is_added: bool) {
+        let (node, used) = (&mut self.nodes[index], &mut self.resources[index].used);
         let step = |sum: u64, more: u64| {
             if is_added { sum.saturating_add(more) } else { sum.saturating_sub(more) }
         };
@@ -231,7 +234,7 @@ impl Scheduler {
         } else {
             node.pods.remove(&pod.uid);
         }
-        self.counts.change(pod, at, is_added, &self.namespaces);
+        self.counts.change(pod, index, is_added, &self.namespaces);
     }
 
     /// Returns the number of nodes.
@@ -243,8 +246,8 @@ impl Scheduler {
     /// Returns the number of nodes that have a pod not pinned to them.
     #[must_use]
     pub fn nodes_in_use(&self) -> usize {
-        let moves = |uid: &String| self.pods.get(uid).is_some_and(|placed| !placed.pod.is_pinned);
-        self.nodes.iter().filter(|node| node.pods.iter().any(moves)).count()
+        let is_movable = |uid: &String| self.pods.get(uid).is_some_and(|placed| !placed.pod.is_pinned);
+        self.nodes.iter().filter(|node| node.pods.iter().any(is_movable)).count()
     }
 
     /// Returns `true` if the pod is on a node.
@@ -259,34 +262,35 @@ impl Scheduler {
     /// The reasons why no node fits.
     pub fn choose(&mut self, pod: &PodSpec) -> Result<Choice, FitError> {
         let rules = self.rules(pod);
-        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
-        let (mut best, mut most, mut fitting) = (None, f32::NEG_INFINITY, 0);
+        let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
+        let (mut best, mut best_score, mut fitting) = (None, f32::NEG_INFINITY, 0);
         let count = self.nodes.len();
-        let turn = self.turn.min(count);
-        let is_plain = pod.requests.others.is_empty() && pod.ports.is_empty();
-        let (is_free, has_promises) = (rules.is_empty(), !self.nominations.is_empty());
-        for at in (turn..count).chain(0..turn) {
-            if !fitness.feasible[at]
-                || !self.nodes[at].is_known
-                || !self.resources[at].fits(&pod.requests.common)
-                || (has_promises && !self.fits_with_nominations(pod, at))
-                || (!is_plain && self.shortage(pod, at).is_some())
-                || (!is_free && rules.filter_reason(at).is_some())
+        let start = self.search_start.min(count);
+        let needs_only_common = pod.requests.others.is_empty() && pod.ports.is_empty();
+        let (has_no_rules, has_nominations) = (rules.is_empty(), !self.nominations.is_empty());
+        for index in (start..count).chain(0..start) {
+            // The cheap checks come first; the last three are skipped unless they can fail.
+            if !template.feasible[index]
+                || !self.nodes[index].is_known
+                || !self.resources[index].fits(&pod.requests.common)
+                || (has_nominations && !self.fits_with_nominations(pod, index))
+                || (!needs_only_common && self.shortage(pod, index).is_some())
+                || (!has_no_rules && rules.filter_reason(index).is_some())
             {
                 continue;
             }
             fitting += 1;
-            let score = self.score(pod, at, fitness.scores[at], &rules);
-            let score: f32 = score.iter().zip(PARTS).map(|(part, (_, weight))| part * weight).sum();
-            if score > most {
-                (best, most) = (Some(at), score);
+            let score = self.score(pod, index, template.scores[index], &rules);
+            let score: f32 = score.iter().zip(SCORE_PARTS).map(|(part, (_, weight))| part * weight).sum();
+            if score > best_score {
+                (best, best_score) = (Some(index), score);
             }
         }
-        let Some(at) = best else { return Err(self.unfit(pod, &rules)) };
-        let parts = self.score(pod, at, fitness.scores[at], &rules);
-        let parts = parts.into_iter().zip(PARTS).map(|(part, (name, weight))| (name, part, weight));
-        let (node, parts) = (self.nodes[at].spec.name.clone(), parts.collect());
-        self.turn = at + 1;
+        let Some(index) = best else { return Err(self.fit_error(pod, &rules)) };
+        let parts = self.score(pod, index, template.scores[index], &rules);
+        let parts = parts.into_iter().zip(SCORE_PARTS).map(|(part, (name, weight))| (name, part, weight));
+        let (node, parts) = (self.nodes[index].spec.name.clone(), parts.collect());
+        self.search_start = index + 1;
         Ok(Choice { node, fitting, nodes: self.nodes(), parts })
     }
 
@@ -294,120 +298,131 @@ impl Scheduler {
     #[must_use]
     pub fn check_node(&mut self, pod: &PodSpec, node: &str) -> Vec<Reason> {
         let rules = self.rules(pod);
-        match self.by_name.get(node).copied().filter(|at| self.nodes[*at].is_known) {
-            Some(at) => self.filter_reasons(pod, at, &rules),
+        match self.by_name.get(node).copied().filter(|index| self.nodes[*index].is_known) {
+            Some(index) => self.filter_reasons(pod, index, &rules),
             None => vec![Reason::Affinity],
         }
     }
 
     fn rules(&mut self, pod: &PodSpec) -> Rules {
-        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
+        let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
         let pods = self.pods.values().map(|placed| (&*placed.pod, placed.node));
         let (nodes, changes, namespaces) = (&self.nodes[..], self.changes, &self.namespaces);
-        let sources = Sources { nodes, changes, template_matches: &fitness, namespaces, pods };
+        let sources = Sources { nodes, changes, template_matches: &template, namespaces, pods };
         Rules::new(pod, &mut self.counts, &mut self.topologies, &sources)
     }
 
-    fn unfit(&mut self, pod: &PodSpec, rules: &Rules) -> FitError {
-        let mut unfit = FitError { nodes: self.nodes(), ..FitError::default() };
-        for at in 0..self.nodes.len() {
-            if self.nodes[at].is_known {
-                for reason in self.filter_reasons(pod, at, rules) {
-                    *unfit.reasons.entry(reason).or_default() += 1;
+    /// Counts, for each reason, the nodes that it rules out.
+    fn fit_error(&mut self, pod: &PodSpec, rules: &Rules) -> FitError {
+        let mut error = FitError { nodes: self.nodes(), ..FitError::default() };
+        for index in 0..self.nodes.len() {
+            if self.nodes[index].is_known {
+                for reason in self.filter_reasons(pod, index, rules) {
+                    *error.reasons.entry(reason).or_default() += 1;
                 }
             }
         }
-        unfit
+        error
     }
 
     /// Returns all resource shortages of a node, or else the first other filter reason.
-    fn filter_reasons(&mut self, pod: &PodSpec, at: usize, rules: &Rules) -> Vec<Reason> {
-        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
-        let own = fitness.matches[at].filter_reason.clone();
-        if let Some(reason) = own.clone().filter(|reason| *reason < Reason::Ports) {
+    fn filter_reasons(&mut self, pod: &PodSpec, index: usize, rules: &Rules) -> Vec<Reason> {
+        let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
+        let template_reason = template.matches[index].filter_reason.clone();
+        // Follow the order of `Reason`: a cordon, taint or affinity comes before shortages, a volume after
+        // them.
+        if let Some(reason) = template_reason.clone().filter(|reason| *reason < Reason::Ports) {
             return vec![reason];
         }
-        let short = self.shortages(pod, at);
-        if !short.is_empty() {
-            return short;
+        let shortages = self.shortages(pod, index);
+        if !shortages.is_empty() {
+            return shortages;
         }
         let in_use = rules.claim_in_use.then_some(Reason::ClaimInUse);
-        in_use.or(own).or_else(|| rules.filter_reason(at)).into_iter().collect()
+        in_use.or(template_reason).or_else(|| rules.filter_reason(index)).into_iter().collect()
     }
 
-    fn shortage(&self, pod: &PodSpec, at: usize) -> Option<Reason> {
-        self.shortages(pod, at).into_iter().next()
+    fn shortage(&self, pod: &PodSpec, index: usize) -> Option<Reason> {
+        self.shortages(pod, index).into_iter().next()
     }
 
     /// Returns the node's port conflicts or resource shortages for a pod.
-    fn shortages(&self, pod: &PodSpec, at: usize) -> Vec<Reason> {
-        let (node, room) = (&self.nodes[at], &self.resources[at]);
-        let there = || node.pods.iter().filter_map(|uid| Some(&self.pods.get(uid)?.pod));
+    fn shortages(&self, pod: &PodSpec, index: usize) -> Vec<Reason> {
+        let (node, resources) = (&self.nodes[index], &self.resources[index]);
+        let pods_on_node = || node.pods.iter().filter_map(|uid| Some(&self.pods.get(uid)?.pod));
         let collides =
-            |port: &HostPort| there().flat_map(|other| &other.ports).any(|other| port.collides(other));
+            |port: &HostPort| pods_on_node().flat_map(|other| &other.ports).any(|other| port.collides(other));
         if !pod.ports.is_empty() && pod.ports.iter().any(collides) {
             return vec![Reason::Ports];
         }
-        let kept = self.nominated_resources(pod, at);
-        let mut short: Vec<Reason> = (0..COMMON.len())
-            .filter(|which| {
-                let (wants, used) = (pod.requests.common[*which], room.used[*which]);
-                wants > 0
-                    && used.saturating_add(kept.common[*which]).saturating_add(wants)
-                        > room.allocatable[*which]
+        let reserved = self.nominated_resources(pod, index);
+        let mut reasons: Vec<Reason> = (0..COMMON.len())
+            .filter(|resource| {
+                let (requested, used) = (pod.requests.common[*resource], resources.used[*resource]);
+                requested > 0
+                    && used.saturating_add(reserved.common[*resource]).saturating_add(requested)
+                        > resources.allocatable[*resource]
             })
             .map(Reason::Common)
             .collect();
-        for (name, wants) in pod.requests.others.iter().filter(|(_, wants)| **wants > 0) {
-            let of = |amounts: &BTreeMap<String, u64>| amounts.get(name).copied().unwrap_or(0);
-            let taken = of(&node.others_used).saturating_add(of(&kept.others)).saturating_add(*wants);
-            if taken > of(&node.spec.allocatable.others) {
-                short.push(Reason::Other(name.clone()));
+        for (name, requested) in pod.requests.others.iter().filter(|(_, requested)| **requested > 0) {
+            let amount_in = |amounts: &BTreeMap<String, u64>| amounts.get(name).copied().unwrap_or(0);
+            let taken = amount_in(&node.others_used)
+                .saturating_add(amount_in(&reserved.others))
+                .saturating_add(*requested);
+            if taken > amount_in(&node.spec.allocatable.others) {
+                reasons.push(Reason::Other(name.clone()));
             }
         }
-        short
+        reasons
     }
 
     /// Returns the resources reserved on a node for nominated pods of equal or higher priority.
-    fn nominated_resources(&self, pod: &PodSpec, at: usize) -> Amounts {
-        let mut kept = Amounts::default();
-        for (uid, promise) in &self.nominations {
-            if promise.node == at && promise.priority >= pod.priority && *uid != pod.uid {
-                kept.add(&promise.wants);
+    fn nominated_resources(&self, pod: &PodSpec, index: usize) -> Amounts {
+        let mut reserved = Amounts::default();
+        for (uid, nomination) in &self.nominations {
+            if nomination.node == index && nomination.priority >= pod.priority && *uid != pod.uid {
+                reserved.add(&nomination.requests);
             }
         }
-        kept
+        reserved
     }
 
-    fn fits_with_nominations(&self, pod: &PodSpec, at: usize) -> bool {
-        let kept = self.nominated_resources(pod, at);
-        let mut room = self.resources[at];
-        room.used.iter_mut().zip(kept.common).for_each(|(used, more)| *used = used.saturating_add(more));
-        room.fits(&pod.requests.common)
+    fn fits_with_nominations(&self, pod: &PodSpec, index: usize) -> bool {
+        let reserved = self.nominated_resources(pod, index);
+        let mut resources = self.resources[index];
+        resources
+            .used
+            .iter_mut()
+            .zip(reserved.common)
+            .for_each(|(used, more)| *used = used.saturating_add(more));
+        resources.fits(&pod.requests.common)
     }
 
-    fn score(&self, pod: &PodSpec, at: usize, preferences: [f32; 2], rules: &Rules) -> [f32; 6] {
-        let room = &self.resources[at];
-        let share = |which: usize| room.share(which, pod.requests.common[which]);
+    /// Returns a node's score for each of `SCORE_PARTS`, from 0 to 1.
+    fn score(&self, pod: &PodSpec, index: usize, preferences: [f32; 2], rules: &Rules) -> [f32; 6] {
+        let resources = &self.resources[index];
+        let share = |resource: usize| resources.share(resource, pod.requests.common[resource]);
         let (cpu, memory, pods) = (share(CPU), share(MEMORY), share(PODS));
         let used = (cpu + memory + pods) / 3.0;
         // Bin packing prefers full nodes and ignores the balance between resources.
         let (free, balance) = if self.packs { (used, 0.0) } else { (1.0 - used, 1.0 - (cpu - memory).abs()) };
-        let [spread, neighbours] = if rules.is_empty() { [0.0; 2] } else { rules.preference_scores(at) };
+        let [spread, neighbours] = if rules.is_empty() { [0.0; 2] } else { rules.preference_scores(index) };
         [free, balance, preferences[0], preferences[1], spread, neighbours]
     }
 }
 
 impl NodeResources {
     /// Returns `true` if the requests fit. A request of zero fits even if that resource is overcommitted.
-    fn fits(&self, wants: &[u64; COMMON.len()]) -> bool {
-        (0..COMMON.len())
-            .all(|which| wants[which] == 0 || self.used[which] + wants[which] <= self.allocatable[which])
+    fn fits(&self, requests: &[u64; COMMON.len()]) -> bool {
+        (0..COMMON.len()).all(|resource| {
+            requests[resource] == 0 || self.used[resource] + requests[resource] <= self.allocatable[resource]
+        })
     }
 
-    /// Returns the share of resource `which` in use after adding `more`.
+    /// Returns the share of `resource` in use after adding `more`.
     #[allow(clippy::cast_precision_loss)]
-    fn share(&self, which: usize, more: u64) -> f32 {
-        ((self.used[which] + more) as f32 * self.per_unit[which]).min(1.0)
+    fn share(&self, resource: usize, more: u64) -> f32 {
+        ((self.used[resource] + more) as f32 * self.per_unit[resource]).min(1.0)
     }
 }

@@ -44,64 +44,72 @@ impl Scheduler {
             return None;
         }
         let mut best: Option<(EvictionCost, usize, Vec<Arc<PodSpec>>)> = None;
-        let (count, turn) = (self.nodes.len(), self.turn);
+        let (count, start) = (self.nodes.len(), self.search_start);
         let mut tried = 0;
-        for at in (0..count).map(|step| (turn + step) % count) {
+        for index in (0..count).map(|step| (start + step) % count) {
             if tried == CANDIDATES_MAX {
                 break;
             }
-            let Some((harm, victims)) = self.victims_on(at, pod) else { continue };
+            let Some((cost, victims)) = self.victims_on(index, pod) else { continue };
             tried += 1;
-            if best.as_ref().is_none_or(|(least, _, _)| harm < *least) {
-                best = Some((harm, at, victims));
+            if best.as_ref().is_none_or(|(least, _, _)| cost < *least) {
+                best = Some((cost, index, victims));
             }
         }
-        let (_, at, victims) = best?;
-        let promise = Nomination { node: at, priority: pod.priority, wants: pod.requests.clone() };
-        self.nominations.insert(pod.uid.clone(), promise);
-        Some(Eviction { node: self.nodes[at].spec.name.clone(), victims })
+        let (_, index, victims) = best?;
+        let nomination = Nomination { node: index, priority: pod.priority, requests: pod.requests.clone() };
+        self.nominations.insert(pod.uid.clone(), nomination);
+        Some(Eviction { node: self.nodes[index].spec.name.clone(), victims })
     }
 
-    fn victims_on(&mut self, at: usize, pod: &PodSpec) -> Option<(EvictionCost, Vec<Arc<PodSpec>>)> {
-        let node = &self.nodes[at];
-        let there = node.pods.iter().filter_map(|uid| Some(Arc::clone(&self.pods.get(uid)?.pod)));
-        let mut lesser: Vec<Arc<PodSpec>> =
-            there.filter(|other| other.is_preemptible && other.priority < pod.priority).collect();
-        if !node.is_known || lesser.is_empty() {
+    /// Returns the pods to evict from one node and the cost, or `None` if evictions there do not help.
+    fn victims_on(&mut self, index: usize, pod: &PodSpec) -> Option<(EvictionCost, Vec<Arc<PodSpec>>)> {
+        let node = &self.nodes[index];
+        let pods_on_node = node.pods.iter().filter_map(|uid| Some(Arc::clone(&self.pods.get(uid)?.pod)));
+        let mut candidates: Vec<Arc<PodSpec>> =
+            pods_on_node.filter(|other| other.is_preemptible && other.priority < pod.priority).collect();
+        if !node.is_known || candidates.is_empty() {
             return None;
         }
         // Evictions cannot help if the node itself is unsuitable.
-        let fitness = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
-        if fitness.matches[at].filter_reason.is_some() {
+        let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
+        if template.matches[index].filter_reason.is_some() {
             return None;
         }
         let name = node.spec.name.clone();
         // Try to spare pods in this order: those that would violate a budget, then by higher priority, then
         // by longer running time.
-        let broken = self.breaks_budget(&lesser);
-        lesser.sort_by_key(|other| (!broken.contains(&other.uid), Reverse(other.priority), other.started_at));
-        lesser.iter().for_each(|other| self.remove_pod(&other.uid));
+        let over_budget = self.breaks_budget(&candidates);
+        candidates.sort_by_key(|other| {
+            (!over_budget.contains(&other.uid), Reverse(other.priority), other.started_at)
+        });
+        // Remove all candidates, then put each back; it is a victim if the pod then no longer fits. If the
+        // pod does not fit even with all removed, there are no victims.
+        candidates.iter().for_each(|other| self.remove_pod(&other.uid));
         let mut victims = Vec::new();
-        let fits = self.fits(pod, at);
-        for other in lesser {
+        let fits_without_all = self.fits(pod, index);
+        for other in candidates {
             self.set_pod(Arc::clone(&other), &name);
-            if fits && !self.fits(pod, at) {
+            if fits_without_all && !self.fits(pod, index) {
                 self.remove_pod(&other.uid);
                 victims.push(other);
             }
         }
+        // This was only a trial, so restore the victims too.
         victims.iter().for_each(|other| self.set_pod(Arc::clone(other), &name));
-        let first = victims.iter().max_by_key(|other| (other.priority, Reverse(other.started_at)))?;
-        let broken = victims.iter().filter(|other| broken.contains(&other.uid)).count();
+        let most_important =
+            victims.iter().max_by_key(|other| (other.priority, Reverse(other.started_at)))?;
+        let violations = victims.iter().filter(|other| over_budget.contains(&other.uid)).count();
         // Offset each priority from the lowest possible, so that two low-priority victims cost more than one.
         let sum = victims.iter().map(|other| i64::from(other.priority) - i64::from(i32::MIN)).sum();
-        let harm = (broken, first.priority, sum, victims.len(), Reverse(first.started_at));
-        Some((harm, victims))
+        let cost =
+            (violations, most_important.priority, sum, victims.len(), Reverse(most_important.started_at));
+        Some((cost, victims))
     }
 
-    fn fits(&mut self, pod: &PodSpec, at: usize) -> bool {
+    fn fits(&mut self, pod: &PodSpec, index: usize) -> bool {
         let rules = self.rules(pod);
-        self.filter_reasons(pod, at, &rules).is_empty()
+        self.filter_reasons(pod, index, &rules).is_empty()
     }
 
     /// Returns the uids of those `pods` whose eviction would violate a budget.
@@ -110,11 +118,11 @@ impl Scheduler {
         let mut broken = Vec::new();
         for pod in pods {
             for (budget, left) in self.budgets.iter().zip(&mut left) {
-                let is_meant = budget.namespace == pod.namespace
+                let is_covered = budget.namespace == pod.namespace
                     && budget.pods.matches(|key| pod.labels.get(key).map(String::as_str));
-                if is_meant && *left == 0 && !broken.contains(&pod.uid) {
+                if is_covered && *left == 0 && !broken.contains(&pod.uid) {
                     broken.push(pod.uid.clone());
-                } else if is_meant {
+                } else if is_covered {
                     *left = left.saturating_sub(1);
                 }
             }

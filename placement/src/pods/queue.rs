@@ -18,6 +18,7 @@ const RETRY_IF_UNCHANGED: Micros = Micros::from_secs(300);
 #[derive(Debug)]
 struct Entry {
     pod: Arc<PodSpec>,
+    // Sequence number of the pod's arrival.
     arrived: u64,
     refusals: u32,
     /// The pod's back-off; `None` if it is ready to be scheduled.
@@ -27,15 +28,16 @@ struct Entry {
 #[derive(Debug, Clone, Copy)]
 struct RetryTimes {
     /// Retry time if the cluster has changed.
-    until: BootTime,
+    if_changed: BootTime,
     /// Retry time if it has not.
-    at_most: BootTime,
+    if_unchanged: BootTime,
 }
 
 /// A priority queue of pending pods, with back-off.
 #[derive(Debug, Default)]
 pub struct Queue {
     pods: BTreeMap<String, Entry>,
+    // Pods to schedule, as priority, arrival and uid.
     ready: BTreeSet<(Reverse<i32>, u64, String)>,
     backing_off: BTreeSet<(BootTime, String)>,
     arrivals: u64,
@@ -45,8 +47,8 @@ impl Queue {
     /// Adds a pod. An unchanged pod that is already queued keeps its state; a changed one loses its back-off.
     pub fn push(&mut self, pod: Arc<PodSpec>) {
         let arrived = match self.pods.get(&pod.uid) {
-            Some(known) if known.pod == pod => return,
-            Some(known) => known.arrived,
+            Some(queued) if queued.pod == pod => return,
+            Some(queued) => queued.arrived,
             None => {
                 self.arrivals += 1;
                 self.arrivals
@@ -62,9 +64,10 @@ impl Queue {
     pub fn remove(&mut self, uid: &str) {
         let Some(entry) = self.pods.remove(uid) else { return };
         match entry.backoff {
-            Some(rest) => {
-                self.backing_off.remove(&(rest.until, uid.to_owned()));
-                self.backing_off.remove(&(rest.at_most, uid.to_owned()));
+            Some(times) => {
+                // The pod is listed under one of the two times.
+                self.backing_off.remove(&(times.if_changed, uid.to_owned()));
+                self.backing_off.remove(&(times.if_unchanged, uid.to_owned()));
             }
             None => {
                 self.ready.remove(&(Reverse(entry.pod.priority), entry.arrived, uid.to_owned()));
@@ -101,20 +104,20 @@ impl Queue {
         self.ready.remove(&(Reverse(entry.pod.priority), entry.arrived, uid.to_owned()));
         let pause = Micros(BACKOFF_FIRST.0 << entry.refusals.min(10)).min(BACKOFF_MAX);
         entry.refusals += 1;
-        let rest = RetryTimes { until: now + pause, at_most: now + retry_if_unchanged.max(pause) };
-        entry.backoff = Some(rest);
-        self.backing_off.insert((rest.at_most, uid.to_owned()));
+        let times = RetryTimes { if_changed: now + pause, if_unchanged: now + retry_if_unchanged.max(pause) };
+        entry.backoff = Some(times);
+        self.backing_off.insert((times.if_unchanged, uid.to_owned()));
     }
 
     /// Signals a cluster change that may help: unschedulable pods are retried as soon as their back-off is
     /// over.
     pub fn on_cluster_change(&mut self) {
-        let resting = std::mem::take(&mut self.backing_off);
-        let until = |(at, uid): (BootTime, String)| {
-            let rest = self.pods.get(&uid).and_then(|entry| entry.backoff);
-            (rest.map_or(at, |rest| rest.until), uid)
+        let waiting = std::mem::take(&mut self.backing_off);
+        let advance_retry = |(at, uid): (BootTime, String)| {
+            let times = self.pods.get(&uid).and_then(|entry| entry.backoff);
+            (times.map_or(at, |times| times.if_changed), uid)
         };
-        self.backing_off = resting.into_iter().map(until).collect();
+        self.backing_off = waiting.into_iter().map(advance_retry).collect();
     }
 
     /// Returns the time at which the next back-off ends.

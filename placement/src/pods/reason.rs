@@ -50,7 +50,7 @@ impl fmt::Display for Reason {
             Self::Affinity => "node(s) didn't match Pod's node affinity/selector",
             Self::Ports => "node(s) didn't have free ports for the requested pod ports",
             Self::Common(PODS) => "Too many pods",
-            Self::Common(which) => return write!(f, "Insufficient {}", COMMON[*which]),
+            Self::Common(resource) => return write!(f, "Insufficient {}", COMMON[*resource]),
             Self::Other(name) => return write!(f, "Insufficient {name}"),
             Self::ClaimInUse => {
                 "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by \

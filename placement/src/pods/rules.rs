@@ -19,24 +19,25 @@ const NO_DOMAIN: u32 = u32::MAX;
 #[derive(Debug, Default)]
 pub(super) struct Topology {
     computed_at: u64,
+    // The domain index of each node.
     domain: Vec<u32>,
-    domains: usize,
+    domain_count: usize,
 }
 
 impl Topology {
     fn new(label: &str, nodes: &[Node], changes: u64) -> Self {
-        let mut known: BTreeMap<&str, u32> = BTreeMap::new();
-        let place = nodes.iter().map(|node| {
+        let mut index_by_value: BTreeMap<&str, u32> = BTreeMap::new();
+        let node_domains = nodes.iter().map(|node| {
             let Some(value) = node.spec.labels.get(label) else { return NO_DOMAIN };
-            let next = u32::try_from(known.len()).unwrap_or(NO_DOMAIN);
-            *known.entry(value).or_insert(next)
+            let next = u32::try_from(index_by_value.len()).unwrap_or(NO_DOMAIN);
+            *index_by_value.entry(value).or_insert(next)
         });
-        let place = place.collect();
-        Self { computed_at: changes, domain: place, domains: known.len() }
+        let node_domains = node_domains.collect();
+        Self { computed_at: changes, domain: node_domains, domain_count: index_by_value.len() }
     }
 
     fn domain_of(&self, node: usize) -> Option<usize> {
-        self.domain.get(node).filter(|place| **place != NO_DOMAIN).map(|place| *place as usize)
+        self.domain.get(node).filter(|domain| **domain != NO_DOMAIN).map(|domain| *domain as usize)
     }
 }
 
@@ -44,9 +45,9 @@ impl Topology {
 pub(super) struct Topologies(BTreeMap<String, Arc<Topology>>);
 
 impl Topologies {
-    fn by(&mut self, label: &str, nodes: &[Node], changes: u64) -> Arc<Topology> {
-        if let Some(known) = self.0.get(label).filter(|known| known.computed_at == changes) {
-            return Arc::clone(known);
+    fn for_label(&mut self, label: &str, nodes: &[Node], changes: u64) -> Arc<Topology> {
+        if let Some(cached) = self.0.get(label).filter(|cached| cached.computed_at == changes) {
+            return Arc::clone(cached);
         }
         if self.0.len() >= TOPOLOGIES_MAX {
             self.0.clear();
@@ -61,22 +62,22 @@ impl Topologies {
 #[derive(Debug)]
 struct OccupiedDomains {
     topology: Arc<Topology>,
-    taken: Vec<bool>,
+    is_occupied: Vec<bool>,
 }
 
 impl OccupiedDomains {
     fn new(topology: Arc<Topology>, count: &Count) -> Self {
-        let mut taken = vec![false; topology.domains];
+        let mut is_occupied = vec![false; topology.domain_count];
         for (node, _) in count.on_node.iter().enumerate().filter(|(_, count)| **count > 0) {
-            if let Some(place) = topology.domain_of(node) {
-                taken[place] = true;
+            if let Some(domain) = topology.domain_of(node) {
+                is_occupied[domain] = true;
             }
         }
-        Self { topology, taken }
+        Self { topology, is_occupied }
     }
 
     fn has(&self, node: usize) -> bool {
-        self.topology.domain_of(node).is_some_and(|place| self.taken[place])
+        self.topology.domain_of(node).is_some_and(|domain| self.is_occupied[domain])
     }
 }
 
@@ -86,7 +87,7 @@ struct SpreadState {
     topology: Arc<Topology>,
     per_domain: Vec<u32>,
     /// A domain with more pods than this cannot take the new pod.
-    most: u32,
+    pods_max: u32,
     /// Number of pods in the fullest domain.
     fullest: u32,
 }
@@ -126,63 +127,71 @@ impl Rules {
     where
         I: Iterator<Item = (&'a PodSpec, usize)> + Clone,
     {
-        let Sources { nodes, changes, template_matches: fitness, namespaces, pods } = sources;
-        let mut by = |label: &str| topologies.by(label, nodes, *changes);
-        let is_taken = |claim| {
+        let Sources { nodes, changes, template_matches: template, namespaces, pods } = sources;
+        let mut topology_of = |label: &str| topologies.for_label(label, nodes, *changes);
+        let is_claim_used = |claim| {
             pods.clone().any(|(other, _)| other.namespace == pod.namespace && other.claims.contains(claim))
         };
-        let mut rules = Self { claim_in_use: pod.exclusive_claims.iter().any(is_taken), ..Self::default() };
+        let mut rules =
+            Self { claim_in_use: pod.exclusive_claims.iter().any(is_claim_used), ..Self::default() };
         for (term, count) in &counts.by_anti_affinity {
             if term.pods.selects(pod, namespaces) {
-                rules.existing_anti_affinity.push(OccupiedDomains::new(by(&term.topology), count));
+                rules.existing_anti_affinity.push(OccupiedDomains::new(topology_of(&term.topology), count));
             }
         }
-        let one = |term: &AffinityTerm| PodFilter {
+        let filter_for = |term: &AffinityTerm| PodFilter {
             selectors: vec![term.pods.clone()],
             includes_terminating: true,
         };
         for term in &pod.anti_affinity {
-            let count = counts.of(&one(term), pods.clone(), namespaces);
-            rules.anti_affinity.push(OccupiedDomains::new(by(&term.topology), count));
+            let count = counts.of(&filter_for(term), pods.clone(), namespaces);
+            rules.anti_affinity.push(OccupiedDomains::new(topology_of(&term.topology), count));
         }
         for (weight, term) in &pod.preferred {
-            let count = counts.of(&one(term), pods.clone(), namespaces);
+            let count = counts.of(&filter_for(term), pods.clone(), namespaces);
             #[allow(clippy::cast_precision_loss)]
-            rules.preferred.push((*weight as f32 / 100.0, OccupiedDomains::new(by(&term.topology), count)));
+            rules
+                .preferred
+                .push((*weight as f32 / 100.0, OccupiedDomains::new(topology_of(&term.topology), count)));
         }
         if !pod.affinity.is_empty() {
             // A pod counts only if it matches all the terms.
-            let kind = PodFilter {
+            let filter = PodFilter {
                 selectors: pod.affinity.iter().map(|term| term.pods.clone()).collect(),
                 includes_terminating: true,
             };
-            let count = counts.of(&kind, pods.clone(), namespaces);
-            rules.affinity =
-                pod.affinity.iter().map(|term| OccupiedDomains::new(by(&term.topology), count)).collect();
-            let is_anywhere = rules.affinity.iter().any(|places| places.taken.contains(&true));
-            rules.is_first = !is_anywhere && kind.selects(pod, namespaces);
+            let count = counts.of(&filter, pods.clone(), namespaces);
+            rules.affinity = pod
+                .affinity
+                .iter()
+                .map(|term| OccupiedDomains::new(topology_of(&term.topology), count))
+                .collect();
+            let has_match = rules.affinity.iter().any(|domains| domains.is_occupied.contains(&true));
+            rules.is_first = !has_match && filter.selects(pod, namespaces);
         }
         for is_required in [true, false] {
             let spread: Vec<&Spread> =
                 pod.spread.iter().filter(|spread| spread.is_required == is_required).collect();
-            let topologies: Vec<Arc<Topology>> = spread.iter().map(|spread| by(&spread.topology)).collect();
+            let topologies: Vec<Arc<Topology>> =
+                spread.iter().map(|spread| topology_of(&spread.topology)).collect();
             for (spread, topology) in spread.iter().zip(&topologies) {
-                let kind =
+                let filter =
                     PodFilter { selectors: vec![spread_selector(pod, spread)], includes_terminating: false };
-                let is_one = kind.selects(pod, namespaces);
-                let count = counts.of(&kind, pods.clone(), namespaces);
-                let counts_there = |node: usize| {
-                    let view = &fitness.matches[node];
+                let matches_itself = filter.selects(pod, namespaces);
+                let count = counts.of(&filter, pods.clone(), namespaces);
+                let is_eligible = |node: usize| {
+                    let node_match = &template.matches[node];
                     nodes[node].is_known
-                        && (!spread.honors_affinity || view.is_selected)
-                        && (!spread.honors_taints || view.is_tolerated)
+                        && (!spread.honors_affinity || node_match.is_selected)
+                        && (!spread.honors_taints || node_match.is_tolerated)
                         && topologies.iter().all(|topology| topology.domain_of(node).is_some())
                 };
-                let evenness = SpreadState::new(spread, Arc::clone(topology), count, is_one, counts_there);
+                let state =
+                    SpreadState::new(spread, Arc::clone(topology), count, matches_itself, is_eligible);
                 if is_required {
-                    rules.spread.push(evenness);
+                    rules.spread.push(state);
                 } else {
-                    rules.preferred_spread.push(evenness);
+                    rules.preferred_spread.push(state);
                 }
             }
         }
@@ -194,19 +203,19 @@ impl Rules {
         if self.claim_in_use {
             return Some(Reason::ClaimInUse);
         }
-        for even in &self.spread {
-            match even.topology.domain_of(node) {
+        for state in &self.spread {
+            match state.topology.domain_of(node) {
                 None => return Some(Reason::SpreadLabel),
-                Some(place) if even.per_domain[place] > even.most => return Some(Reason::Spread),
+                Some(domain) if state.per_domain[domain] > state.pods_max => return Some(Reason::Spread),
                 Some(_) => {}
             }
         }
-        let has_labels = self.affinity.iter().all(|places| places.topology.domain_of(node).is_some());
-        if !has_labels || (!self.is_first && !self.affinity.iter().all(|places| places.has(node))) {
+        let has_labels = self.affinity.iter().all(|domains| domains.topology.domain_of(node).is_some());
+        if !has_labels || (!self.is_first && !self.affinity.iter().all(|domains| domains.has(node))) {
             Some(Reason::PodAffinity)
-        } else if self.anti_affinity.iter().any(|places| places.has(node)) {
+        } else if self.anti_affinity.iter().any(|domains| domains.has(node)) {
             Some(Reason::PodAntiAffinity)
-        } else if self.existing_anti_affinity.iter().any(|places| places.has(node)) {
+        } else if self.existing_anti_affinity.iter().any(|domains| domains.has(node)) {
             Some(Reason::ExistingAntiAffinity)
         } else {
             None
@@ -216,17 +225,18 @@ impl Rules {
     /// Returns a node's scores, 0 to 1, for preferred spread and for preferred pod affinity.
     #[allow(clippy::cast_precision_loss)]
     pub(super) fn preference_scores(&self, node: usize) -> [f32; 2] {
-        let mut likings = [0.0; 2];
-        for even in &self.preferred_spread {
-            let count = even.topology.domain_of(node).map_or(even.fullest, |place| even.per_domain[place]);
-            likings[0] += 1.0 - count as f32 / (even.fullest + 1) as f32;
+        let mut scores = [0.0; 2];
+        for state in &self.preferred_spread {
+            let count =
+                state.topology.domain_of(node).map_or(state.fullest, |domain| state.per_domain[domain]);
+            scores[0] += 1.0 - count as f32 / (state.fullest + 1) as f32;
         }
-        likings[0] /= self.preferred_spread.len().max(1) as f32;
-        for (weight, places) in &self.preferred {
-            likings[1] += if places.has(node) { *weight } else { 0.0 };
+        scores[0] /= self.preferred_spread.len().max(1) as f32;
+        for (weight, domains) in &self.preferred {
+            scores[1] += if domains.has(node) { *weight } else { 0.0 };
         }
-        likings[1] /= self.preferred.len().max(1) as f32;
-        likings
+        scores[1] /= self.preferred.len().max(1) as f32;
+        scores
     }
 
     /// Returns `true` if no rule depends on other pods.
@@ -254,24 +264,26 @@ impl SpreadState {
         spread: &Spread,
         topology: Arc<Topology>,
         count: &Count,
-        is_one: bool,
-        counts_there: impl Fn(usize) -> bool,
+        matches_itself: bool,
+        is_eligible: impl Fn(usize) -> bool,
     ) -> Self {
-        let mut on_place = vec![0; topology.domains];
-        let mut exists = vec![false; topology.domains];
+        let mut per_domain = vec![0; topology.domain_count];
+        let mut exists = vec![false; topology.domain_count];
         for node in 0..topology.domain.len() {
-            if let Some(place) = topology.domain_of(node).filter(|_| counts_there(node)) {
-                exists[place] = true;
-                on_place[place] += count.on(node);
+            if let Some(domain) = topology.domain_of(node).filter(|_| is_eligible(node)) {
+                exists[domain] = true;
+                per_domain[domain] += count.on(node);
             }
         }
-        let places = exists.iter().filter(|exists| **exists).count();
+        let domain_count = exists.iter().filter(|exists| **exists).count();
         let fewest =
-            on_place.iter().zip(&exists).filter(|(_, exists)| **exists).map(|(count, _)| *count).min();
-        // With no eligible domain there is no skew.
-        let fewest = if places < spread.domains_min as usize { 0 } else { fewest.unwrap_or(u32::MAX) };
-        let most = fewest.saturating_add(spread.skew).saturating_sub(u32::from(is_one));
-        let fullest = on_place.iter().copied().max().unwrap_or(0);
-        Self { topology, per_domain: on_place, most, fullest }
+            per_domain.iter().zip(&exists).filter(|(_, exists)| **exists).map(|(count, _)| *count).min();
+        // With fewer domains than `minDomains` the minimum counts as zero. With no eligible domain there is
+        // no limit.
+        let fewest = if domain_count < spread.domains_min as usize { 0 } else { fewest.unwrap_or(u32::MAX) };
+        // A pod that matches its own selector adds one to its domain.
+        let pods_max = fewest.saturating_add(spread.skew).saturating_sub(u32::from(matches_itself));
+        let fullest = per_domain.iter().copied().max().unwrap_or(0);
+        Self { topology, per_domain, pods_max, fullest }
     }
 }

@@ -18,7 +18,8 @@ const DISSENTS_MAX: usize = 16;
 /// The hypothetical cluster state, and the results of the comparison.
 #[derive(Debug)]
 pub struct Shadow {
-    ours: Scheduler,
+    // The cluster as it would be under CODECO's decisions.
+    hypothetical: Scheduler,
     /// Compared pods by uid; `true` if the other scheduler found no node for the pod.
     compared: BTreeMap<String, bool>,
     dissents: VecDeque<Dissent>,
@@ -27,79 +28,81 @@ pub struct Shadow {
 
 impl Default for Shadow {
     fn default() -> Self {
-        let ours = Scheduler { packs: true, ..Scheduler::default() };
-        let (judged, dissents) = (BTreeMap::new(), VecDeque::new());
-        Self { ours, compared: judged, dissents, report: ShadowReport::default() }
+        let hypothetical = Scheduler { packs: true, ..Scheduler::default() };
+        let (compared, dissents) = (BTreeMap::new(), VecDeque::new());
+        Self { hypothetical, compared, dissents, report: ShadowReport::default() }
     }
 }
 
 impl Shadow {
     /// Adds or updates a node.
     pub fn set_node(&mut self, node: NodeSpec) {
-        self.ours.set_node(node);
+        self.hypothetical.set_node(node);
     }
 
     /// Removes a node.
     pub fn remove_node(&mut self, name: &str) {
-        self.ours.remove_node(name);
+        self.hypothetical.remove_node(name);
     }
 
-    /// Records that the other scheduler found no node for a pod, for the given reasons.
-    pub fn on_unschedulable(&mut self, truth: &mut Scheduler, pod: &PodSpec, reasons: &str) {
+    /// Records that the other scheduler found no node for a pod, for the given reasons. `actual` is the real
+    /// state of the cluster.
+    pub fn on_unschedulable(&mut self, actual: &mut Scheduler, pod: &PodSpec, reasons: &str) {
+        // Count a pod only once, however often it is refused.
         if self.compared.insert(pod.uid.clone(), true) == Some(true) {
             return;
         }
-        match truth.choose(pod) {
+        match actual.choose(pod) {
             Ok(choice) => {
                 self.report.refused_by_them += 1;
-                self.dissent(pod, format!("nowhere: {reasons}"), choice.node);
+                self.record_dissent(pod, format!("nowhere: {reasons}"), choice.node);
             }
-            Err(unfit) => {
+            Err(error) => {
                 self.report.refused_by_both += 1;
                 // Compare only the prefix: the rest of the message is about preemption.
-                if !reasons.starts_with(&unfit.to_string()) {
+                if !reasons.starts_with(&error.to_string()) {
                     self.report.other_reasons += 1;
-                    self.dissent(pod, format!("nowhere: {reasons}"), format!("nowhere: {unfit}"));
+                    self.record_dissent(pod, format!("nowhere: {reasons}"), format!("nowhere: {error}"));
                 }
             }
         }
     }
 
-    /// Records that a pod is on a node. Must be called before the pod is added to `truth`. `is_new` is true
+    /// Records that a pod is on a node. Must be called before the pod is added to `actual`. `is_new` is true
     /// if it was just bound.
-    pub fn on_placed(&mut self, truth: &mut Scheduler, pod: &Arc<PodSpec>, node: &str, is_new: bool) {
-        if self.ours.has(&pod.uid) {
+    pub fn on_placed(&mut self, actual: &mut Scheduler, pod: &Arc<PodSpec>, node: &str, is_new: bool) {
+        if self.hypothetical.has(&pod.uid) {
             return;
         }
         if !is_new || pod.is_pinned {
             // A pod that was already there, or is pinned to its node, stays where it is.
-            self.ours.set_pod(Arc::clone(pod), node);
+            self.hypothetical.set_pod(Arc::clone(pod), node);
             return;
         }
         self.compared.insert(pod.uid.clone(), false);
-        let lacks = truth.check_node(pod, node);
-        let choice = truth.choose(pod).map(|choice| choice.node);
-        if !lacks.is_empty() {
-            let lacks: Vec<String> = lacks.iter().map(ToString::to_string).collect();
+        let objections = actual.check_node(pod, node);
+        let choice = actual.choose(pod).map(|choice| choice.node);
+        if !objections.is_empty() {
+            let objections: Vec<String> = objections.iter().map(ToString::to_string).collect();
             self.report.refused_by_us += 1;
-            let ours = choice.unwrap_or_else(|unfit| format!("nowhere: {unfit}"));
-            self.dissent(pod, format!("{node}, where we see: {}", lacks.join(", ")), ours);
+            let ours = choice.unwrap_or_else(|error| format!("nowhere: {error}"));
+            self.record_dissent(pod, format!("{node}, where we see: {}", objections.join(", ")), ours);
         } else if choice.as_deref() == Ok(node) {
             self.report.same_node += 1;
         } else {
             self.report.other_node += 1;
         }
-        let packed = self.ours.choose(pod).map_or_else(|_| node.to_owned(), |choice| choice.node);
-        self.ours.set_pod(Arc::clone(pod), &packed);
+        let packed = self.hypothetical.choose(pod).map_or_else(|_| node.to_owned(), |choice| choice.node);
+        self.hypothetical.set_pod(Arc::clone(pod), &packed);
     }
 
     /// Removes a pod that has ended.
     pub fn remove_pod(&mut self, uid: &str) {
         self.compared.remove(uid);
-        self.ours.remove_pod(uid);
+        self.hypothetical.remove_pod(uid);
     }
 
-    fn dissent(&mut self, pod: &PodSpec, theirs: String, ours: String) {
+    fn record_dissent(&mut self, pod: &PodSpec, theirs: String, ours: String) {
         if self.dissents.len() == DISSENTS_MAX {
             self.dissents.pop_front();
         }
@@ -108,11 +111,11 @@ impl Shadow {
 
     /// Returns the report of the comparison with the real state.
     #[must_use]
-    pub fn report(&self, truth: &Scheduler) -> ShadowReport {
+    pub fn report(&self, actual: &Scheduler) -> ShadowReport {
         ShadowReport {
-            nodes: truth.nodes() as u64,
-            nodes_in_use: truth.nodes_in_use() as u64,
-            nodes_in_use_by_ours: self.ours.nodes_in_use() as u64,
+            nodes: actual.nodes() as u64,
+            nodes_in_use: actual.nodes_in_use() as u64,
+            nodes_in_use_by_ours: self.hypothetical.nodes_in_use() as u64,
             dissents: self.dissents.iter().cloned().collect(),
             ..self.report.clone()
         }

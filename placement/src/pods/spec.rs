@@ -35,10 +35,10 @@ impl Amounts {
 
     /// Raises each resource to at least its amount in `floor`.
     pub fn raise_to(&mut self, floor: &Self) {
-        self.common.iter_mut().zip(floor.common).for_each(|(own, floor)| *own = floor.max(*own));
+        self.common.iter_mut().zip(floor.common).for_each(|(amount, floor)| *amount = floor.max(*amount));
         for (name, floor) in &floor.others {
-            let own = self.others.entry(name.clone()).or_default();
-            *own = floor.max(own).to_owned();
+            let amount = self.others.entry(name.clone()).or_default();
+            *amount = floor.max(amount).to_owned();
         }
     }
 }

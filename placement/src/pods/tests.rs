@@ -11,8 +11,9 @@ fn labels(list: &[(&str, &str)]) -> Labels {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
-/// Nodes `a-0`, `a-1`, … of zones `a` and `b`, with four cores and ten pods each.
-fn fleet(zones: &[(&str, usize)]) -> Scheduler {
+/// Returns a scheduler with the given number of nodes in each zone, named like `a-0`. Each has four cores and
+/// room for ten pods.
+fn scheduler_with(zones: &[(&str, usize)]) -> Scheduler {
     let mut scheduler = Scheduler::default();
     for (zone, count) in zones {
         for index in 0..*count {
@@ -28,6 +29,7 @@ fn node(name: &str, zone: &str) -> NodeSpec {
     NodeSpec { name: name.to_owned(), labels, allocatable, ..NodeSpec::default() }
 }
 
+/// Returns a pod whose `app` label is its name up to the first hyphen.
 fn pod(name: &str, millicores: u64) -> PodSpec {
     PodSpec {
         uid: name.to_owned(),
@@ -64,7 +66,7 @@ fn term(pods: &str, topology: &str) -> AffinityTerm {
 
 /// Chooses a node and adds the pod to it.
 fn place(scheduler: &mut Scheduler, pod: PodSpec) -> Result<String, String> {
-    let choice = scheduler.choose(&pod).map_err(|unfit| unfit.to_string())?;
+    let choice = scheduler.choose(&pod).map_err(|error| error.to_string())?;
     assert_eq!(scheduler.check_node(&pod, &choice.node), [], "{pod:?}");
     scheduler.set_pod(Arc::new(pod), &choice.node);
     Ok(choice.node)
@@ -72,9 +74,9 @@ fn place(scheduler: &mut Scheduler, pod: PodSpec) -> Result<String, String> {
 
 #[test]
 fn pods_without_requests_are_spread_as_well_and_a_full_node_takes_none() {
-    let mut scheduler = fleet(&[("a", 2)]);
+    let mut scheduler = scheduler_with(&[("a", 2)]);
     let nodes: Vec<String> =
-        (0..20).map(|at| place(&mut scheduler, pod(&format!("x-{at}"), 0)).unwrap()).collect();
+        (0..20).map(|index| place(&mut scheduler, pod(&format!("x-{index}"), 0)).unwrap()).collect();
     assert_eq!(nodes.iter().filter(|node| *node == "a-0").count(), 10);
     assert_eq!(place(&mut scheduler, pod("y", 0)).unwrap_err(), "0/2 nodes are available: 2 Too many pods.");
     scheduler.remove_pod("x-3");
@@ -82,8 +84,8 @@ fn pods_without_requests_are_spread_as_well_and_a_full_node_takes_none() {
 }
 
 #[test]
-fn each_node_names_all_its_shortages_or_the_first_other_obstacle() {
-    let mut scheduler = fleet(&[("a", 1), ("b", 2)]);
+fn each_node_reports_all_its_shortages_or_its_first_other_reason() {
+    let mut scheduler = scheduler_with(&[("a", 1), ("b", 2)]);
     let mut tainted = node("a-0", "a");
     let effect = Effect::NoSchedule;
     tainted.taints = vec![Taint { key: "gpu".into(), value: String::new(), effect }];
@@ -111,54 +113,56 @@ fn each_node_names_all_its_shortages_or_the_first_other_obstacle() {
 }
 
 #[test]
-fn node_that_changes_is_looked_at_again() {
-    let mut scheduler = fleet(&[("a", 1)]);
-    let wants = |zone: &str| {
+fn changed_node_is_matched_again() {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    let pod_for_zone = |zone: &str| {
         let term = NodeTerm { labels: selector(&format!("zone={zone}")), ..NodeTerm::default() };
         let demand = Demand { any_of: Some(vec![term]), ..Demand::default() };
         PodSpec { demand: Arc::new(demand), ..pod("x", 1) }
     };
-    assert!(scheduler.choose(&wants("b")).is_err());
+    assert!(scheduler.choose(&pod_for_zone("b")).is_err());
     scheduler.set_node(node("a-0", "b"));
-    assert!(scheduler.choose(&wants("b")).is_ok());
+    assert!(scheduler.choose(&pod_for_zone("b")).is_ok());
     scheduler.set_node(NodeSpec { unschedulable: true, ..node("a-0", "b") });
-    let unfit = scheduler.choose(&wants("b")).unwrap_err();
-    assert_eq!(unfit.to_string(), "0/1 nodes are available: 1 node(s) were unschedulable.");
+    let error = scheduler.choose(&pod_for_zone("b")).unwrap_err();
+    assert_eq!(error.to_string(), "0/1 nodes are available: 1 node(s) were unschedulable.");
     scheduler.remove_node("a-0");
-    assert_eq!(scheduler.choose(&wants("b")).unwrap_err().to_string(), "0/0 nodes are available.");
+    assert_eq!(scheduler.choose(&pod_for_zone("b")).unwrap_err().to_string(), "0/0 nodes are available.");
 }
 
 #[test]
 fn ports_of_a_node_are_given_out_once_per_address() {
-    let mut scheduler = fleet(&[("a", 1)]);
-    let with = |name: &str, address: &str| {
+    let mut scheduler = scheduler_with(&[("a", 1)]);
+    let pod_on_address = |name: &str, address: &str| {
         let port = HostPort { protocol: "TCP".into(), port: 80, address: address.into() };
         PodSpec { ports: vec![port], ..pod(name, 1) }
     };
-    place(&mut scheduler, with("x", "10.0.0.1")).unwrap();
-    place(&mut scheduler, with("y", "10.0.0.2")).unwrap();
-    let refused = place(&mut scheduler, with("z", "0.0.0.0")).unwrap_err();
+    place(&mut scheduler, pod_on_address("x", "10.0.0.1")).unwrap();
+    place(&mut scheduler, pod_on_address("y", "10.0.0.2")).unwrap();
+    let refused = place(&mut scheduler, pod_on_address("z", "0.0.0.0")).unwrap_err();
     assert!(refused.contains("1 node(s) didn't have free ports"), "{refused}");
 }
 
 #[test]
 fn pods_that_must_be_near_each_other_follow_the_first() {
-    let mut scheduler = fleet(&[("a", 2), ("b", 2)]);
+    let mut scheduler = scheduler_with(&[("a", 2), ("b", 2)]);
     let near = |name: &str| PodSpec { affinity: vec![term("app=web", "zone")], ..pod(name, 1) };
     let refused = place(&mut scheduler, near("db")).unwrap_err();
     assert_eq!(refused, "0/4 nodes are available: 4 node(s) didn't match pod affinity rules.");
     let first = place(&mut scheduler, near("web-0")).unwrap();
     for name in ["web-1", "web-2", "db"] {
+        // The first letter of a node's name is its zone.
         assert_eq!(place(&mut scheduler, near(name)).unwrap()[..1], first[..1]);
     }
 }
 
 #[test]
 fn pods_that_must_be_apart_keep_others_away_too() {
-    let mut scheduler = fleet(&[("a", 2), ("b", 1)]);
+    let mut scheduler = scheduler_with(&[("a", 2), ("b", 1)]);
     let apart = |name: &str| PodSpec { anti_affinity: vec![term("app in (web,db)", "zone")], ..pod(name, 1) };
     let first = place(&mut scheduler, apart("web-0")).unwrap();
     let second = place(&mut scheduler, apart("web-1")).unwrap();
+    // The first letter of a node's name is its zone.
     assert_ne!(first[..1], second[..1]);
     let refused = place(&mut scheduler, apart("web-2")).unwrap_err();
     assert_eq!(refused, "0/3 nodes are available: 3 node(s) didn't match pod anti-affinity rules.");
@@ -174,20 +178,20 @@ fn pods_that_must_be_apart_keep_others_away_too() {
 
 #[test]
 fn namespaces_are_selected_by_their_labels_as_they_are_now() {
-    let mut scheduler = fleet(&[("a", 1)]);
+    let mut scheduler = scheduler_with(&[("a", 1)]);
     scheduler.set_pod(Arc::new(PodSpec { namespace: "other".into(), ..pod("web", 1) }), "a-0");
     let mut apart = term("app=web", "zone");
     apart.pods.namespaces = Vec::new();
     apart.pods.namespace_selector = Some(selector("team=blue"));
-    let shy = PodSpec { anti_affinity: vec![apart], ..pod("db", 1) };
-    assert!(scheduler.choose(&shy).is_ok());
+    let avoiding = PodSpec { anti_affinity: vec![apart], ..pod("db", 1) };
+    assert!(scheduler.choose(&avoiding).is_ok());
     scheduler.set_namespace("other", labels(&[("team", "blue")]));
-    assert!(scheduler.choose(&shy).is_err());
+    assert!(scheduler.choose(&avoiding).is_err());
 }
 
 #[test]
-fn pods_are_spread_no_less_evenly_than_wanted() {
-    let mut scheduler = fleet(&[("a", 3), ("b", 1)]);
+fn pods_respect_the_spread_constraints_skew() {
+    let mut scheduler = scheduler_with(&[("a", 3), ("b", 1)]);
     scheduler.set_node(NodeSpec { labels: labels(&[("host", "c-0")]), ..node("c-0", "") });
     let spread = Spread {
         topology: "zone".into(),
@@ -200,12 +204,12 @@ fn pods_are_spread_no_less_evenly_than_wanted() {
     };
     let web = |name: &str| PodSpec { spread: vec![spread.clone()], ..pod(name, 500) };
     let nodes: Vec<String> =
-        (0..17).map(|at| place(&mut scheduler, web(&format!("web-{at}"))).unwrap()).collect();
-    for (at, node) in nodes.iter().enumerate() {
-        let before = |zone: &str| nodes[..=at].iter().filter(|node| node.starts_with(zone)).count();
-        assert!(before("a").abs_diff(before("b")) <= 1, "{at}: {node}");
+        (0..17).map(|index| place(&mut scheduler, web(&format!("web-{index}"))).unwrap()).collect();
+    for (index, node) in nodes.iter().enumerate() {
+        let count_in = |zone: &str| nodes[..=index].iter().filter(|node| node.starts_with(zone)).count();
+        assert!(count_in("a").abs_diff(count_in("b")) <= 1, "{index}: {node}");
     }
-    // Zone b is full: nothing more fits in zone a either.
+    // Zone b is full, so the skew keeps further pods out of zone a too.
     assert_eq!(
         place(&mut scheduler, web("web-17")).unwrap_err(),
         "0/5 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod topology spread constraints \
@@ -217,43 +221,43 @@ fn pods_are_spread_no_less_evenly_than_wanted() {
 }
 
 #[test]
-fn volume_for_one_pod_is_given_to_one() {
-    let mut scheduler = fleet(&[("a", 2)]);
+fn exclusive_volume_is_used_by_one_pod_only() {
+    let mut scheduler = scheduler_with(&[("a", 2)]);
     let claims = vec!["data".to_owned()];
-    let with =
+    let pod_with_claim =
         |name: &str| PodSpec { claims: claims.clone(), exclusive_claims: claims.clone(), ..pod(name, 1) };
-    place(&mut scheduler, with("x")).unwrap();
-    assert!(place(&mut scheduler, with("y")).unwrap_err().contains("ReadWriteOncePod"));
+    place(&mut scheduler, pod_with_claim("x")).unwrap();
+    assert!(place(&mut scheduler, pod_with_claim("y")).unwrap_err().contains("ReadWriteOncePod"));
 }
 
 #[test]
-fn the_least_important_go_first_and_their_room_is_kept() {
-    let mut scheduler = fleet(&[("a", 2)]);
-    let with = |name: &str, priority: i32, cpu: u64| PodSpec { priority, ..pod(name, cpu) };
+fn preemption_evicts_the_lowest_priority_and_reserves_the_room() {
+    let mut scheduler = scheduler_with(&[("a", 2)]);
+    let prioritized = |name: &str, priority: i32, cpu: u64| PodSpec { priority, ..pod(name, cpu) };
     for (name, priority, node) in
         [("m", 5, "a-0"), ("n", 1, "a-0"), ("o", 3, "a-1"), ("p", 3, "a-1"), ("q", 0, "a-1")]
     {
-        scheduler.set_pod(Arc::new(with(name, priority, 1_500)), node);
+        scheduler.set_pod(Arc::new(prioritized(name, priority, 1_500)), node);
     }
-    let urgent = with("urgent", 4, 2_000);
+    let urgent = prioritized("urgent", 4, 2_000);
     assert!(scheduler.choose(&urgent).is_err());
     let eviction = scheduler.make_room(&urgent).unwrap();
     let names = |eviction: &Eviction| eviction.victims.iter().map(|pod| pod.name.clone()).collect::<Vec<_>>();
     assert_eq!((eviction.node.as_str(), names(&eviction)), ("a-0", vec!["n".to_owned()]));
     scheduler.remove_pod("n");
-    assert!(scheduler.choose(&with("late", 3, 2_000)).is_err(), "the room is kept");
+    assert!(scheduler.choose(&prioritized("late", 3, 2_000)).is_err(), "the room is kept");
     assert_eq!(place(&mut scheduler, urgent).unwrap(), "a-0");
-    assert_eq!(scheduler.make_room(&with("same", 0, 1_000)), None, "nobody there counts for less");
+    assert_eq!(scheduler.make_room(&prioritized("same", 0, 1_000)), None, "no pod has a lower priority");
 
     let budget = Budget { namespace: "default".into(), pods: selector("app in (p,q)"), left: 0 };
     scheduler.set_budgets(vec![budget]);
-    let eviction = scheduler.make_room(&with("more", 4, 1_000)).unwrap();
+    let eviction = scheduler.make_room(&prioritized("more", 4, 1_000)).unwrap();
     assert_eq!(names(&eviction), ["o"], "the budget of p and q is used up");
 }
 
 #[test]
-fn more_of_a_template_cost_no_more_and_all_nodes_get_their_share() {
-    let mut scheduler = fleet(&[("a", 50), ("b", 50)]);
+fn pods_of_one_template_are_spread_evenly_over_equal_nodes() {
+    let mut scheduler = scheduler_with(&[("a", 50), ("b", 50)]);
     for at in 0..300 {
         place(&mut scheduler, pod(&format!("x-{at}"), 100)).unwrap();
     }
@@ -262,7 +266,7 @@ fn more_of_a_template_cost_no_more_and_all_nodes_get_their_share() {
 }
 
 #[test]
-fn queue_has_the_important_first_and_lets_the_refused_rest() {
+fn queue_orders_by_priority_and_backs_off_refused_pods() {
     let (mut queue, at) = (Queue::default(), BootTime);
     for (name, priority) in [("a", 0), ("b", 0), ("c", 5)] {
         queue.push(Arc::new(PodSpec { priority, ..pod(name, 1) }));
@@ -274,43 +278,43 @@ fn queue_has_the_important_first_and_lets_the_refused_rest() {
     queue.remove("a");
     queue.postpone("b", at(0));
     assert_eq!(next(&mut queue, 999_999), None);
-    assert_eq!(next(&mut queue, 1_000_000).as_deref(), Some("b"), "it is looked at again in any case");
+    assert_eq!(next(&mut queue, 1_000_000).as_deref(), Some("b"), "a postponed pod is always retried");
     queue.remove("b");
     assert_eq!(next(&mut queue, 299_000_000), None, "nothing has changed for c");
     queue.on_cluster_change();
     assert_eq!(next(&mut queue, 299_000_000).as_deref(), Some("c"));
     queue.refuse("c", at(300_000_000));
     queue.on_cluster_change();
-    assert_eq!(queue.next_retry(), Some(at(302_000_000)), "each time it rests twice as long");
+    assert_eq!(queue.next_retry(), Some(at(302_000_000)), "the back-off doubles");
     queue.remove("c");
     assert_eq!((queue.next_retry(), queue.len()), (None, 0));
 }
 
 #[test]
-fn shadow_tells_what_another_scheduler_does_otherwise_and_what_that_costs() {
-    let (mut truth, mut shadow) = (Scheduler::default(), Shadow::default());
-    for at in 0..4 {
-        let node = node(&format!("a-{at}"), "a");
-        truth.set_node(node.clone());
+fn shadow_reports_disagreements_and_the_nodes_it_would_save() {
+    let (mut actual, mut shadow) = (Scheduler::default(), Shadow::default());
+    for index in 0..4 {
+        let node = node(&format!("a-{index}"), "a");
+        actual.set_node(node.clone());
         shadow.set_node(node);
     }
     let mut place = |pod: PodSpec, node: &str| {
         let pod = Arc::new(pod);
-        shadow.on_placed(&mut truth, &pod, node, true);
-        truth.set_pod(pod, node);
+        shadow.on_placed(&mut actual, &pod, node, true);
+        actual.set_pod(pod, node);
     };
-    for at in 0..4 {
-        place(pod(&format!("x-{at}"), 1_000), &format!("a-{at}"));
+    for index in 0..4 {
+        place(pod(&format!("x-{index}"), 1_000), &format!("a-{index}"));
     }
     place(PodSpec { is_pinned: true, ..pod("daemon", 0) }, "a-3");
     place(pod("big", 3_500), "a-0");
-    shadow.on_unschedulable(&mut truth, &pod("y", 3_000), "no room");
+    shadow.on_unschedulable(&mut actual, &pod("y", 3_000), "no room");
     shadow.on_unschedulable(
-        &mut truth,
+        &mut actual,
         &pod("z", 4_001),
         "0/4 nodes are available: 4 Insufficient cpu. preemption: …",
     );
-    let report = shadow.report(&truth);
+    let report = shadow.report(&actual);
     assert_eq!(report.same_node + report.other_node, 4);
     assert_eq!((report.refused_by_us, report.refused_by_them, report.refused_by_both), (1, 1, 1));
     assert!(report.dissents[0].theirs.contains("Insufficient cpu"), "{report:?}");

@@ -1,5 +1,5 @@
-//! The forecast part of a node's score. It is shown like every other part, and applies only while the
-//! cluster's forecast gate is open.
+//! The forecast part of a node's score, called advice. It is shown like every other part, and applies only
+//! while the cluster's lead trusts the forecast model.
 //!
 //! Without advice nothing is added or recomputed, so scores are bit-identical to those of the heuristic.
 
@@ -14,9 +14,9 @@ use crate::ranking::score::{Candidate, Part, SAFETY_SHARE, Site};
 
 /// Name of this part in a score.
 pub const PART: &str = "advice";
-/// Lower bound on the divisor used for normalization, so that a small mean excess over the safety share is
+/// Lower bound on the divisor that normalizes the load above `SAFETY_SHARE`, so that a small mean excess is
 /// not magnified.
-const OVER_SCALE: f64 = 0.1;
+const EXCESS_DIVISOR_MIN: f64 = 0.1;
 
 /// Forecast peak load of a node: the largest P95 over the horizon, as shares of its capacity.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -59,8 +59,8 @@ impl Advice {
         if !self.active || now >= self.until {
             return Outlook::Off;
         }
-        let sound = |peak: &&Peak| peak.cpu.is_finite() && peak.memory.is_finite();
-        self.peaks.get(&node).filter(sound).map_or(Outlook::Unknown, |peak| Outlook::Peak(*peak))
+        let is_finite = |peak: &&Peak| peak.cpu.is_finite() && peak.memory.is_finite();
+        self.peaks.get(&node).filter(is_finite).map_or(Outlook::Unknown, |peak| Outlook::Peak(*peak))
     }
 }
 
@@ -75,8 +75,8 @@ fn weight(profile: Profile) -> f64 {
 
 /// Adds the part to every candidate that passed the filters. `candidates` are in the order of `sites`.
 pub(crate) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resources, profile: Profile) {
-    let asked = |site: &Site| site.outlook != Outlook::Off;
-    if !sites.iter().any(asked) {
+    let uses_forecast = |site: &Site| site.outlook != Outlook::Off;
+    if !sites.iter().any(uses_forecast) {
         return;
     }
     let feasible = || candidates.iter().zip(sites).filter(|(candidate, _)| candidate.filter_reason.is_none());
@@ -85,25 +85,25 @@ pub(crate) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resourc
         Outlook::Off | Outlook::Unknown => worst,
     });
     let values: Vec<f64> = sites.iter().map(|site| over_safety(site, wanted, worst)).collect();
-    let of_feasible: Vec<f64> = candidates
+    let feasible_values: Vec<f64> = candidates
         .iter()
         .zip(&values)
         .filter(|(candidate, _)| candidate.filter_reason.is_none())
         .map(|(_, value)| *value)
         .collect();
     #[allow(clippy::cast_precision_loss)]
-    let mean = of_feasible.iter().sum::<f64>() / (of_feasible.len().max(1) as f64);
+    let mean = feasible_values.iter().sum::<f64>() / (feasible_values.len().max(1) as f64);
     let weight = weight(profile);
     for ((candidate, site), raw) in candidates.iter_mut().zip(sites).zip(values) {
         if candidate.filter_reason.is_some() {
             continue;
         }
-        let normalized = raw / mean.max(OVER_SCALE);
+        let normalized = raw / mean.max(EXCESS_DIVISOR_MIN);
         let contribution = normalized * weight;
         let note = match site.outlook {
             Outlook::Peak(_) => "forecast load above the safety share",
             Outlook::Off | Outlook::Unknown => {
-                "no forecast: the worst one known, or what is promised, is assumed"
+                "no forecast: the worst one known, or the reserved load, is assumed"
             }
         };
         candidate.total += contribution;
@@ -121,10 +121,12 @@ pub(crate) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resourc
 
 /// Returns the amount by which the node's forecast load, including the replica, exceeds the safety share.
 fn over_safety(site: &Site, wanted: &Resources, worst: Peak) -> f64 {
-    let share = |part: f64, all: f64| if all > 0.0 { part / all } else { 1.0 };
+    let share = |part: f64, total: f64| if total > 0.0 { part / total } else { 1.0 };
     let (cpu, memory) = (site.capacity.cpu.as_f64(), site.capacity.memory.as_f64());
     let peak = match site.outlook {
         Outlook::Peak(peak) => peak,
+        // Without a forecast, assume the worst one among the candidates, or the node's reservations if they
+        // are higher.
         Outlook::Off | Outlook::Unknown => Peak {
             cpu: worst.cpu.max(share(cpu - site.free.cpu.as_f64(), cpu)),
             memory: worst.memory.max(share(memory - site.free.memory.as_f64(), memory)),
@@ -169,9 +171,9 @@ mod tests {
     }
 
     #[test]
-    fn forecast_of_overload_turns_a_decision_and_its_part_says_so() {
-        let calm = [site("a", 1_000, Outlook::Off), site("b", 1_000, Outlook::Off)];
-        assert_eq!(best(&calm).as_deref(), Some("a"), "alike: the name decides");
+    fn overload_forecast_changes_the_decision_and_shows_as_a_part() {
+        let unadvised = [site("a", 1_000, Outlook::Off), site("b", 1_000, Outlook::Off)];
+        assert_eq!(best(&unadvised).as_deref(), Some("a"), "alike: the name decides");
         let advised = [site("a", 1_000, peak(0.95)), site("b", 1_000, peak(0.2))];
         assert_eq!(best(&advised).as_deref(), Some("b"));
         let ranking = rank(&advised, &wanted(), &[], Profile::Balanced);
@@ -181,9 +183,9 @@ mod tests {
             let sum: f64 = candidate.parts.iter().map(|part| part.contribution).sum();
             assert!((sum - candidate.total).abs() < 1e-9);
         }
-        let turned = ranking.candidates.iter().find(|c| c.name == "a").unwrap();
-        assert!((turned.parts.last().unwrap().raw - 0.25).abs() < 1e-9, "0.95 + 0.1 - 0.8");
-        assert!(total_without_advice(turned) < turned.total);
+        let overloaded = ranking.candidates.iter().find(|c| c.name == "a").unwrap();
+        assert!((overloaded.parts.last().unwrap().raw - 0.25).abs() < 1e-9, "0.95 + 0.1 - 0.8");
+        assert!(total_without_advice(overloaded) < overloaded.total);
     }
 
     #[test]
@@ -193,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_forecast_counts_as_the_worst_known_or_as_what_is_promised_never_as_no_load() {
+    fn unknown_forecast_counts_as_the_worst_known_or_the_reserved_load() {
         let sites =
             [site("a", 1_000, Outlook::Unknown), site("b", 1_000, peak(0.95)), site("c", 1_000, peak(0.3))];
         assert_eq!(best(&sites).as_deref(), Some("c"));
@@ -208,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_that_is_in_shadow_out_of_date_or_no_number_is_not_taken() {
+    fn inactive_expired_or_nan_advice_is_ignored() {
         let node = MemberId(1);
         let mut advice = Advice {
             model: "load/1".into(),
@@ -227,7 +229,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranking_without_advice_is_bit_by_bit_what_remains_when_the_part_is_taken_away(
+        fn ranking_without_advice_equals_the_other_parts_bit_for_bit(
             sites in proptest::collection::vec((100_u64..1_000, 0_u32..4, 0_u64..9, 0.0_f64..1.2), 1..12),
         ) {
             let with = |advised: bool| -> Vec<Site> {

@@ -43,12 +43,13 @@ pub struct Decision {
     pub token: Option<Token>,
     /// The forecast model that gave advice or is being evaluated, with its version and trust level.
     pub model: Option<String>,
-    /// The effects of the application's intents on the decision.
+    /// The effects of the application's intents (its QoS, security, spread and energy settings) on the
+    /// decision.
     pub intents: Vec<String>,
 }
 
-/// Describes the effects of an application's intents on a decision: one sentence for each intent that has an
-/// effect.
+/// Describes the effects of an application's intents, such as its QoS class, on a decision: one sentence for
+/// each intent that has an effect.
 #[must_use]
 pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String> {
     let demands = &context.demands;
@@ -61,6 +62,7 @@ pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String>
         Priority::Gold => sentences.push("qosClass Gold: placed before Silver and BestEffort".to_owned()),
     }
     for (field, level) in [("securityClass", demands.security), ("complianceClass", demands.compliance)] {
+        // `Low` is the lowest class, and rules out no node.
         if level > Declared::Low {
             sentences.push(format!("{field} {level}: only nodes that declare {level} or more"));
         }
@@ -68,16 +70,16 @@ pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String>
     match demands.apart {
         SpreadPreference::Profile => {}
         SpreadPreference::Nodes => sentences.push(format!(
-            "appFailureTolerance Medium: the part spread weighs {APART_WEIGHT} among the nodes of a cluster"
+            "appFailureTolerance Medium: the part spread weighs {APART_WEIGHT} in the score of the nodes of a cluster"
         )),
         SpreadPreference::Clusters => sentences.push(format!(
-            "appFailureTolerance High: the part spread weighs {APART_WEIGHT} among clusters and among nodes"
+            "appFailureTolerance High: the spread score has weight {APART_WEIGHT} in the score of clusters and of nodes"
         )),
     }
-    if let (Some(percent), Some(most)) = (demands.energy_limit_percent, rules.power_max) {
+    if let (Some(percent), Some(max)) = (demands.energy_limit_percent, rules.power_max) {
         sentences.push(format!(
-            "appEnergyLimit {percent} %: this copy's part, by the processor it asks for, is {}",
-            watts(most)
+            "appEnergyLimit {percent} %: this copy's share, in proportion to the CPU it asks for, is {}",
+            watts(max)
         ));
     }
     if !rules.regions.is_empty() {
@@ -88,9 +90,9 @@ pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String>
         ("cluster", rules.spread.per_cluster),
         ("zone", rules.spread.per_zone),
     ];
-    for (place, most) in limits {
-        if let Some(most) = most {
-            sentences.push(format!("spread: at most {most} in one {place}"));
+    for (place, max) in limits {
+        if let Some(max) = max {
+            sentences.push(format!("spread: at most {max} in one {place}"));
         }
     }
     if rules.uplink.0 > 0 {

@@ -27,19 +27,19 @@ impl Delay {
     /// estimate.
     #[must_use]
     pub fn between_nodes(
-        (here, facts): (MemberId, Option<&NodeFacts>),
-        (there, others): (MemberId, Option<&NodeFacts>),
+        (here, here_facts): (MemberId, Option<&NodeFacts>),
+        (there, there_facts): (MemberId, Option<&NodeFacts>),
     ) -> Option<Self> {
         if here == there {
             return Some(Self::NONE);
         }
-        let measured = |facts: Option<&NodeFacts>, to: MemberId| {
+        let measured_by = |facts: Option<&NodeFacts>, to: MemberId| {
             facts?.round_trips.iter().find(|(member, _)| *member == to).map(|(_, round_trip)| *round_trip)
         };
-        let measured = measured(facts, there).or_else(|| measured(others, here));
-        measured
-            .map(|round_trip| Self::from_round_trip(round_trip, false))
-            .or_else(|| Self::estimated(facts.and_then(|f| f.coordinate), others.and_then(|f| f.coordinate)))
+        let round_trip = measured_by(here_facts, there).or_else(|| measured_by(there_facts, here));
+        round_trip.map(|round_trip| Self::from_round_trip(round_trip, false)).or_else(|| {
+            Self::estimated(here_facts.and_then(|f| f.coordinate), there_facts.and_then(|f| f.coordinate))
+        })
     }
 
     /// Estimates the delay from the network coordinates of both ends.
@@ -53,6 +53,7 @@ impl Delay {
     /// may be shorter.
     #[must_use]
     pub fn through(here: Option<Micros>, there: Option<Micros>) -> Option<Self> {
+        // The mean of both round trips equals the sum of both one-way delays.
         Some(Self { one_way: Micros(here?.0.midpoint(there?.0)), estimated: true })
     }
 }

@@ -37,49 +37,50 @@ pub fn format_amount(resource: &str, value: u64) -> String {
 }
 
 /// Summarizes in one sentence how many nodes each constraint rules out, and what would make the replica fit.
-/// `found` lists the nodes of all clusters that were asked (`cluster/node`, or just the cluster if its nodes
-/// are unknown), each with its filter reason.
+/// `reasons` lists the nodes of all clusters that were asked (`cluster/node`, or just the cluster if its
+/// nodes are unknown), each with its filter reason.
 #[must_use]
-pub fn explain(wanted: &Resources, found: &[(String, FilterReason)]) -> String {
-    if found.is_empty() {
+pub fn explain(wanted: &Resources, reasons: &[(String, FilterReason)]) -> String {
+    if reasons.is_empty() {
         return "there is no node".into();
     }
-    let mut kinds: BTreeMap<String, Vec<&(String, FilterReason)>> = BTreeMap::new();
-    for one in found {
-        kinds.entry(kind(&one.1)).or_default().push(one);
+    let mut groups: BTreeMap<String, Vec<&(String, FilterReason)>> = BTreeMap::new();
+    for entry in reasons {
+        groups.entry(kind(&entry.1)).or_default().push(entry);
     }
     let mut parts: Vec<(usize, String)> =
-        kinds.values().map(|list| (list.len(), describe_group(wanted, list))).collect();
+        groups.values().map(|list| (list.len(), describe_group(wanted, list))).collect();
+    // The largest group comes first.
     parts.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| a.1.cmp(&b.1)));
     let parts: Vec<String> = parts.into_iter().map(|(_, text)| text).collect();
-    let nodes = found.len();
+    let nodes = reasons.len();
     let noun = if nodes == 1 { "candidate" } else { "candidates" };
-    let remedies = remedies(wanted, found);
-    let would = if remedies.is_empty() {
+    let remedies = remedies(wanted, reasons);
+    let remedy_clause = if remedies.is_empty() {
         String::new()
     } else {
         format!("; it would fit {}", remedies.join(", or "))
     };
-    format!("{nodes} {noun}: {}{would}", parts.join(", "))
+    format!("{nodes} {noun}: {}{remedy_clause}", parts.join(", "))
 }
 
 /// Returns the kinds of filter reasons without their figures, so the result stays the same while only the
 /// figures change.
 #[must_use]
-pub fn reason_kinds(found: &[(String, FilterReason)]) -> String {
-    let mut kinds: Vec<String> = found.iter().map(|(_, obstacle)| kind(obstacle)).collect();
+pub fn reason_kinds(reasons: &[(String, FilterReason)]) -> String {
+    let mut kinds: Vec<String> = reasons.iter().map(|(_, reason)| kind(reason)).collect();
     kinds.sort();
     kinds.dedup();
     kinds.join("; ")
 }
 
 /// Returns the key by which filter reasons are grouped for counting.
-fn kind(obstacle: &FilterReason) -> String {
-    match obstacle {
+fn kind(reason: &FilterReason) -> String {
+    match reason {
         FilterReason::Silent(_) => "silent".into(),
         FilterReason::Insufficient(list) => format!("short {}", list.first().map_or("", |s| &s.resource)),
         FilterReason::Level { field, wanted, .. } => format!("{field} {wanted}"),
-        FilterReason::Spread { max: most, place, .. } => format!("spread {place} {most}"),
+        FilterReason::Spread { max, place, .. } => format!("spread {place} {max}"),
         FilterReason::Power { draws, .. } => format!("power known: {}", draws.is_some()),
         FilterReason::Delay { channel, delay, .. } => {
             format!("delay of {channel} known: {}", delay.is_some())
@@ -90,6 +91,7 @@ fn kind(obstacle: &FilterReason) -> String {
     }
 }
 
+/// Describes a group of nodes whose filter reasons are of the same kind.
 fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> String {
     let count = list.len();
     let verb = |one: &str, many: &str| if count == 1 { one.to_owned() } else { many.to_owned() };
@@ -99,31 +101,31 @@ fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> Strin
             format!("{count} {} label {key}={value}", verb("lacks", "lack"))
         }
         FilterReason::Insufficient(shortages) => {
-            let Some(short) = shortages.first() else { return String::new() };
+            let Some(shortage) = shortages.first() else { return String::new() };
             let largest = list
                 .iter()
-                .filter_map(|(name, obstacle)| match obstacle {
+                .filter_map(|(name, reason)| match reason {
                     FilterReason::Insufficient(list) => list.first().map(|s| (s.free, name)),
                     _ => None,
                 })
                 .max_by(|a, b| a.0.cmp(&b.0).then_with(|| b.1.cmp(a.1)));
-            let place = largest.map_or_else(String::new, |(free, name)| {
-                format!(" (largest free: {} on {name})", format_amount(&short.resource, free))
+            let largest_note = largest.map_or_else(String::new, |(free, name)| {
+                format!(" (largest free: {} on {name})", format_amount(&shortage.resource, free))
             });
-            let wants = requested_amount(wanted, &short.resource);
+            let requested = requested_amount(wanted, &shortage.resource);
             format!(
-                "{count} {} less than {} {} free{place}",
+                "{count} {} less than {} {} free{largest_note}",
                 verb("has", "have"),
-                format_amount(&short.resource, wants),
-                short.resource
+                format_amount(&shortage.resource, requested),
+                shortage.resource
             )
         }
         FilterReason::Silent(_) => {
-            let longest = list.iter().filter_map(|(_, o)| match o {
+            let silences = list.iter().filter_map(|(_, o)| match o {
                 FilterReason::Silent(age) => *age,
                 _ => None,
             });
-            let age = longest.max().map_or_else(|| "ever".to_owned(), |age| age.to_string());
+            let age = silences.max().map_or_else(|| "ever".to_owned(), |age| age.to_string());
             format!("{count} not heard for {age}")
         }
         FilterReason::Cordoned => format!("{count} {} cordoned ({})", verb("is", "are"), names(list)),
@@ -150,18 +152,18 @@ fn names(list: &[&(String, FilterReason)]) -> String {
 
 /// Returns changes that a user or operator could make. Each one would be enough, judging by the filter
 /// reasons.
-fn remedies(wanted: &Resources, found: &[(String, FilterReason)]) -> Vec<String> {
+fn remedies(wanted: &Resources, reasons: &[(String, FilterReason)]) -> Vec<String> {
     let mut remedies = Vec::new();
     // Find the node that lacks the smallest share of the requested resources.
-    let lacking = |list: &[Shortage]| {
+    let missing_ppm = |list: &[Shortage]| {
         let share =
             |s: &Shortage| (s.wanted - s.free.min(s.wanted)).saturating_mul(1_000_000) / s.wanted.max(1);
         list.iter().map(share).max().unwrap_or(0)
     };
-    let nearest = found
+    let nearest = reasons
         .iter()
-        .filter_map(|(name, obstacle)| match obstacle {
-            FilterReason::Insufficient(list) => Some((lacking(list), name, list)),
+        .filter_map(|(name, reason)| match reason {
+            FilterReason::Insufficient(list) => Some((missing_ppm(list), name, list)),
             _ => None,
         })
         .min_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
@@ -170,36 +172,36 @@ fn remedies(wanted: &Resources, found: &[(String, FilterReason)]) -> Vec<String>
             list.iter().map(|s| format!("{}: {}", s.resource, format_amount(&s.resource, s.free))).collect();
         remedies.push(format!("with {} (on {name})", amounts.join(" and ")));
     }
-    let label = found.iter().find_map(|(_, obstacle)| match obstacle {
+    let label = reasons.iter().find_map(|(_, reason)| match reason {
         FilterReason::Label { key, value } => Some(format!("{key}={value}")),
         _ => None,
     });
     if let Some(label) = label {
         remedies.push(format!("with one node with label {label} and {wanted} free"));
     }
-    remedies.extend(remedies_of_demands(found));
-    if let Some((name, _)) = found.iter().find(|(_, obstacle)| *obstacle == FilterReason::Cordoned) {
+    remedies.extend(remedies_of_demands(reasons));
+    if let Some((name, _)) = reasons.iter().find(|(_, reason)| *reason == FilterReason::Cordoned) {
         remedies.push(format!("perhaps after `codeco uncordon {name}`"));
     }
     remedies
 }
 
 /// Returns one remedy for each constraint other than resources and labels.
-fn remedies_of_demands(found: &[(String, FilterReason)]) -> Vec<String> {
+fn remedies_of_demands(reasons: &[(String, FilterReason)]) -> Vec<String> {
     let mut remedies = Vec::new();
     let mut seen = std::collections::BTreeSet::new();
-    for (name, obstacle) in found {
-        let remedy = match obstacle {
+    for (name, reason) in reasons {
+        let remedy = match reason {
             FilterReason::Level { field, wanted, .. } => {
                 let flag = if field == "securityClass" { "--security" } else { "--compliance" };
                 format!("on a node that declares {wanted} (agent option {flag}), or with a lower {field}")
             }
-            FilterReason::Spread { max: most, .. } => format!("with a spread above {most}"),
+            FilterReason::Spread { max, .. } => format!("with a spread above {max}"),
             FilterReason::Power { draws: None, .. } => {
                 format!("if {name} declared its power (agent option --power-watts)")
             }
-            FilterReason::Power { draws: Some(draws), max: most } => {
-                format!("with an appEnergyLimit that gives it {} (now {})", watts(*draws), watts(*most))
+            FilterReason::Power { draws: Some(draws), max } => {
+                format!("with an appEnergyLimit that gives it {} (now {})", watts(*draws), watts(*max))
             }
             FilterReason::Delay { channel, delay: Some(delay), .. } => {
                 format!("with a maxDelay of channel {channel} of {delay} (on {name})")
@@ -219,7 +221,7 @@ fn remedies_of_demands(found: &[(String, FilterReason)]) -> Vec<String> {
             }
             _ => continue,
         };
-        if seen.insert(kind(obstacle)) {
+        if seen.insert(kind(reason)) {
             remedies.push(remedy);
         }
     }
@@ -258,8 +260,8 @@ mod tests {
     fn sentence_about_two_short_resources_names_both_in_its_remedy() {
         let wanted = Resources::new(MilliCpu(4_000), Bytes(4 << 30));
         let found = [("a/n".to_owned(), short(&wanted, 1_000))];
-        let told = explain(&wanted, &found);
-        assert!(told.ends_with("it would fit with cpu: 1 and memory: 1Gi (on a/n)"), "{told}");
+        let sentence = explain(&wanted, &found);
+        assert!(sentence.ends_with("it would fit with cpu: 1 and memory: 1Gi (on a/n)"), "{sentence}");
     }
 
     #[test]

@@ -7,19 +7,19 @@
 const ROUNDS_MAX: usize = 4;
 
 /// Returns a place for each of `count` replicas: the `best` one, given the places of the others. A replica
-/// for which `talks` is false has no channel to the others and is placed only once.
+/// for which `has_channel` is false does not depend on the others and is placed only once.
 pub fn place_jointly<P: Copy + PartialEq>(
     count: usize,
-    talks: impl Fn(usize) -> bool,
+    has_channel: impl Fn(usize) -> bool,
     mut best: impl FnMut(usize, &[Option<P>]) -> Option<P>,
 ) -> Vec<Option<P>> {
     let mut places = vec![None; count];
-    for time in 0..ROUNDS_MAX {
+    for round in 0..ROUNDS_MAX {
         let mut is_settled = true;
-        for at in (0..count).filter(|at| time == 0 || talks(*at)) {
-            let before = places[at].take();
-            places[at] = best(at, &places);
-            is_settled &= places[at] == before;
+        for replica in (0..count).filter(|replica| round == 0 || has_channel(*replica)) {
+            let before = places[replica].take();
+            places[replica] = best(replica, &places);
+            is_settled &= places[replica] == before;
         }
         if is_settled {
             break;
@@ -33,22 +33,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_follows_the_others_if_they_cannot_come_to_it() {
+    fn first_replica_follows_a_partner_that_cannot_move() {
         // The first prefers place 0 as long as it is alone. The second fits in place 1 only.
-        let best = |at: usize, places: &[Option<u32>]| if at == 1 { Some(1) } else { places[1].or(Some(0)) };
+        let best = |replica: usize, places: &[Option<u32>]| {
+            if replica == 1 { Some(1) } else { places[1].or(Some(0)) }
+        };
         assert_eq!(place_jointly(2, |_| true, best), [Some(1), Some(1)]);
         assert_eq!(place_jointly(2, |_| false, best), [Some(0), Some(1)]);
     }
 
     #[test]
-    fn those_that_never_agree_are_left_where_they_are_in_the_end() {
-        let mut looks = 0;
+    fn placement_that_never_settles_stops_after_the_last_round() {
+        let mut calls = 0;
         let places = place_jointly(
             1,
             |_| true,
             |_, _: &[Option<usize>]| {
-                looks += 1;
-                Some(looks)
+                calls += 1;
+                Some(calls)
             },
         );
         assert_eq!(places, [Some(ROUNDS_MAX)]);

@@ -8,7 +8,7 @@
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
 
-use crate::ranking::score::{DELAY_REFERENCE, N, Site};
+use crate::ranking::score::{DELAY_REFERENCE, PART_COUNT, Site};
 
 /// Share of a resource above which load counts four times more.
 pub const SAFETY_SHARE: f64 = 0.8;
@@ -16,7 +16,7 @@ pub const SAFETY_SHARE: f64 = 0.8;
 pub(crate) const LOAD_LEVELS: [(f64, f64); 2] = [(0.5, 1.0), (SAFETY_SHARE, 4.0)];
 /// Extra weight of the delay above a channel's limit.
 pub(crate) const EXCESS_DELAY_WEIGHT: f64 = 4.0;
-/// The unit of the load term: this share of the total demand, lying above [`LOAD_LEVELS`].
+/// The load term is 1 if this share of the total demand lies above [`LOAD_LEVELS`].
 const LOAD_UNIT_SHARE: f64 = 0.25;
 /// Lower bound on a term's divisor, as a share of the number of replicas or channels.
 const DIVISOR_FLOOR: f64 = 0.1;
@@ -32,27 +32,27 @@ const CPU_REQUEST_MIN: f64 = 10.0;
 pub struct ClusterTotals {
     nodes: f64,
     /// Total capacity: CPU in millicores, and memory in bytes.
-    cores: f64,
+    millicores: f64,
     memory: f64,
     /// Power of idle nodes, in mW.
-    idle: f64,
-    /// Power per millicore in mW, summed over nodes: `draw` excludes idle power, and `share` includes it.
-    draw: f64,
-    share: f64,
+    idle_power: f64,
+    /// Power per millicore in mW, summed over nodes: without idle power, and with it.
+    dynamic_power: f64,
+    full_power: f64,
     /// Number of nodes whose power is known.
-    powered: f64,
+    nodes_with_power: f64,
     /// The price of a core summed over nodes, and the number of nodes that have a price.
     price: f64,
-    priced: f64,
+    nodes_with_price: f64,
     replicas: f64,
     /// Total CPU requests of all replicas, in millicores.
     demand: f64,
     /// Number of replica pairs within the same service.
-    pairs: f64,
+    sibling_pairs: f64,
     /// Number of communicating replica pairs, and the sum over those pairs of the cluster's mean delay
     /// divided by their limit.
-    channels: f64,
-    limits: f64,
+    channel_pairs: f64,
+    delay_in_limits: f64,
 }
 
 #[allow(clippy::cast_precision_loss)]
@@ -65,18 +65,18 @@ impl ClusterTotals {
         price: Option<u64>,
     ) {
         self.nodes += 1.0;
-        self.cores += capacity.cpu.as_f64();
+        self.millicores += capacity.cpu.as_f64();
         self.memory += capacity.memory.as_f64();
         if let Some((idle, full)) = power {
-            let cores = capacity.cpu.as_f64().max(1.0);
-            self.idle += idle.as_f64();
-            self.draw += full.saturating_sub(idle).as_f64() / cores;
-            self.share += full.as_f64() / cores;
-            self.powered += 1.0;
+            let millicores = capacity.cpu.as_f64().max(1.0);
+            self.idle_power += idle.as_f64();
+            self.dynamic_power += full.saturating_sub(idle).as_f64() / millicores;
+            self.full_power += full.as_f64() / millicores;
+            self.nodes_with_power += 1.0;
         }
         if let Some(price) = price {
             self.price += price as f64;
-            self.priced += 1.0;
+            self.nodes_with_price += 1.0;
         }
     }
 
@@ -84,13 +84,13 @@ impl ClusterTotals {
     pub fn add_service(&mut self, replicas: f64, demand: f64) {
         self.replicas += replicas;
         self.demand += demand;
-        self.pairs += replicas * (replicas - 1.0) / 2.0;
+        self.sibling_pairs += replicas * (replicas - 1.0) / 2.0;
     }
 
     /// Adds a channel between `pairs` replica pairs, in a cluster whose mean delay is `mean`.
     pub fn add_channel(&mut self, pairs: f64, limit: Option<Micros>, mean: f64) {
-        self.channels += pairs;
-        self.limits += pairs * mean / limit_of(limit);
+        self.channel_pairs += pairs;
+        self.delay_in_limits += pairs * mean / limit_of(limit);
     }
 
     /// The unit of the load term, in millicores above [`LOAD_LEVELS`].
@@ -100,22 +100,22 @@ impl ClusterTotals {
 
     /// The conversion factor from bytes of memory to millicores.
     pub(crate) fn memory(&self) -> f64 {
-        self.cores / self.memory.max(1.0)
+        self.millicores / self.memory.max(1.0)
     }
 
     /// The unit of the spread term, in pairs of copies on the same node.
     pub(crate) fn spread(&self) -> f64 {
-        (self.pairs / self.nodes.max(1.0)).max(self.replicas.max(1.0) * DIVISOR_FLOOR)
+        (self.sibling_pairs / self.nodes.max(1.0)).max(self.replicas.max(1.0) * DIVISOR_FLOOR)
     }
 
     /// The unit of the delay term, in multiples of the delay limits.
     pub(crate) fn delay(&self) -> f64 {
-        self.limits.max(self.channels.max(1.0) * DIVISOR_FLOOR)
+        self.delay_in_limits.max(self.channel_pairs.max(1.0) * DIVISOR_FLOOR)
     }
 
     /// The unit of the power term, in mW.
     pub(crate) fn power(&self) -> f64 {
-        self.idle + self.demand * self.draw / self.nodes.max(1.0)
+        self.idle_power + self.demand * self.dynamic_power / self.nodes.max(1.0)
     }
 
     /// The unit of the price term, in millicores times the price of a core.
@@ -127,19 +127,20 @@ impl ClusterTotals {
     #[must_use]
     pub fn score_scale(&self) -> ScoreScale {
         let replicas = self.replicas.max(1.0);
-        let size = self.demand / replicas;
+        let mean_request = self.demand / replicas;
         let load = (self.load() / replicas).max(CPU_REQUEST_MIN * LOAD_UNIT_SHARE) / 1_000.0;
         ScoreScale {
             memory: self.memory(),
+            // In the order of the parts: load, room, spread, channel delay, energy, bid, cost.
             parts: [
                 load,
                 load,
                 self.spread() / replicas,
                 self.delay() / replicas,
                 // This differs from the cluster's power term, which includes the idle power of unused nodes.
-                size * self.share / self.powered.max(1.0) / 1_000.0,
+                mean_request * self.full_power / self.nodes_with_power.max(1.0) / 1_000.0,
                 1.0,
-                size * self.price / self.priced.max(1.0) / 1_000.0,
+                mean_request * self.price / self.nodes_with_price.max(1.0) / 1_000.0,
             ],
         }
     }
@@ -152,30 +153,35 @@ pub struct ScoreScale {
     /// The conversion factor from bytes of memory to millicores.
     memory: f64,
     /// The values, in the order and units of the score parts.
-    pub(crate) parts: [f64; N],
+    pub(crate) parts: [f64; PART_COUNT],
 }
 
 impl ScoreScale {
     /// Returns the increase of each term if a replica were placed on `site`, in the order of the parts. A
     /// value is `None` if its input is unknown.
-    pub(crate) fn raw(&self, site: &Site, wanted: &Resources) -> [Option<f64>; N] {
-        let of = |all: f64, free: f64, add: f64| (all.max(1.0), (all - free).max(0.0), add);
-        let cpu =
-            of(site.capacity.cpu.as_f64(), site.free.cpu.as_f64(), wanted.cpu.as_f64().max(CPU_REQUEST_MIN));
-        let memory = of(site.capacity.memory.as_f64(), site.free.memory.as_f64(), wanted.memory.as_f64());
-        let both = |swing: f64| {
-            let rise = |(all, used, add): (f64, f64, f64)| {
-                all * (weighted_load((used + add) / all, swing) - weighted_load(used / all, swing))
+    pub(crate) fn raw_values(&self, site: &Site, wanted: &Resources) -> [Option<f64>; PART_COUNT] {
+        // A resource as (capacity, used, to be added).
+        let usage = |capacity: f64, free: f64, add: f64| (capacity.max(1.0), (capacity - free).max(0.0), add);
+        let cpu = usage(
+            site.capacity.cpu.as_f64(),
+            site.free.cpu.as_f64(),
+            wanted.cpu.as_f64().max(CPU_REQUEST_MIN),
+        );
+        let memory = usage(site.capacity.memory.as_f64(), site.free.memory.as_f64(), wanted.memory.as_f64());
+        let load_increase = |swing: f64| {
+            let rise = |(capacity, used, add): (f64, f64, f64)| {
+                capacity
+                    * (weighted_load((used + add) / capacity, swing) - weighted_load(used / capacity, swing))
             };
             (rise(cpu) + rise(memory) * self.memory) / 1_000.0
         };
-        let (now, later) = (both(0.0), both(LOAD_SWING));
+        let (steady, varying) = (load_increase(0.0), load_increase(LOAD_SWING));
         [
-            Some(now),
-            Some(later - now),
+            Some(steady),
+            Some(varying - steady),
             Some(f64::from(site.copies)),
             site.distance(),
-            site.draws.map(|draws| draws.as_f64() / 1_000.0),
+            site.expected_power.map(|draws| draws.as_f64() / 1_000.0),
             Some(0.0),
             site.price(),
         ]
@@ -185,18 +191,19 @@ impl ScoreScale {
 /// Returns the expected weighted load of a node whose usage is uniformly distributed within `swing` of
 /// `share`.
 fn weighted_load(share: f64, swing: f64) -> f64 {
-    let over = |level: f64| match share - level {
-        over if over >= swing => over,
-        over if over <= -swing => 0.0,
-        over => (over + swing).powi(2) / (4.0 * swing),
+    // The expected excess over a level, if the range lies wholly above it, wholly below it, or across it.
+    let expected_excess = |level: f64| match share - level {
+        margin if margin >= swing => margin,
+        margin if margin <= -swing => 0.0,
+        margin => (margin + swing).powi(2) / (4.0 * swing),
     };
-    LOAD_LEVELS.iter().map(|(level, factor)| factor * over(*level)).sum()
+    LOAD_LEVELS.iter().map(|(level, factor)| factor * expected_excess(*level)).sum()
 }
 
 /// Returns the weighted delay of a channel, in multiples of its limit.
 pub(crate) fn delay_in_limits(delay: Micros, limit: Option<Micros>) -> f64 {
-    let all = delay.as_f64() / limit_of(limit);
-    if limit.is_some() { all + EXCESS_DELAY_WEIGHT * (all - 1.0).max(0.0) } else { all }
+    let ratio = delay.as_f64() / limit_of(limit);
+    if limit.is_some() { ratio + EXCESS_DELAY_WEIGHT * (ratio - 1.0).max(0.0) } else { ratio }
 }
 
 /// Returns a channel's delay limit in microseconds, or the reference delay if it has none.

@@ -75,7 +75,7 @@ pub struct SurveyService {
     /// The service's application.
     pub app: (Namespace, AppName),
     /// Weights of the cost terms.
-    pub weighing: ScoreWeights,
+    pub weights: ScoreWeights,
     /// For each node, true if the service may run there.
     pub nodes: Vec<bool>,
     /// Maximum number of replicas on one node.
@@ -94,7 +94,7 @@ pub struct SurveyReplica {
     /// Index of its service in [`Survey::services`].
     pub service: usize,
     /// Index of its node in [`Survey::nodes`].
-    pub at: usize,
+    pub node: usize,
     /// Requested resources.
     pub resources: Resources,
     /// True if the replica can move without downtime.
@@ -158,8 +158,8 @@ impl Plan {
     }
 }
 
-/// Searches for at most `most` moves until `progress`, from 0 to 1, reaches 1. The same survey, seed and
-/// progress give the same plan.
+/// Searches for at most `moves_max` moves. `progress` reports the share of the time that is used up, and the
+/// search ends when it reaches 1. The same survey, seed and progress give the same plan.
 ///
 /// If forecasts are in use, half the time is reserved for a plan without them. A plan based on forecasts is
 /// accepted only if it does no harm when they are wrong.
@@ -168,20 +168,20 @@ impl Plan {
 /// If the survey is inconsistent and cannot be searched.
 pub fn plan(
     survey: &Survey,
-    most: usize,
+    moves_max: usize,
     seed: u64,
     mut progress: impl FnMut() -> f64,
 ) -> Result<Plan, InvalidProblem> {
-    if survey.nodes.iter().all(|place| place.forecast.is_none()) {
-        return search(survey, most, seed, progress);
+    if survey.nodes.iter().all(|node| node.forecast.is_none()) {
+        return search(survey, moves_max, seed, progress);
     }
-    let foreseen = search(survey, most, seed, || progress() * 2.0)?;
-    let places = survey.nodes.iter().map(|place| SurveyNode { forecast: None, ..place.clone() });
-    let unforeseen = Survey { nodes: places.collect(), ..survey.clone() };
-    if is_harmless(&unforeseen, &foreseen.steps)? {
-        return Ok(foreseen);
+    let with_forecasts = search(survey, moves_max, seed, || progress() * 2.0)?;
+    let nodes = survey.nodes.iter().map(|node| SurveyNode { forecast: None, ..node.clone() });
+    let without_forecasts = Survey { nodes: nodes.collect(), ..survey.clone() };
+    if is_harmless(&without_forecasts, &with_forecasts.steps)? {
+        return Ok(with_forecasts);
     }
-    search(&unforeseen, most, seed, || progress() * 2.0 - 1.0)
+    search(&without_forecasts, moves_max, seed, || progress() * 2.0 - 1.0)
 }
 
 /// Returns `true` if the moves do not increase the total cost, ignoring the cost of moving.
@@ -190,9 +190,9 @@ fn is_harmless(survey: &Survey, steps: &[Step]) -> Result<bool, InvalidProblem> 
     let mut after = model.before.clone();
     for step in steps {
         let replica = survey.running.iter().position(|running| running.replica == step.replica);
-        let place = survey.nodes.iter().position(|place| place.id == step.to.0);
-        if let Some((replica, place)) = replica.zip(place) {
-            after[replica] = u32::try_from(place).unwrap_or(u32::MAX);
+        let node = survey.nodes.iter().position(|node| node.id == step.to.0);
+        if let Some((replica, node)) = replica.zip(node) {
+            after[replica] = u32::try_from(node).unwrap_or(u32::MAX);
         }
     }
     let before = checked_costs(&model.problem, &model.before, &model.before)?;
@@ -201,13 +201,14 @@ fn is_harmless(survey: &Survey, steps: &[Step]) -> Result<bool, InvalidProblem> 
 
 fn search(
     survey: &Survey,
-    most: usize,
+    moves_max: usize,
     seed: u64,
     mut progress: impl FnMut() -> f64,
 ) -> Result<Plan, InvalidProblem> {
     // Replicas on a drained node are moved by the drain, not by this plan.
-    let may_move = |running: &SurveyReplica| running.may_move && !survey.nodes[running.at].drained;
-    let running = survey.running.iter().map(|of| SurveyReplica { may_move: may_move(of), ..of.clone() });
+    let may_move = |running: &SurveyReplica| running.may_move && !survey.nodes[running.node].drained;
+    let running =
+        survey.running.iter().map(|replica| SurveyReplica { may_move: may_move(replica), ..replica.clone() });
     let model = terms::Model::new(&Survey { running: running.collect(), ..survey.clone() }, 1.0);
     let (problem, before) = (Arc::clone(&model.problem), &model.before);
     // The current placement is already good; a search that starts hot would first undo it.
@@ -215,10 +216,10 @@ fn search(
     if problem.nodes.len() > 1 && problem.replicas.iter().any(|replica| !replica.pinned) {
         search = run_search(search, &mut progress);
     }
-    let moves = solver::moves(&problem, before, search.best().0, most);
+    let moves = solver::moves(&problem, before, search.best().0, moves_max);
     let mut after = before.clone();
     let mut cost = checked_costs(&problem, before, &after)?;
-    let first = cost;
+    let initial_cost = cost;
     let mut steps = Vec::with_capacity(moves.len());
     for step in moves {
         after[step.replica as usize] = step.to;
@@ -226,7 +227,7 @@ fn search(
         steps.push(survey.step(&step, Some(model.value(cost.total()) - model.value(next.total()))));
         cost = next;
     }
-    Ok(Plan { steps, terms: model.terms(&first, &cost) })
+    Ok(Plan { steps, terms: model.terms(&initial_cost, &cost) })
 }
 
 /// Plans nodes for the replicas on drained nodes and for those waiting for room, all together. If room can be
@@ -236,80 +237,92 @@ fn search(
 /// # Errors
 /// If the survey is inconsistent and cannot be searched.
 pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, InvalidProblem> {
-    let all = survey.with_placeholder_nodes();
-    // A replica that must run only once has to leave too. It moves by another mechanism, but room is reserved
-    // for it.
-    let may_move = |running: &SurveyReplica| running.may_move || all.nodes[running.at].drained;
-    let running = all.running.iter().map(|of| SurveyReplica { may_move: may_move(of), ..of.clone() });
+    let extended = survey.with_placeholder_nodes();
+    // A `fence` replica has to leave a drained node too. It moves by another mechanism, so it gets no step,
+    // but room is reserved for it.
+    let may_move = |running: &SurveyReplica| running.may_move || extended.nodes[running.node].drained;
+    let running = extended
+        .running
+        .iter()
+        .map(|replica| SurveyReplica { may_move: may_move(replica), ..replica.clone() });
     let units = terms::Units::of(survey);
-    let model = terms::Model::with(&Survey { running: running.collect(), ..all.clone() }, &units);
+    let model = terms::Model::with_units(&Survey { running: running.collect(), ..extended.clone() }, &units);
     let (problem, before) = (&model.problem, &model.before);
     checked_costs(problem, before, before)?;
-    let drained = (0..).zip(&all.nodes).filter(|(_, place)| place.drained);
-    let moves = solver::repair(problem, before, &drained.map(|(at, _)| at).collect::<Vec<u32>>());
+    let drained = (0..).zip(&extended.nodes).filter(|(_, node)| node.drained);
+    let moves = solver::repair(problem, before, &drained.map(|(index, _)| index).collect::<Vec<u32>>());
     let mut after = before.clone();
     moves.iter().for_each(|step| after[step.replica as usize] = step.to);
     checked_costs(problem, before, &after)?;
-    let moves =
-        moves.iter().filter(|step| survey.running.get(step.replica as usize).is_some_and(|of| of.may_move));
+    // Leave out the waiting replicas, which are not in `survey.running`, and those that move by another
+    // mechanism.
+    let moves = moves
+        .iter()
+        .filter(|step| survey.running.get(step.replica as usize).is_some_and(|replica| replica.may_move));
     Ok(moves.map(|step| survey.step(step, None)).collect())
 }
 
 impl Survey {
     /// Returns the nodes of each service's replicas.
-    fn members(&self) -> Vec<Vec<usize>> {
-        let mut members = vec![Vec::new(); self.services.len()];
-        self.running.iter().for_each(|running| members[running.service].push(running.at));
-        members
+    fn nodes_by_service(&self) -> Vec<Vec<usize>> {
+        let mut nodes = vec![Vec::new(); self.services.len()];
+        self.running.iter().for_each(|running| nodes[running.service].push(running.node));
+        nodes
     }
 
     /// Returns the survey with each waiting replica on a drained placeholder node of its own, which has no
     /// delay to any other node.
     fn with_placeholder_nodes(&self) -> Self {
-        let mut all = self.clone();
-        let Some(place) = self.nodes.first() else { return all };
+        let mut extended = self.clone();
+        let Some(template) = self.nodes.first() else { return extended };
         // A replica that is larger than every node has to wait for a new node.
-        let could_fit = |waits: &&UnplacedReplica| {
-            self.nodes.iter().any(|place| waits.resources.fits_in(&place.capacity))
+        let could_fit = |unplaced: &&UnplacedReplica| {
+            self.nodes.iter().any(|node| unplaced.resources.fits_in(&node.capacity))
         };
-        for (at, waits) in (self.nodes.len()..).zip(self.waiting.iter().filter(could_fit)) {
-            all.nodes.push(SurveyNode {
-                capacity: waits.resources.as_replica_of(&place.capacity),
+        for (at, unplaced) in (self.nodes.len()..).zip(self.waiting.iter().filter(could_fit)) {
+            extended.nodes.push(SurveyNode {
+                capacity: unplaced.resources.as_replica_of(&template.capacity),
                 free: Resources::default(),
                 power: None,
                 price: None,
                 zone: None,
                 drained: true,
                 forecast: None,
-                ..place.clone()
+                ..template.clone()
             });
-            all.running.push(SurveyReplica {
-                replica: waits.replica.clone(),
+            extended.running.push(SurveyReplica {
+                replica: unplaced.replica.clone(),
                 token: Token::default(),
-                service: waits.service,
-                at,
-                resources: waits.resources.clone(),
+                service: unplaced.service,
+                node: at,
+                resources: unplaced.resources.clone(),
                 may_move: true,
             });
         }
-        let (known, places) = (self.nodes.len(), all.nodes.len());
-        all.services.iter_mut().for_each(|group| group.nodes.resize(places, false));
+        let (real_count, total_count) = (self.nodes.len(), extended.nodes.len());
+        extended.services.iter_mut().for_each(|service| service.nodes.resize(total_count, false));
         if !self.delays.is_empty() {
             let delay = |(one, other): (usize, usize)| {
-                if one.max(other) < known { self.delays[one * known + other] } else { Some(Micros(0)) }
+                if one.max(other) < real_count {
+                    self.delays[one * real_count + other]
+                } else {
+                    Some(Micros(0))
+                }
             };
-            all.delays = (0..places * places).map(|at| delay((at / places, at % places))).collect();
+            extended.delays = (0..total_count * total_count)
+                .map(|at| delay((at / total_count, at % total_count)))
+                .collect();
         }
-        all
+        extended
     }
 
     fn step(&self, step: &solver::Move, gain: Option<f64>) -> Step {
         let running = &self.running[step.replica as usize];
-        let place = |at: u32| {
-            let place = &self.nodes[at as usize];
-            (place.id, place.name.clone())
+        let id_and_name = |at: u32| {
+            let node = &self.nodes[at as usize];
+            (node.id, node.name.clone())
         };
-        let (from, to) = (place(step.from), place(step.to));
+        let (from, to) = (id_and_name(step.from), id_and_name(step.to));
         Step { replica: running.replica.clone(), token: running.token, from, to, gain }
     }
 }
@@ -319,7 +332,7 @@ impl Survey {
 ///
 /// # Errors
 /// As [`plan`].
-pub fn lowest(
+pub fn current_and_lowest_cost(
     survey: &Survey,
     seed: u64,
     mut progress: impl FnMut() -> f64,
@@ -334,6 +347,7 @@ pub fn lowest(
 fn run_search(mut search: Search, progress: &mut dyn FnMut() -> f64) -> Search {
     let mut share = 0.0;
     loop {
+        // Advance by at most one slice's share, so that there are at least `SLICES_MIN` slices.
         share = progress().min(share + 1.0 / SLICES_MIN);
         if share >= 1.0 {
             return search;

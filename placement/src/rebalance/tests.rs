@@ -17,7 +17,7 @@ fn size(cores: u64) -> Resources {
     Resources::new(MilliCpu(cores * 1_000), Bytes(cores * GIB))
 }
 
-fn place(id: u64, used: u64) -> SurveyNode {
+fn node(id: u64, used: u64) -> SurveyNode {
     SurveyNode {
         id: MemberId(id.into()),
         name: NodeName::new(format!("n{id}")).unwrap(),
@@ -31,22 +31,24 @@ fn place(id: u64, used: u64) -> SurveyNode {
     }
 }
 
-/// Returns a survey with one service per slice, and a one-core replica on each listed node.
-pub(super) fn survey(places: &[&[usize]]) -> Survey {
-    let used =
-        |at: usize| places.iter().flat_map(|of| of.iter()).filter(|place| **place == at).count() as u64;
+/// Returns a survey of three nodes with one service per slice, and a one-core replica on each node that the
+/// slice lists.
+pub(super) fn survey(nodes_by_service: &[&[usize]]) -> Survey {
+    let used = |at: usize| {
+        nodes_by_service.iter().flat_map(|of| of.iter()).filter(|place| **place == at).count() as u64
+    };
     let mut survey =
-        Survey { nodes: (0..).zip(0..3).map(|(id, at)| place(id, used(at))).collect(), ..Survey::default() };
-    for (group, at) in places.iter().enumerate() {
+        Survey { nodes: (0..).zip(0..3).map(|(id, at)| node(id, used(at))).collect(), ..Survey::default() };
+    for (service_index, at) in nodes_by_service.iter().enumerate() {
         survey.services.push(SurveyService {
             app: ("default".parse().unwrap(), "a".parse().unwrap()),
-            weighing: Profile::Balanced.into(),
+            weights: Profile::Balanced.into(),
             nodes: vec![true; 3],
             per_node: None,
             per_zone: None,
         });
         for (index, at) in (0..).zip(*at) {
-            let service = ServiceName::new(format!("s{group}")).unwrap();
+            let service = ServiceName::new(format!("s{service_index}")).unwrap();
             let token = Token {
                 epoch: Epoch { number: 1, owner: MemberId(9) },
                 mandate: MandateId(1),
@@ -56,33 +58,35 @@ pub(super) fn survey(places: &[&[usize]]) -> Survey {
             survey.running.push(SurveyReplica {
                 replica: ReplicaId { app: AppUid(1), service, index },
                 token,
-                service: group,
-                at: *at,
+                service: service_index,
+                node: *at,
                 resources: size(1),
                 may_move: true,
             });
         }
     }
+    // In this 3 × 3 matrix every fourth entry is on the diagonal.
     survey.delays = (0..9).map(|at| Some(Micros::from_millis(if at % 4 == 0 { 0 } else { 20 }))).collect();
     survey
 }
 
 /// Returns the plan after a fixed number of search slices.
-pub(super) fn planned(survey: &Survey, most: usize) -> Plan {
-    let mut looks = 0.0;
+pub(super) fn planned(survey: &Survey, moves_max: usize) -> Plan {
+    let mut polls = 0.0;
     let progress = || {
-        looks += 1.0;
-        looks / 15.0
+        polls += 1.0;
+        polls / 15.0
     };
-    plan(survey, most, 1, progress).unwrap()
+    plan(survey, moves_max, 1, progress).unwrap()
 }
 
-fn after(survey: &Survey, plan: &Plan) -> Vec<usize> {
-    let mut places: Vec<usize> = survey.running.iter().map(|running| running.at).collect();
+/// Returns the node of each replica after the plan's moves.
+fn nodes_after(survey: &Survey, plan: &Plan) -> Vec<usize> {
+    let mut places: Vec<usize> = survey.running.iter().map(|running| running.node).collect();
     for step in &plan.steps {
-        let of = survey.running.iter().position(|running| running.replica == step.replica).unwrap();
-        assert_eq!(survey.nodes[places[of]].id, step.from.0);
-        places[of] = survey.nodes.iter().position(|place| place.id == step.to.0).unwrap();
+        let index = survey.running.iter().position(|running| running.replica == step.replica).unwrap();
+        assert_eq!(survey.nodes[places[index]].id, step.from.0);
+        places[index] = survey.nodes.iter().position(|place| place.id == step.to.0).unwrap();
     }
     places
 }
@@ -91,7 +95,7 @@ fn after(survey: &Survey, plan: &Plan) -> Vec<usize> {
 fn copies_of_a_service_that_are_together_are_spread_and_the_terms_add_up() {
     let survey = survey(&[&[0, 0, 0]]);
     let plan = planned(&survey, 10);
-    let mut places = after(&survey, &plan);
+    let mut places = nodes_after(&survey, &plan);
     places.sort_unstable();
     assert_eq!(places, [0, 1, 2]);
     let (before, after) = plan.totals();
@@ -100,33 +104,33 @@ fn copies_of_a_service_that_are_together_are_spread_and_the_terms_add_up() {
     assert!(gains > 0.0);
     let spread = plan.terms.iter().find(|term| term.name == "spread").unwrap();
     assert!(spread.before > 0.0 && spread.after == 0.0, "{spread:?}");
-    assert_eq!(planned(&survey, 10), plan, "the same again");
+    assert_eq!(planned(&survey, 10), plan, "planning is deterministic");
     assert_eq!(planned(&survey, 1).steps.len(), 1);
 }
 
 #[test]
-fn plan_is_as_good_where_the_time_for_it_was_over_at_once() {
+fn plan_is_good_even_if_time_runs_out_at_once() {
     for seed in 0..2 {
         let survey = survey(&[&[0, 0, 0]]);
-        let mut looks = 0;
+        let mut polls = 0;
         let plan = plan(&survey, 10, seed, || {
-            looks += 1;
-            if looks < 3 { 0.0 } else { 1.0 }
+            polls += 1;
+            if polls < 3 { 0.0 } else { 1.0 }
         });
-        let mut places = after(&survey, &plan.unwrap());
+        let mut places = nodes_after(&survey, &plan.unwrap());
         places.sort_unstable();
         assert_eq!(places, [0, 1, 2], "seed {seed}");
     }
 }
 
 #[test]
-fn what_cannot_be_missed_stays_and_what_is_well_placed_too() {
+fn immovable_and_well_placed_replicas_stay() {
     let mut survey = self::survey(&[&[0, 0, 0]]);
     for running in &mut survey.running[..2] {
         running.may_move = false;
     }
     let plan = planned(&survey, 10);
-    assert_eq!(after(&survey, &plan)[..2], [0, 0]);
+    assert_eq!(nodes_after(&survey, &plan)[..2], [0, 0]);
     assert_eq!(plan.steps.len(), 1);
     assert_eq!(planned(&self::survey(&[&[0, 1, 2]]), 10).steps, []);
 }
@@ -134,7 +138,7 @@ fn what_cannot_be_missed_stays_and_what_is_well_placed_too() {
 #[test]
 fn services_that_talk_to_each_other_come_together() {
     let mut survey = self::survey(&[&[0], &[1]]);
-    survey.services.iter_mut().for_each(|group| group.weighing = Profile::Latency.into());
+    survey.services.iter_mut().for_each(|service| service.weights = Profile::Latency.into());
     survey.channels.push(SurveyChannel {
         one: 0,
         other: 1,
@@ -142,52 +146,52 @@ fn services_that_talk_to_each_other_come_together() {
         assured: false,
     });
     let plan = planned(&survey, 10);
-    let places = after(&survey, &plan);
+    let places = nodes_after(&survey, &plan);
     assert_eq!(places[0], places[1], "{plan:?}");
 }
 
 #[test]
-fn what_runs_on_a_drained_node_gets_places_together_and_others_make_room() {
+fn evacuation_moves_other_replicas_to_make_room() {
     let mut survey = survey(&[&[0], &[1], &[1], &[2]]);
     survey.nodes[0].drained = true;
-    survey.services.iter_mut().for_each(|group| group.nodes[0] = false);
+    survey.services.iter_mut().for_each(|service| service.nodes[0] = false);
     for (running, cores) in survey.running.iter_mut().zip([6, 4, 2, 5]) {
         running.resources = size(cores);
     }
-    for (place, used) in survey.nodes.iter_mut().zip([6, 6, 5]) {
-        place.free = size(10 - used);
+    for (node, used) in survey.nodes.iter_mut().zip([6, 6, 5]) {
+        node.free = size(10 - used);
     }
     let steps = evacuate(&survey).unwrap();
-    let ways: Vec<_> =
+    let moves: Vec<_> =
         steps.iter().map(|step| (step.replica.service.to_string(), step.to.1.to_string())).collect();
-    assert_eq!(ways, [("s2".into(), "n2".into()), ("s0".into(), "n1".into())]);
+    assert_eq!(moves, [("s2".into(), "n2".into()), ("s0".into(), "n1".into())]);
     let leaves = |steps: &[Step]| steps.iter().any(|step| step.from.0 == survey.nodes[0].id);
-    assert!(!leaves(&planned(&survey, 10).steps), "whoever wants what is better leaves a drained node alone");
-    // A replica that must run only once moves by another mechanism, and room is left for it.
-    let mut once = survey.clone();
-    once.running[0].may_move = false;
-    assert_eq!(evacuate(&once).unwrap(), steps[..1]);
+    assert!(!leaves(&planned(&survey, 10).steps), "rebalancing moves nothing off a drained node");
+    // A `fence` replica moves by another mechanism, and room is left for it.
+    let mut fenced = survey.clone();
+    fenced.running[0].may_move = false;
+    assert_eq!(evacuate(&fenced).unwrap(), steps[..1]);
 }
 
 #[test]
-fn others_move_for_what_fits_nowhere_and_only_if_that_helps() {
+fn replicas_move_for_a_waiting_one_only_if_that_helps() {
     let mut survey = survey(&[&[1], &[1], &[2], &[]]);
     for (running, cores) in survey.running.iter_mut().zip([4, 3, 6]) {
         running.resources = size(cores);
     }
-    for (place, used) in survey.nodes.iter_mut().zip([10, 7, 6]) {
-        place.free = size(10 - used);
+    for (node, used) in survey.nodes.iter_mut().zip([10, 7, 6]) {
+        node.free = size(10 - used);
     }
     let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s3").unwrap(), index: 0 };
     survey.waiting.push(UnplacedReplica { replica, service: 3, resources: size(5) });
-    let ways = |survey: &Survey| -> Vec<_> {
-        let way =
+    let moves = |survey: &Survey| -> Vec<_> {
+        let describe =
             |step: Step| (step.replica.service.to_string(), step.from.1.to_string(), step.to.1.to_string());
-        evacuate(survey).unwrap().into_iter().map(way).collect()
+        evacuate(survey).unwrap().into_iter().map(describe).collect()
     };
-    assert_eq!(ways(&survey), [("s1".into(), "n1".into(), "n2".into())]);
+    assert_eq!(moves(&survey), [("s1".into(), "n1".into(), "n2".into())]);
     survey.waiting[0].resources = size(9);
-    assert_eq!(ways(&survey), []);
+    assert_eq!(moves(&survey), []);
     survey.waiting[0].resources = size(5);
     // The node where room could be made is too far from the replica's channel partner.
     let mut far = survey.clone();
@@ -197,7 +201,7 @@ fn others_move_for_what_fits_nowhere_and_only_if_that_helps() {
         limit: Some(Micros::from_millis(10)),
         assured: true,
     });
-    assert_eq!(ways(&far), []);
+    assert_eq!(moves(&far), []);
     // The node would hold two copies: waiting replicas must still respect the per-node limit.
     survey.services[3].per_node = Some(1);
     let copy = ReplicaId { index: 1, ..survey.waiting[0].replica.clone() };
@@ -210,11 +214,11 @@ fn others_move_for_what_fits_nowhere_and_only_if_that_helps() {
     survey.nodes[1].free = size(2);
     let other = ReplicaId { index: 2, ..survey.waiting[0].replica.clone() };
     survey.waiting.push(UnplacedReplica { replica: other, ..survey.waiting[0].clone() });
-    assert_eq!(ways(&survey), []);
+    assert_eq!(moves(&survey), []);
 }
 
 #[test]
-fn nobody_comes_to_a_node_that_is_closed_because_another_copy_is_there_still() {
+fn no_replica_moves_to_a_disallowed_node_that_still_has_a_copy() {
     let mut survey = survey(&[&[0, 1, 1, 1]]);
     survey.services[0].nodes = vec![false, true, false];
     assert_eq!(planned(&survey, 10).steps, []);
@@ -224,7 +228,7 @@ fn nobody_comes_to_a_node_that_is_closed_because_another_copy_is_there_still() {
 }
 
 #[test]
-fn resource_with_numbers_too_large_to_count_keeps_nobody_from_better_places() {
+fn huge_extended_resource_does_not_block_rebalancing() {
     let mut survey = survey(&[&[0, 0], &[2, 2]]);
     let disk = |gib: u64| ("example.com/disk".to_owned(), gib * GIB);
     survey.running[2..].iter_mut().for_each(|running| running.resources.extended.extend([disk(3)]));
@@ -235,7 +239,7 @@ fn resource_with_numbers_too_large_to_count_keeps_nobody_from_better_places() {
 }
 
 #[test]
-fn where_nobody_may_move_no_time_is_spent() {
+fn no_search_runs_if_no_replica_may_move() {
     let mut survey = survey(&[&[0, 0, 0]]);
     survey.running.iter_mut().for_each(|running| running.may_move = false);
     let plan = plan(&survey, 10, 1, || panic!("it searches")).unwrap();
@@ -244,10 +248,10 @@ fn where_nobody_may_move_no_time_is_spent() {
 
 /// Scoring nodes for one replica must agree with the objective for the whole cluster.
 #[test]
-fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it() {
-    let beside: [&[usize]; 2] = [&[0, 0, 0, 0, 0, 1, 1, 1], &[2]];
-    let with_it_at = |at: usize| {
-        let mut survey = survey(&[beside[0], &[beside[1], &[at]].concat()]);
+fn node_score_differences_equal_objective_differences() {
+    let existing: [&[usize]; 2] = [&[0, 0, 0, 0, 0, 1, 1, 1], &[2]];
+    let with_new_replica_on = |at: usize| {
+        let mut survey = survey(&[existing[0], &[existing[1], &[at]].concat()]);
         survey.channels.push(SurveyChannel {
             one: 0,
             other: 1,
@@ -257,13 +261,13 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
         (survey.nodes[1].price, survey.nodes[2].price) = (Some(50), Some(80));
         survey
     };
-    let named =
+    let term_value =
         |name: &str, terms: &[super::Term]| terms.iter().find(|term| term.name == name).unwrap().before;
-    let terms = [0, 1, 2].map(|at| plan(&with_it_at(at), 0, 1, || 1.0).unwrap().terms);
+    let terms = [0, 1, 2].map(|at| plan(&with_new_replica_on(at), 0, 1, || 1.0).unwrap().terms);
     let sites: Vec<Site> = (0..3)
         .map(|at| {
-            let survey = with_it_at(at);
-            let partners = beside[0].iter().map(|other| Partner {
+            let survey = with_new_replica_on(at);
+            let partners = existing[0].iter().map(|other| Partner {
                 delay: survey.delays[at * 3 + other].map(|one_way| Delay { one_way, estimated: false }),
                 limit: survey.channels[0].limit,
                 assured: false,
@@ -281,8 +285,8 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
             }
         })
         .collect();
-    let usual = ClusterTotals::from(&with_it_at(0)).score_scale();
-    let ranking = rank_nodes(&sites, &size(1), &[], Profile::Balanced, &usual);
+    let scale = ClusterTotals::from(&with_new_replica_on(0)).score_scale();
+    let ranking = rank_nodes(&sites, &size(1), &[], Profile::Balanced, &scale);
     let mut differences = 0;
     for name in ["load", "spread", "channel delay", "cost"] {
         let part = |at: usize| {
@@ -291,7 +295,8 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
             candidate.parts.iter().find(|part| part.name == name).unwrap().contribution
         };
         for (one, other) in [(0, 1), (1, 2)] {
-            let objective = (named(name, &terms[one]) - named(name, &terms[other])) * 10.0;
+            // Scores are per average replica, and the cluster has ten.
+            let objective = (term_value(name, &terms[one]) - term_value(name, &terms[other])) * 10.0;
             assert!(
                 (part(one) - part(other) - objective).abs() < 1e-4,
                 "{name}: {} {} {objective}",
@@ -305,7 +310,7 @@ fn a_node_scores_as_much_better_than_another_as_the_objective_gets_by_taking_it(
 }
 
 #[test]
-fn forecast_load_moves_replicas_away_but_not_to_where_they_would_be_worse_without_it() {
+fn forecast_moves_replicas_only_if_harmless_without_it() {
     let mut survey = survey(&[&[0], &[1]]);
     assert_eq!(planned(&survey, 10).steps, []);
     survey.nodes[0].forecast = Some(Peak { cpu: 0.95, memory: 0.1 });
@@ -313,7 +318,7 @@ fn forecast_load_moves_replicas_away_but_not_to_where_they_would_be_worse_withou
     let steps = planned(&survey, 10).steps;
     assert!(steps.iter().any(|step| step.from.0 == survey.nodes[0].id), "{steps:?}");
     // The two replicas share a channel and a node.
-    survey.running[1].at = 0;
+    survey.running[1].node = 0;
     survey.running[1].may_move = false;
     survey.nodes[0].free = size(8);
     survey.nodes[1].free = size(10);

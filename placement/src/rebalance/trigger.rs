@@ -20,7 +20,7 @@ const MARGIN: f64 = 0.25;
 const BURST_SHARE: f64 = 0.25;
 /// Number of check periods without a lost node before a search: a briefly partitioned node may return.
 const STABLE_PERIODS: u64 = 2;
-const HOUR: f64 = 3.6e9;
+const MICROS_PER_HOUR: f64 = 3.6e9;
 
 /// The reason for a rebalancing search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct RebalanceTrigger {
     /// Interval between two checks of the placement.
     period: Micros,
     per_hour: u32,
-    next: BootTime,
+    next_check: BootTime,
     /// Remaining move budget, as of `refilled_at`.
     budget: f64,
     refilled_at: Option<BootTime>,
@@ -74,7 +74,7 @@ impl RebalanceTrigger {
         Self {
             period,
             per_hour,
-            next,
+            next_check: next,
             budget: 0.0,
             refilled_at: None,
             routine_in: 1,
@@ -95,43 +95,46 @@ impl RebalanceTrigger {
     /// Returns `true` if the next check is due.
     #[must_use]
     pub fn is_due(&self, now: BootTime) -> bool {
-        self.is_allowed() && now >= self.next
+        self.is_allowed() && now >= self.next_check
     }
 
     /// Checks whether to search. If so, returns the cause and the maximum number of moves. Call once per
     /// survey.
     pub fn check(&mut self, now: BootTime, survey: &Survey) -> Option<(Cause, usize)> {
-        self.next = now + self.period;
+        self.next_check = now + self.period;
         self.refill_budget(now);
-        if survey.stable_for.is_none_or(|calm| calm < Micros(self.period.0 * STABLE_PERIODS)) {
+        if survey.stable_for.is_none_or(|stable| stable < Micros(self.period.0 * STABLE_PERIODS)) {
             self.awaits_confirmation = false;
             return None;
         }
-        let open = survey.services.iter().flat_map(|group| &group.nodes).filter(|is_open| **is_open).count();
-        if std::mem::replace(&mut self.last_shape, (survey.services.len(), open)) != self.last_shape {
+        let allowed_pairs =
+            survey.services.iter().flat_map(|service| &service.nodes).filter(|is_open| **is_open).count();
+        if std::mem::replace(&mut self.last_shape, (survey.services.len(), allowed_pairs)) != self.last_shape
+        {
             // The services or their allowed nodes changed, so the best placement may have too.
             (self.routine_in, self.routine_interval, self.urgent_in) = (0, ROUTINE_INTERVAL, 0);
         }
         self.routine_in = self.routine_in.saturating_sub(1);
         self.urgent_in = self.urgent_in.saturating_sub(1);
-        let trouble = survey.urgent_cause();
-        let is_new = std::mem::replace(&mut self.last_cause, trouble) != trouble;
-        let urgent = trouble.filter(|_| is_new || self.urgent_in == 0);
+        let cause = survey.urgent_cause();
+        let is_new = std::mem::replace(&mut self.last_cause, cause) != cause;
+        // A problem is urgent when it first appears, and then again after a pause.
+        let urgent = cause.filter(|_| is_new || self.urgent_in == 0);
         // A plan that awaits confirmation always triggers another search, whatever its cause.
         if urgent.is_none() && !self.awaits_confirmation && self.routine_in > 0 {
             return None;
         }
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let most = self.budget as usize;
-        (most > 0).then(|| (trouble.unwrap_or(Cause::Time), most))
+        let moves_max = self.budget as usize;
+        (moves_max > 0).then(|| (cause.unwrap_or(Cause::Time), moves_max))
     }
 
     /// Decides what to do with the plan that a search found.
     pub fn evaluate(&mut self, plan: &Plan, replicas: usize) -> RebalanceOutcome {
         let (before, after) = plan.totals();
         #[allow(clippy::cast_precision_loss)]
-        let (moves, share) = (plan.steps.len() as f64, before / replicas.max(1) as f64);
-        if plan.steps.is_empty() || (before - after) / moves < MARGIN * share {
+        let (moves, cost_per_replica) = (plan.steps.len() as f64, before / replicas.max(1) as f64);
+        if plan.steps.is_empty() || (before - after) / moves < MARGIN * cost_per_replica {
             self.awaits_confirmation = false;
             (self.routine_in, self.urgent_in) = (self.routine_interval, ROUTINE_INTERVAL);
             self.routine_interval = (self.routine_interval * 2).min(ROUTINE_INTERVAL_MAX);
@@ -147,37 +150,39 @@ impl RebalanceTrigger {
     }
 
     fn refill_budget(&mut self, now: BootTime) {
-        let most = (f64::from(self.per_hour) * BURST_SHARE).max(1.0);
+        let budget_max = (f64::from(self.per_hour) * BURST_SHARE).max(1.0);
         // The budget starts empty.
         let passed = self.refilled_at.replace(now).map_or(Micros(0), |before| now.since(before));
-        self.budget = (self.budget + passed.as_f64() / HOUR * f64::from(self.per_hour)).min(most);
+        self.budget =
+            (self.budget + passed.as_f64() / MICROS_PER_HOUR * f64::from(self.per_hour)).min(budget_max);
     }
 }
 
 impl Survey {
     /// Returns a problem that should not wait for the next routine search.
     fn urgent_cause(&self) -> Option<Cause> {
-        let is_crowded = |place: &super::SurveyNode| {
-            let above = |free: f64, all: f64| all > 0.0 && free < all * (1.0 - SAFETY_SHARE);
-            let (free, all) = (&place.free, &place.capacity);
-            let is_expected = |peak: &Peak| peak.cpu.max(peak.memory) > SAFETY_SHARE;
-            above(free.cpu.as_f64(), all.cpu.as_f64())
-                || above(free.memory.as_f64(), all.memory.as_f64())
-                || place.forecast.as_ref().is_some_and(is_expected)
+        let is_crowded = |node: &super::SurveyNode| {
+            let is_over_safe =
+                |free: f64, capacity: f64| capacity > 0.0 && free < capacity * (1.0 - SAFETY_SHARE);
+            let (free, capacity) = (&node.free, &node.capacity);
+            let is_forecast_over_safe = |peak: &Peak| peak.cpu.max(peak.memory) > SAFETY_SHARE;
+            is_over_safe(free.cpu.as_f64(), capacity.cpu.as_f64())
+                || is_over_safe(free.memory.as_f64(), capacity.memory.as_f64())
+                || node.forecast.as_ref().is_some_and(is_forecast_over_safe)
         };
         if self.nodes.iter().any(is_crowded) {
             return Some(Cause::Load);
         }
-        let members = self.members();
-        let is_slow = |line: &super::SurveyChannel| {
-            let Some(limit) = line.limit else { return false };
+        let service_nodes = self.nodes_by_service();
+        let is_slow = |channel: &super::SurveyChannel| {
+            let Some(limit) = channel.limit else { return false };
             let is_too_far = |one: usize, other: usize| {
                 let delay = self.delays.get(one * self.nodes.len() + other).copied().flatten();
                 one != other && delay.is_some_and(|delay| delay > limit)
             };
-            members[line.one]
+            service_nodes[channel.one]
                 .iter()
-                .any(|one| members[line.other].iter().any(|other| is_too_far(*one, *other)))
+                .any(|one| service_nodes[channel.other].iter().any(|other| is_too_far(*one, *other)))
         };
         self.channels.iter().any(is_slow).then_some(Cause::Delay)
     }
@@ -190,17 +195,18 @@ mod tests {
 
     const MINUTE: Micros = Micros::from_secs(60);
 
-    /// Runs one check per minute with the replicas on the nodes `at`. Returns the minutes with a search, and
+    /// Runs one check per minute with replicas on the given nodes. Returns the minutes with a search, and
     /// those with a move.
-    fn run_checks(trigger: &mut RebalanceTrigger, minutes: u64, at: &[usize]) -> (Vec<u64>, Vec<u64>) {
-        let survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[at]) };
+    fn run_checks(trigger: &mut RebalanceTrigger, minutes: u64, nodes: &[usize]) -> (Vec<u64>, Vec<u64>) {
+        let survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[nodes]) };
         let (mut searched, mut moved) = (Vec::new(), Vec::new());
         for minute in 0..minutes {
             let now = BootTime(MINUTE.0 * (minute + 1));
             assert!(trigger.is_due(now));
-            let Some((_, most)) = trigger.check(now, &survey) else { continue };
+            let Some((_, moves_max)) = trigger.check(now, &survey) else { continue };
             searched.push(minute);
-            if trigger.evaluate(&planned(&survey, most), survey.running.len()) == RebalanceOutcome::Move {
+            if trigger.evaluate(&planned(&survey, moves_max), survey.running.len()) == RebalanceOutcome::Move
+            {
                 moved.push(minute);
             }
         }
@@ -208,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_worth_it_is_found_twice_before_anything_moves_and_an_hour_has_so_many_moves() {
+    fn moves_need_confirmation_and_stay_within_the_hourly_budget() {
         let (_, moved) = run_checks(&mut RebalanceTrigger::new(MINUTE, 4), 180, &[0, 0, 0]);
         // Four moves per hour, with a burst of one.
         assert!(moved[0] >= 15 && (9..=12).contains(&moved.len()), "{moved:?}");
@@ -218,40 +224,40 @@ mod tests {
 
     #[ignore = "full tier: .ci/run"]
     #[test]
-    fn where_all_is_well_it_looks_ever_more_seldom_and_moves_nothing() {
+    fn searches_back_off_while_the_placement_is_good() {
         let (searched, moved) = run_checks(&mut RebalanceTrigger::new(MINUTE, 60), 600, &[0, 1, 2]);
         assert!(moved.is_empty(), "{moved:?}");
         assert!((4..=9).contains(&searched.len()), "{searched:?}");
-        // A newly allowed node triggers a search soon.
-        let mut initiative =
+        // A change of the allowed nodes triggers a search at once.
+        let mut trigger =
             RebalanceTrigger { routine_in: 99, budget: 1.0, ..RebalanceTrigger::new(MINUTE, 60) };
         let mut survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[&[0]]) };
-        initiative.last_shape = (1, 3);
-        assert_eq!(initiative.check(BootTime(1), &survey), None);
+        trigger.last_shape = (1, 3);
+        assert_eq!(trigger.check(BootTime(1), &survey), None);
         survey.services[0].nodes[2] = false;
-        assert_eq!(initiative.check(BootTime(2), &survey), Some((Cause::Time, 1)));
+        assert_eq!(trigger.check(BootTime(2), &survey), Some((Cause::Time, 1)));
     }
 
     #[ignore = "full tier: .ci/run"]
     #[test]
-    fn crowded_nodes_that_nothing_can_be_done_about_are_not_searched_at_every_look() {
+    fn unfixable_crowding_is_not_searched_at_every_check() {
         let mut survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[&[0, 1, 2]]) };
         survey.nodes.iter_mut().for_each(|place| place.free = Default::default());
-        let mut initiative = RebalanceTrigger { budget: 1.0, ..RebalanceTrigger::new(MINUTE, 60) };
+        let mut trigger = RebalanceTrigger { budget: 1.0, ..RebalanceTrigger::new(MINUTE, 60) };
         let mut searched = 0;
         for minute in 1..=80 {
-            let Some((cause, most)) = initiative.check(BootTime(MINUTE.0 * minute), &survey) else {
+            let Some((cause, moves_max)) = trigger.check(BootTime(MINUTE.0 * minute), &survey) else {
                 continue;
             };
             assert_eq!(cause, Cause::Load);
-            assert_eq!(initiative.evaluate(&planned(&survey, most), 3), RebalanceOutcome::NoGain);
+            assert_eq!(trigger.evaluate(&planned(&survey, moves_max), 3), RebalanceOutcome::NoGain);
             searched += 1;
         }
         assert!((8..=12).contains(&searched), "{searched}");
     }
 
     #[test]
-    fn crowded_nodes_and_slow_channels_do_not_wait_and_unrest_does() {
+    fn crowding_and_slow_channels_are_urgent_once_the_cluster_is_stable() {
         let mut survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[&[0], &[1]]) };
         assert_eq!(survey.urgent_cause(), None);
         survey.channels.push(super::super::SurveyChannel {
@@ -263,10 +269,10 @@ mod tests {
         assert_eq!(survey.urgent_cause(), Some(Cause::Delay));
         survey.nodes[0].free = Default::default();
         assert_eq!(survey.urgent_cause(), Some(Cause::Load));
-        let mut initiative =
+        let mut trigger =
             RebalanceTrigger { routine_in: 9, budget: 1.0, ..RebalanceTrigger::new(MINUTE, 60) };
-        assert_eq!(initiative.check(BootTime(1), &survey), Some((Cause::Load, 1)));
+        assert_eq!(trigger.check(BootTime(1), &survey), Some((Cause::Load, 1)));
         survey.stable_for = Some(MINUTE);
-        assert_eq!(initiative.check(BootTime(2), &survey), None);
+        assert_eq!(trigger.check(BootTime(2), &survey), None);
     }
 }

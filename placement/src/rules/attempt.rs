@@ -131,6 +131,7 @@ impl Stage {
                 *self = Stage::Held(placement);
                 true
             }
+            // The same copy, but it stays closing.
             Stage::Closing(p) => p.token == placement.token,
             Stage::Committing(_) | Stage::Held(_) => false,
         }
@@ -160,7 +161,7 @@ mod tests {
         assert!(stage.reserve(second), "a mere reservation may be abandoned");
         assert!(!stage.on_reserved(first.token), "and is never committed then");
         assert!(stage.on_reserved(second.token));
-        assert!(!stage.reserve(placement(3, 1)), "the commit has left");
+        assert!(!stage.reserve(placement(3, 1)), "the commit was sent");
         assert!(!stage.on_closed(first.token), "an older attempt proves nothing about this one");
         assert!(stage.on_waited_out(second.node));
         assert!(stage.reserve(placement(3, 1)));

@@ -61,18 +61,18 @@ struct EngagedBrake {
 impl Brake {
     /// Updates the brake with the current count of missing members.
     ///
-    /// The brake engages only when a failover is `due` for one of them. It is released at once when no member
+    /// The brake engages only when a failover is due for one of them. It is released at once when no member
     /// is missing. Otherwise it is released after at most half have been missing for `settle`, because
     /// members do not all return at the same moment after a partition.
     pub fn update(
         &mut self,
         now: BootTime,
         missing: Missing,
-        due: bool,
+        failover_due: bool,
         settle: Micros,
     ) -> Option<BrakeChange> {
         let Some(engaged) = &mut self.engaged else {
-            if !(due && missing.is_majority()) {
+            if !(failover_due && missing.is_majority()) {
                 return None;
             }
             self.engaged = Some(EngagedBrake { since: now, missing, recovering_since: None });
@@ -83,8 +83,8 @@ impl Brake {
             engaged.recovering_since = None;
             return None;
         }
-        let eased = *engaged.recovering_since.get_or_insert(now);
-        if missing.silent > 0 && now.since(eased) < settle {
+        let recovering_since = *engaged.recovering_since.get_or_insert(now);
+        if missing.silent > 0 && now.since(recovering_since) < settle {
             return None;
         }
         self.engaged = None;
@@ -132,15 +132,18 @@ impl StepLimiter {
     /// burst. At least two per second are allowed. Returns `false` if no step is available now.
     pub fn try_step_within(&mut self, now: BootTime, per_second: u64) -> bool {
         let burst = (per_second / 2).max(1);
+        // The rest of the second's steps, after the burst, are spread evenly.
         self.try_acquire(now, burst, Micros(Micros::from_secs(1).0.div_ceil(per_second.max(2) - burst)))
     }
 
     fn try_acquire(&mut self, now: BootTime, burst: u64, period: Micros) -> bool {
-        let even = self.refilled_at.max(now);
-        if even.since(now).0 > period.0 * (burst - 1) {
+        let refilled_at = self.refilled_at.max(now);
+        // Each step postpones the refill by one period, so this distance counts the steps of the burst that
+        // are used up.
+        if refilled_at.since(now).0 > period.0 * (burst - 1) {
             return false;
         }
-        self.refilled_at = even + period;
+        self.refilled_at = refilled_at + period;
         true
     }
 }
@@ -155,13 +158,13 @@ mod tests {
         BootTime(0) + Micros::from_secs(seconds)
     }
 
-    fn missing(silent: usize, of: usize) -> Missing {
-        Missing { silent, total: of }
+    fn missing(silent: usize, total: usize) -> Missing {
+        Missing { silent, total }
     }
 
     #[test]
     fn brake_engages_when_more_than_half_of_at_least_three_are_missing() {
-        for (silent, of, engages) in [
+        for (silent, total, engages) in [
             (1, 1, false),
             (1, 2, false),
             (2, 2, false),
@@ -170,14 +173,14 @@ mod tests {
             (2, 4, false),
             (3, 4, true),
         ] {
-            let change = Brake::default().update(at(1), missing(silent, of), true, SETTLE);
-            assert_eq!(change == Some(BrakeChange::Engaged), engages, "{silent} of {of}");
+            let change = Brake::default().update(at(1), missing(silent, total), true, SETTLE);
+            assert_eq!(change == Some(BrakeChange::Engaged), engages, "{silent} of {total}");
         }
         assert_eq!(Brake::default().update(at(1), missing(3, 4), false, SETTLE), None, "nothing is due");
     }
 
     #[test]
-    fn brake_ends_once_enough_have_been_there_for_a_while() {
+    fn brake_releases_after_enough_members_have_been_back_for_a_while() {
         let mut brake = Brake::default();
         brake.update(at(1), missing(3, 4), true, SETTLE);
         assert_eq!(brake.update(at(100), missing(3, 4), true, SETTLE), None, "time alone does not end it");
@@ -190,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn brake_ends_at_once_when_nobody_is_missing_any_more() {
+    fn brake_releases_at_once_when_no_member_is_missing() {
         let mut brake = Brake::default();
         brake.update(at(1), missing(3, 4), true, SETTLE);
         assert_eq!(brake.update(at(2), missing(1, 4), true, SETTLE), None);
@@ -198,29 +201,30 @@ mod tests {
     }
 
     #[test]
-    fn pace_within_a_second_is_never_passed_whenever_steps_are_wanted() {
+    fn limiter_never_exceeds_its_limit_in_any_second() {
         for per_second in [2, 3, 10, 101, 1_000] {
             let mut rng = fastrand::Rng::with_seed(per_second);
-            let (mut pace, mut taken, mut now) = (StepLimiter::default(), Vec::new(), at(1));
+            let (mut limiter, mut taken, mut now) = (StepLimiter::default(), Vec::new(), at(1));
             for _ in 0..20_000 {
-                if pace.try_step_within(now, per_second) {
+                if limiter.try_step_within(now, per_second) {
                     taken.push(now);
                 }
                 now = now + Micros(rng.u64(0..2_000_000 / per_second));
             }
-            let most = usize::try_from(per_second).unwrap();
-            let closest = taken.windows(most + 1).map(|steps| steps[most].since(steps[0]).0).min();
+            let limit = usize::try_from(per_second).unwrap();
+            // Any `limit + 1` consecutive steps must span at least a second.
+            let closest = taken.windows(limit + 1).map(|steps| steps[limit].since(steps[0]).0).min();
             assert!(closest > Some(999_999), "{per_second}: {closest:?}");
             assert!(taken.len() as u64 > now.since(at(1)).0 / 1_000_000 * per_second / 3, "{per_second}");
         }
     }
 
     #[test]
-    fn pace_allows_a_burst_and_then_one_step_each_period() {
-        let mut pace = StepLimiter::default();
-        let steps = |pace: &mut StepLimiter, now| (0..1_000).take_while(|_| pace.try_step(now)).count();
-        assert_eq!(steps(&mut pace, at(100)), 32);
-        assert_eq!(steps(&mut pace, at(101)), 8);
-        assert_eq!(steps(&mut pace, at(1_000)), 32, "what was not used is not saved up beyond a burst");
+    fn limiter_allows_a_burst_and_then_one_step_per_period() {
+        let mut limiter = StepLimiter::default();
+        let steps = |limiter: &mut StepLimiter, now| (0..1_000).take_while(|_| limiter.try_step(now)).count();
+        assert_eq!(steps(&mut limiter, at(100)), 32);
+        assert_eq!(steps(&mut limiter, at(101)), 8);
+        assert_eq!(steps(&mut limiter, at(1_000)), 32, "what was not used is not saved up beyond a burst");
     }
 }

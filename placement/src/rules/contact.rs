@@ -3,8 +3,8 @@
 //!
 //! The cluster counts from when it sent its last answered request; the home counts from when it last
 //! answered. So the cluster's timer always expires first, regardless of network delays, as with node leases
-//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica: the lease
-//! its nodes may still hold if a lead dies in between, plus the replica's own shutdown time.
+//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica: the
+//! lease its nodes may still hold if a lead dies in between, plus the replica's own shutdown time.
 
 use std::collections::VecDeque;
 
@@ -17,6 +17,7 @@ const OUTSTANDING_MAX: usize = 16;
 /// yet.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClusterContact {
+    // The nonce and the send time of each unanswered request, oldest first.
     outstanding: VecDeque<(u64, BootTime)>,
     last_answered_request: Option<BootTime>,
     next_request: BootTime,
@@ -39,18 +40,19 @@ impl ClusterContact {
 
     /// Handles an answer. Returns `false` if it matches no outstanding request.
     pub fn on_answer(&mut self, nonce: u64) -> bool {
-        let Some(at) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
-        let (_, asked) = self.outstanding[at];
-        self.outstanding.drain(..=at);
-        self.last_answered_request = self.last_answered_request.max(Some(asked));
+        let Some(index) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
+        let (_, sent_at) = self.outstanding[index];
+        // Older requests can no longer extend the permission, so they are dropped too.
+        self.outstanding.drain(..=index);
+        self.last_answered_request = self.last_answered_request.max(Some(sent_at));
         true
     }
 
     /// Handles any other message from the home. If the last request has been unanswered for at least
-    /// `patience`, it or its answer was lost on a path that now works again, so the next request is due at
+    /// `timeout`, it or its answer was lost on a path that now works again, so the next request is due at
     /// once.
-    pub fn on_other_message(&mut self, now: BootTime, patience: Micros) {
-        if self.outstanding.back().is_some_and(|(_, asked)| now.since(*asked) >= patience) {
+    pub fn on_other_message(&mut self, now: BootTime, timeout: Micros) {
+        if self.outstanding.back().is_some_and(|(_, sent_at)| now.since(*sent_at) >= timeout) {
             self.next_request = self.next_request.min(now);
         }
     }
@@ -59,7 +61,7 @@ impl ClusterContact {
     /// answered.
     #[must_use]
     pub fn until(&self, limit: Micros) -> Option<BootTime> {
-        self.last_answered_request.map(|asked| asked + limit)
+        self.last_answered_request.map(|sent_at| sent_at + limit)
     }
 }
 
@@ -78,6 +80,7 @@ pub struct HomeContact {
     /// The time of the last message to or from the cluster. Counting from the later of the two is always
     /// safe.
     last_contact: BootTime,
+    // The longest time that any lead of the cluster has said it needs to stop its copies.
     allowance: Micros,
 }
 
@@ -125,35 +128,35 @@ mod tests {
     const MARGINS: ContactMargins = ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) };
 
     #[test]
-    fn right_of_a_cluster_ends_before_the_home_gives_it_away_however_late_the_answer_arrives() {
+    fn clusters_permission_ends_first_however_late_the_answer_arrives() {
         let mut cluster = ClusterContact::default();
         assert!(cluster.try_request(BootTime(1_000), 1, Micros::from_secs(1)));
         let mut home = HomeContact::assumed(BootTime(0), Micros::from_secs(5));
         home.on_answer_sent(BootTime(9_000_000), Micros::from_secs(2));
         assert!(cluster.on_answer(1));
-        let slow = cluster.until(LIMIT).unwrap();
+        let permission_end = cluster.until(LIMIT).unwrap();
         let (grace, allowance) = (Micros::from_secs(3), Micros::from_secs(5));
-        assert!(slow + grace + allowance < home.ended_at(LIMIT, grace, MARGINS));
+        assert!(permission_end + grace + allowance < home.ended_at(LIMIT, grace, MARGINS));
     }
 
     #[test]
-    fn home_that_speaks_and_has_not_answered_is_asked_at_once_and_not_with_each_word() {
-        let (pause, patience) = (Micros::from_secs(1), Micros::from_millis(100));
+    fn other_message_triggers_one_early_request_if_an_answer_is_overdue() {
+        let (pause, timeout) = (Micros::from_secs(1), Micros::from_millis(100));
         let mut cluster = ClusterContact::default();
         assert!(cluster.try_request(BootTime(0), 1, pause));
-        cluster.on_other_message(BootTime(50_000), patience);
+        cluster.on_other_message(BootTime(50_000), timeout);
         assert!(!cluster.try_request(BootTime(50_000), 2, pause), "the answer may be on its way");
-        cluster.on_other_message(BootTime(200_000), patience);
+        cluster.on_other_message(BootTime(200_000), timeout);
         assert!(cluster.try_request(BootTime(200_000), 2, pause));
-        cluster.on_other_message(BootTime(200_001), patience);
+        cluster.on_other_message(BootTime(200_001), timeout);
         assert!(!cluster.try_request(BootTime(200_001), 3, pause));
         assert!(cluster.on_answer(2));
-        cluster.on_other_message(BootTime(900_000), patience);
+        cluster.on_other_message(BootTime(900_000), timeout);
         assert!(!cluster.try_request(BootTime(900_000), 3, pause), "all is answered");
     }
 
     #[test]
-    fn answer_to_nothing_asked_or_to_an_overtaken_question_extends_nothing() {
+    fn answers_to_unknown_or_overtaken_requests_extend_nothing() {
         let mut cluster = ClusterContact::default();
         assert_eq!(cluster.until(LIMIT), None, "never heard is not heard just now");
         cluster.try_request(BootTime(1), 1, Micros(1));

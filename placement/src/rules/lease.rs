@@ -53,6 +53,7 @@ impl Default for LeaseConfig {
 /// The node's side of its lease.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct NodeLease {
+    // The nonce and the send time of each unanswered request, oldest first.
     outstanding: VecDeque<(u64, BootTime)>,
     next_nonce: u64,
     until: BootTime,
@@ -79,10 +80,11 @@ impl NodeLease {
 
     /// Handles a grant. Returns `false` if it matches no outstanding request of this life.
     pub fn on_granted(&mut self, nonce: u64, duration: Micros) -> bool {
-        let Some(at) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
-        let (_, asked) = self.outstanding[at];
-        self.outstanding.drain(..=at);
-        self.until = self.until.max(asked + duration);
+        let Some(index) = self.outstanding.iter().position(|(n, _)| *n == nonce) else { return false };
+        let (_, sent_at) = self.outstanding[index];
+        // Older requests are dropped too: late answers to them are ignored.
+        self.outstanding.drain(..=index);
+        self.until = self.until.max(sent_at + duration);
         true
     }
 
@@ -159,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_answer_to_a_request_of_an_older_term_is_ignored() {
+    fn grant_for_a_request_of_an_older_term_is_ignored() {
         let mut node = NodeLease::new(1);
         let nonce = node.start_request(BootTime(1));
         node.forget_requests();
@@ -167,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_answer_to_another_life_or_to_an_overtaken_request_is_ignored() {
+    fn grant_for_another_life_or_an_overtaken_request_is_ignored() {
         let mut node = NodeLease::new(100);
         assert!(!node.on_granted(99, Micros(10)));
         let first = node.start_request(BootTime(1));

@@ -47,7 +47,7 @@ mod tests {
     fn mandate_declined_by_an_older_lead_stays_with_the_cluster() {
         let term = |number| Term { number, owner: MemberId(1) };
         let mut rule = MandateRule::default();
-        assert!(rule.may_go_elsewhere(), "nobody was asked");
+        assert!(rule.may_go_elsewhere(), "never offered");
         rule.offer(term(1));
         rule.offer(term(2));
         assert!(!rule.on_handed_back(term(1)), "the lead of term 2 may have placed it");

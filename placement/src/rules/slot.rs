@@ -41,15 +41,16 @@ impl Slot {
 
     /// Closes `token` and every lower token that is not held. The result says whether the slot changed.
     fn close(&mut self, token: Token) -> OrderOutcome {
-        let news = self.closed.is_none_or(|closed| closed < token);
-        if news {
+        let changed = self.closed.is_none_or(|closed| closed < token);
+        if changed {
             self.closed = Some(token);
         }
-        OrderOutcome::Closed(news)
+        OrderOutcome::Closed(changed)
     }
 
-    /// Reserves resources for `token` if there is `room`. Raises `node_term` if the token's term is newer.
-    pub fn reserve(&mut self, node_term: &mut Term, token: Token, room: bool) -> OrderOutcome {
+    /// Reserves resources for `token` if the node `has_room`. Raises `node_term` if the token's term is
+    /// newer.
+    pub fn reserve(&mut self, node_term: &mut Term, token: Token, has_room: bool) -> OrderOutcome {
         if let Some(verdict) = self.precheck(node_term, token) {
             return verdict;
         }
@@ -58,10 +59,11 @@ impl Slot {
                 // The newer attempt takes the older one's place; the older can never be committed any more.
                 self.close(held);
             }
+            // The slot is taken by a committed copy or by a newer reservation, so this order is refused.
             Some(_) => return self.close(token),
             None => {}
         }
-        if room {
+        if has_room {
             self.held = Some((token, HeldPhase::Reserved));
             OrderOutcome::Done
         } else {
@@ -75,6 +77,7 @@ impl Slot {
         if let Some((held, phase)) = self.held
             && held == token
         {
+            // Only a reservation can be stale. A committed copy is confirmed to a lead of any term.
             if token.term < *node_term && phase == HeldPhase::Reserved {
                 return OrderOutcome::Stale(*node_term);
             }
@@ -87,10 +90,12 @@ impl Slot {
         if let Some(verdict) = self.precheck(node_term, token) {
             return verdict;
         }
+        // There is no reservation for this token, so it must never run here.
         self.close(token)
     }
 
-    /// Runs the checks common to Reserve and Commit. Returns `None` if they do not decide the outcome.
+    /// Runs the checks common to Reserve and Commit. If they do not decide the outcome, raises `node_term` to
+    /// the token's term and returns `None`.
     fn precheck(&self, node_term: &mut Term, token: Token) -> Option<OrderOutcome> {
         if token.term < *node_term {
             return Some(OrderOutcome::Stale(*node_term));
@@ -180,29 +185,29 @@ mod tests {
 
     #[test]
     fn slot_reserved_then_committed_repeats_its_answers() {
-        let (mut slot, mut now) = (Slot::default(), Term::default());
-        assert_eq!(slot.reserve(&mut now, token(1, 1), true), OrderOutcome::Done);
-        assert_eq!(slot.reserve(&mut now, token(1, 1), true), OrderOutcome::Duplicate);
-        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Done);
-        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Duplicate);
-        assert_eq!(now, term(1));
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        assert_eq!(slot.reserve(&mut node_term, token(1, 1), true), OrderOutcome::Done);
+        assert_eq!(slot.reserve(&mut node_term, token(1, 1), true), OrderOutcome::Duplicate);
+        assert_eq!(slot.commit(&mut node_term, token(1, 1)), OrderOutcome::Done);
+        assert_eq!(slot.commit(&mut node_term, token(1, 1)), OrderOutcome::Duplicate);
+        assert_eq!(node_term, term(1));
     }
 
     #[test]
     fn slot_closed_once_stays_closed_for_late_orders() {
-        let (mut slot, mut now) = (Slot::default(), Term::default());
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
         assert_eq!(
-            slot.commit(&mut now, token(1, 1)),
+            slot.commit(&mut node_term, token(1, 1)),
             OrderOutcome::Closed(true),
             "a commit without reservation"
         );
         assert_eq!(
-            slot.reserve(&mut now, token(1, 1), true),
+            slot.reserve(&mut node_term, token(1, 1), true),
             OrderOutcome::Closed(false),
             "the reserve comes late"
         );
         assert_eq!(
-            slot.reserve(&mut now, token(1, 2), true),
+            slot.reserve(&mut node_term, token(1, 2), true),
             OrderOutcome::Done,
             "a newer attempt is another matter"
         );
@@ -210,26 +215,26 @@ mod tests {
 
     #[test]
     fn slot_reserved_anew_closes_the_older_attempt_and_keeps_the_newer_one() {
-        let (mut slot, mut now) = (Slot::default(), Term::default());
-        slot.reserve(&mut now, token(1, 1), true);
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        slot.reserve(&mut node_term, token(1, 1), true);
         assert_eq!(
-            slot.reserve(&mut now, token(1, 2), true),
+            slot.reserve(&mut node_term, token(1, 2), true),
             OrderOutcome::Done,
             "it takes the older one's place"
         );
         assert!(slot.is_closed(token(1, 1)));
-        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Closed(false));
-        assert_eq!(slot.commit(&mut now, token(1, 2)), OrderOutcome::Done);
+        assert_eq!(slot.commit(&mut node_term, token(1, 1)), OrderOutcome::Closed(false));
+        assert_eq!(slot.commit(&mut node_term, token(1, 2)), OrderOutcome::Done);
     }
 
     #[test]
-    fn slot_that_runs_never_says_closed_of_what_it_runs() {
-        let (mut slot, mut now) = (Slot::default(), Term::default());
-        slot.reserve(&mut now, token(1, 1), true);
-        slot.commit(&mut now, token(1, 1));
-        assert_eq!(slot.reserve(&mut now, token(1, 2), true), OrderOutcome::Closed(true));
+    fn slot_never_reports_its_committed_copy_as_closed() {
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        slot.reserve(&mut node_term, token(1, 1), true);
+        slot.commit(&mut node_term, token(1, 1));
+        assert_eq!(slot.reserve(&mut node_term, token(1, 2), true), OrderOutcome::Closed(true));
         assert_eq!(
-            slot.commit(&mut now, token(1, 1)),
+            slot.commit(&mut node_term, token(1, 1)),
             OrderOutcome::Duplicate,
             "still promised, and says so"
         );
@@ -237,25 +242,25 @@ mod tests {
     }
 
     #[test]
-    fn slot_of_a_newer_term_calls_older_orders_stale_and_closes_open_reservations() {
-        let (mut slot, mut now) = (Slot::default(), Term::default());
-        slot.reserve(&mut now, token(1, 1), true);
+    fn newer_term_makes_older_orders_stale_and_closes_reservations() {
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        slot.reserve(&mut node_term, token(1, 1), true);
         assert_eq!(slot.fence(term(2)), Some(token(1, 1)));
-        now = term(2);
-        assert_eq!(slot.commit(&mut now, token(1, 1)), OrderOutcome::Stale(term(2)));
-        assert_eq!(slot.reserve(&mut now, token(1, 9), true), OrderOutcome::Stale(term(2)));
-        assert!(!slot.is_worth_keeping(now), "the term alone refuses what was closed");
+        node_term = term(2);
+        assert_eq!(slot.commit(&mut node_term, token(1, 1)), OrderOutcome::Stale(term(2)));
+        assert_eq!(slot.reserve(&mut node_term, token(1, 9), true), OrderOutcome::Stale(term(2)));
+        assert!(!slot.is_worth_keeping(node_term), "the term alone refuses what was closed");
     }
 
     #[test]
     fn slot_ordered_to_close_waits_for_proof_of_the_stop() {
-        let (mut slot, mut now) = (Slot::default(), Term::default());
-        slot.reserve(&mut now, token(1, 1), true);
-        slot.commit(&mut now, token(1, 1));
-        assert_eq!(slot.order_close(&mut now, term(1), token(1, 1)), OrderOutcome::Done);
+        let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        slot.reserve(&mut node_term, token(1, 1), true);
+        slot.commit(&mut node_term, token(1, 1));
+        assert_eq!(slot.order_close(&mut node_term, term(1), token(1, 1)), OrderOutcome::Done);
         assert!(!slot.is_closed(token(1, 1)), "not before the runtime has proven it");
         assert!(slot.on_stopped(token(1, 1)));
         assert!(slot.is_closed(token(1, 1)));
-        assert_eq!(slot.order_close(&mut now, term(1), token(1, 1)), OrderOutcome::Closed(false));
+        assert_eq!(slot.order_close(&mut node_term, term(1), token(1, 1)), OrderOutcome::Closed(false));
     }
 }

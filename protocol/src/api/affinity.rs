@@ -22,10 +22,11 @@ pub fn meets_affinity<'a>(terms: &str, label: impl Fn(&str) -> Option<&'a str>) 
     terms.split(OR).any(|term| term.parse::<Selector>().is_ok_and(|selector| selector.matches(&label)))
 }
 
-fn requirement(key: &str, of: &Value) -> String {
-    let values: Vec<&str> = items(of, "values").filter_map(|(_, value)| value.as_str()).collect();
+/// Converts one match expression to selector syntax.
+fn requirement(key: &str, expression: &Value) -> String {
+    let values: Vec<&str> = items(expression, "values").filter_map(|(_, value)| value.as_str()).collect();
     let values = values.join(",");
-    match of["operator"].as_str().unwrap_or_default() {
+    match expression["operator"].as_str().unwrap_or_default() {
         "In" => format!("{key} in ({values})"),
         "NotIn" => format!("{key} notin ({values})"),
         "Exists" => key.to_owned(),
@@ -45,10 +46,12 @@ impl PodSpec {
     /// Returns the node labels required by `nodeName` and by a required node affinity.
     pub(super) fn required_node_labels(&self) -> impl Iterator<Item = (String, String)> {
         let term = |(_, term): (usize, &Value)| {
-            let labels = items(term, "matchExpressions")
-                .map(|(_, of)| requirement(of["key"].as_str().unwrap_or_default(), of));
+            let labels = items(term, "matchExpressions").map(|(_, expression)| {
+                requirement(expression["key"].as_str().unwrap_or_default(), expression)
+            });
             // The node name is the only field that Kubernetes supports here.
-            let fields = items(term, "matchFields").map(|(_, of)| requirement(HOSTNAME_LABEL, of));
+            let fields =
+                items(term, "matchFields").map(|(_, expression)| requirement(HOSTNAME_LABEL, expression));
             labels.chain(fields).collect::<Vec<_>>().join(",")
         };
         let terms: Vec<String> =
@@ -58,8 +61,8 @@ impl PodSpec {
         name.into_iter().chain((!terms.is_empty()).then(|| (NODE_AFFINITY.to_owned(), terms.join(OR))))
     }
 
-    /// Adds the service's required anti-affinities to itself to `spread`. `names` holds the service and
-    /// application names.
+    /// Tightens `spread` by the required anti-affinities between the service's own copies. `names` holds the
+    /// service and application names.
     pub(super) fn spread_with_anti_affinity(&self, names: [&str; 2], mut spread: Spread) -> Spread {
         for (_, term) in items(&self.affinity()["podAntiAffinity"], REQUIRED) {
             match own_topology(term, names) {
@@ -73,18 +76,20 @@ impl PodSpec {
 
     /// Returns the paths of the `affinity` fields that placement ignores.
     pub(super) fn ignored_affinity_paths(&self, names: [&str; 2]) -> Vec<String> {
-        let all = self.affinity();
-        let whole = [
+        let affinity = self.affinity();
+        let unsupported = [
             ("nodeAffinity", PREFERRED),
             ("podAffinity", REQUIRED),
             ("podAffinity", PREFERRED),
             ("podAntiAffinity", PREFERRED),
         ];
-        let whole = whole.into_iter().filter(|(kind, when)| is_filled(&all[kind][when]));
-        let foreign =
-            items(&all["podAntiAffinity"], REQUIRED).filter(|(_, term)| own_topology(term, names).is_none());
-        let foreign = foreign.map(|(at, _)| format!("affinity.podAntiAffinity.{REQUIRED}[{at}]"));
-        whole.map(|(kind, when)| format!("affinity.{kind}.{when}")).chain(foreign).collect()
+        let unsupported =
+            unsupported.into_iter().filter(|(kind, strength)| is_filled(&affinity[kind][strength]));
+        let other_terms = items(&affinity["podAntiAffinity"], REQUIRED)
+            .filter(|(_, term)| own_topology(term, names).is_none());
+        let other_terms =
+            other_terms.map(|(index, _)| format!("affinity.podAntiAffinity.{REQUIRED}[{index}]"));
+        unsupported.map(|(kind, strength)| format!("affinity.{kind}.{strength}")).chain(other_terms).collect()
     }
 }
 
@@ -92,8 +97,8 @@ impl PodSpec {
 /// labels, so a selector that names the service or its application is assumed to select the service.
 fn own_topology<'a>(term: &'a Value, names: [&str; 2]) -> Option<&'a str> {
     let selector = &term["labelSelector"];
-    let listed = items(selector, "matchExpressions").filter(|(_, of)| of["operator"] == "In");
-    let listed = listed.flat_map(|(_, of)| items(of, "values")).map(|(_, value)| value);
+    let listed = items(selector, "matchExpressions").filter(|(_, expression)| expression["operator"] == "In");
+    let listed = listed.flat_map(|(_, expression)| items(expression, "values")).map(|(_, value)| value);
     let mut values =
         selector["matchLabels"].as_object().into_iter().flat_map(|labels| labels.values()).chain(listed);
     let is_own = values.any(|value| value.as_str().is_some_and(|value| names.contains(&value)));

@@ -25,11 +25,13 @@ pub(super) struct Cause {
 
 /// Returns the likely cause of a syntax error reported at `line`. The parser may report it some lines late,
 /// never early.
-pub(super) fn of_syntax_error(text: &str, line: u64) -> Option<Cause> {
+pub(super) fn find_cause(text: &str, line: u64) -> Option<Cause> {
     let lines = (1..=line).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'));
     lines
-        .filter_map(|(at, text)| {
-            lookalike(at, text).or_else(|| template(at, text)).or_else(|| fence(at, text))
+        .filter_map(|(number, text)| {
+            lookalike(number, text)
+                .or_else(|| unrendered_template(number, text))
+                .or_else(|| markdown_fence(number, text))
         })
         .last()
 }
@@ -38,13 +40,13 @@ pub(super) fn of_syntax_error(text: &str, line: u64) -> Option<Cause> {
 /// colon.
 pub(super) fn lookalike(line: u64, text: &str) -> Option<Cause> {
     let structure = text.split_once(": ").map_or(text, |(before, _)| before);
-    let is_it = |c: char| LOOKALIKES.iter().find(|(lookalike, ..)| *lookalike == c);
-    let (character, name, expected) = structure.chars().find_map(is_it)?;
+    let find_lookalike = |c: char| LOOKALIKES.iter().find(|(lookalike, ..)| *lookalike == c);
+    let (character, name, expected) = structure.chars().find_map(find_lookalike)?;
     let found = format!("{name} (U+{:04X})", u32::from(*character));
-    Some(Cause { line, found, expected, hint: "it comes with text copied from web pages; type it again" })
+    Some(Cause { line, found, expected, hint: "it comes with text copied from web pages; retype it" })
 }
 
-fn template(line: u64, text: &str) -> Option<Cause> {
+fn unrendered_template(line: u64, text: &str) -> Option<Cause> {
     let (before, after) = text.split_once("{{")?;
     (after.contains("}}") && !before.contains(['"', '\''])).then(|| Cause {
         line,
@@ -54,7 +56,7 @@ fn template(line: u64, text: &str) -> Option<Cause> {
     })
 }
 
-fn fence(line: u64, text: &str) -> Option<Cause> {
+fn markdown_fence(line: u64, text: &str) -> Option<Cause> {
     let found = "a code fence of Markdown (```)".to_owned();
     text.starts_with("```").then_some(Cause { line, found, expected: "YAML", hint: "remove these lines" })
 }

@@ -14,7 +14,7 @@ pub trait Choice: Copy + Sized + 'static {
     const NAMES: &'static [&'static str];
 
     /// Parses a value. The comparison is case-sensitive, as in Kubernetes.
-    fn from_name(word: &str) -> Option<Self>;
+    fn from_name(name: &str) -> Option<Self>;
 
     /// Returns the value as written in a manifest.
     fn as_str(self) -> &'static str;

@@ -31,7 +31,7 @@ const SEARCH_BYTES_MAX: usize = 1024 * 1024;
 /// Returns all errors found, in file order. If any document is invalid, no application is returned.
 pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec<ManifestError>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let whole = |found: String, expected: String| ManifestError {
+    let file_error = |found: String, expected: String| ManifestError {
         file: file_name.to_owned(),
         document: 0,
         line: None,
@@ -41,18 +41,18 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
         hint: None,
     };
     if text.len() > FILE_BYTES_MAX {
-        let most = FILE_BYTES_MAX / 1024 / 1024;
-        return Err(vec![whole(format!("{} bytes", text.len()), format!("at most {most} MiB"))]);
+        let max_mib = FILE_BYTES_MAX / 1024 / 1024;
+        return Err(vec![file_error(format!("{} bytes", text.len()), format!("at most {max_mib} MiB"))]);
     }
     let json = is_json(file_name, text);
     let chunks = if json { split_json(text) } else { split(text) };
     if chunks.len() > FILE_DOCUMENTS_MAX {
         let found = format!("{} documents", chunks.len());
-        return Err(vec![whole(found, format!("at most {FILE_DOCUMENTS_MAX}: split the file"))]);
+        return Err(vec![file_error(found, format!("at most {FILE_DOCUMENTS_MAX}: split the file"))]);
     }
     let mut file = File {
         name: file_name,
-        json,
+        is_json: json,
         documents: 0,
         weight: 0.0,
         apps: Vec::new(),
@@ -67,11 +67,11 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
         file.read(*chunk);
         if file.weight > FILE_WEIGHT_MAX {
             let found = "too much once aliases are written out".to_owned();
-            return Err(vec![whole(found, "less in one file: split it".to_owned())]);
+            return Err(vec![file_error(found, "less in one file: split it".to_owned())]);
         }
     }
     if file.apps.is_empty() && file.errors.is_empty() {
-        file.errors.push(whole("no document".to_owned(), "at least one CodecoApp".to_owned()));
+        file.errors.push(file_error("no document".to_owned(), "at least one CodecoApp".to_owned()));
     }
     file.errors.truncate(FILE_ERRORS_MAX);
     if file.errors.is_empty() { Ok(file.apps) } else { Err(file.errors) }
@@ -80,16 +80,17 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
 /// Returns `true` if the text should be parsed as JSON. JSON is nearly YAML, but it allows tab indentation
 /// and its own parser gives better errors. The file name only decides for text that does not parse.
 fn is_json(file_name: &str, text: &str) -> bool {
-    let named = file_name.rsplit_once('.').is_some_and(|(_, end)| end.eq_ignore_ascii_case("json"));
+    let has_json_extension =
+        file_name.rsplit_once('.').is_some_and(|(_, extension)| extension.eq_ignore_ascii_case("json"));
     let parses =
         || serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>().all(|value| value.is_ok());
     let has_markers = || text.lines().any(|line| line.trim_end() == "---");
-    text.trim_start().starts_with(['{', '[']) && (parses() || (named && !has_markers()))
+    text.trim_start().starts_with(['{', '[']) && (parses() || (has_json_extension && !has_markers()))
 }
 
 struct File<'a> {
     name: &'a str,
-    json: bool,
+    is_json: bool,
     /// Number of non-empty documents so far.
     documents: u32,
     /// Total size of the documents, in multiples of the maximum document size.
@@ -105,14 +106,14 @@ struct File<'a> {
 impl File<'_> {
     fn read(&mut self, chunk: Chunk<'_>) {
         let report = Report::default();
-        let parsed = parse(chunk.text, self.json, &report);
+        let parsed = parse(chunk.text, self.is_json, &report);
         if matches!(parsed, Ok((Value::Null, _))) {
             return;
         }
         self.documents += 1;
         let (tree, weight) = match parsed {
             Ok(parsed) => parsed,
-            Err(error) => return self.errors.push(self.syntax(chunk, error)),
+            Err(error) => return self.errors.push(self.syntax_error(chunk, error)),
         };
         self.weight += weight;
         for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
@@ -130,39 +131,39 @@ impl File<'_> {
             self.apps.push(app);
         }
         let mut errors: Vec<ManifestError> =
-            report.into_problems().into_iter().map(|problem| self.located(chunk, problem)).collect();
+            report.into_problems().into_iter().map(|problem| self.locate_problem(chunk, problem)).collect();
         errors.sort_by_key(|error| error.line.unwrap_or(u64::MAX));
         self.errors.append(&mut errors);
     }
 
     /// Converts a problem to an error, adding its line number and details that are only in the source text.
-    fn located(&mut self, chunk: Chunk<'_>, problem: Problem) -> ManifestError {
+    fn locate_problem(&mut self, chunk: Chunk<'_>, problem: Problem) -> ManifestError {
         let Problem { path, mut found, expected, mut hint } = problem;
-        // Each search reads the document again.
+        // Each search parses the document again, so `text` is `None` once the budget is spent.
         let text = self.search_bytes.checked_sub(chunk.text.len()).map(|left| {
             self.search_bytes = left;
             chunk.text
         });
-        let line = text.filter(|_| !self.json).and_then(|text| line_of(text, &path));
+        let line = text.filter(|_| !self.is_json).and_then(|text| line_of(text, &path));
         if hint.as_deref() == Some(QUOTE_IT)
-            && let Some(typed) = text.and_then(|text| source_text_at(text, &path))
+            && let Some(as_typed) = text.and_then(|text| source_text_at(text, &path))
         {
-            found = format!("{typed:.80}");
+            found = format!("{as_typed:.80}");
             hint = Some(format!("{QUOTE_IT}: \"{found}\""));
         }
-        let in_line =
+        let lookalike_in =
             |line: u64| causes::lookalike(line, chunk.text.lines().nth(usize::try_from(line).ok()? - 1)?);
-        if let Some(cause) = line.and_then(in_line) {
+        if let Some(cause) = line.and_then(lookalike_in) {
             hint = Some(format!("this line has {}: {}", cause.found, cause.hint));
         }
         ManifestError { field: path.to_string(), ..self.error(chunk, line, found, expected, hint) }
     }
 
-    fn syntax(&self, chunk: Chunk<'_>, error: TreeError) -> ManifestError {
-        let language = if self.json { "JSON" } else { "YAML" };
+    fn syntax_error(&self, chunk: Chunk<'_>, error: TreeError) -> ManifestError {
+        let language = if self.is_json { "JSON" } else { "YAML" };
         match error {
             TreeError::Syntax { message, line } => {
-                match line.and_then(|line| causes::of_syntax_error(chunk.text, line)) {
+                match line.and_then(|line| causes::find_cause(chunk.text, line)) {
                     Some(Cause { line, found, expected, hint }) => {
                         self.error(chunk, Some(line), found, expected.to_owned(), Some(hint.to_owned()))
                     }

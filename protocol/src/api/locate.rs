@@ -9,6 +9,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 
 use super::read::{Path, Segment};
 
+/// Message of the deliberate error. Only the error's position is used.
 const HERE: &str = "here";
 
 /// Returns the 1-based line of the field's key in a YAML document, or of its parent if the field is missing.
@@ -20,10 +21,11 @@ pub(super) fn line_of(text: &str, path: &Path) -> Option<u64> {
 
 /// Returns the source text of a number or boolean.
 pub(super) fn source_text_at(text: &str, path: &Path) -> Option<String> {
-    let typed = Cell::new(None);
+    let source_text = Cell::new(None);
     // Every walk ends in an error.
-    let _ = Walk(&path.segments(), Some(&typed)).deserialize(serde_yaml_ng::Deserializer::from_str(text));
-    typed.take()
+    let _ =
+        Walk(&path.segments(), Some(&source_text)).deserialize(serde_yaml_ng::Deserializer::from_str(text));
+    source_text.take()
 }
 
 /// The remaining path, and an optional cell that receives the source text at its end.
@@ -32,8 +34,8 @@ struct Walk<'a>(&'a [Segment], Option<&'a Cell<Option<String>>>);
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
     type Value = ();
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        if let ([], Some(typed)) = (self.0, self.1) {
-            typed.set(Some(String::deserialize(deserializer)?));
+        if let ([], Some(source_text)) = (self.0, self.1) {
+            source_text.set(Some(String::deserialize(deserializer)?));
             return Err(de::Error::custom(HERE));
         }
         deserializer.deserialize_any(self)
@@ -66,8 +68,10 @@ impl<'de> Visitor<'de> for Walk<'_> {
         let Some((Segment::Key(key), rest)) = self.0.split_first() else {
             return Err(de::Error::custom(HERE));
         };
-        while let Some(right) = map.next_key_seed(IsKey { key, last: rest.is_empty() && self.1.is_none() })? {
-            if right {
+        while let Some(is_match) =
+            map.next_key_seed(IsKey { key, fails_on_match: rest.is_empty() && self.1.is_none() })?
+        {
+            if is_match {
                 map.next_value_seed(Walk(rest, self.1))?;
             } else {
                 map.next_value::<IgnoredAny>()?;
@@ -77,9 +81,10 @@ impl<'de> Visitor<'de> for Walk<'_> {
     }
 }
 
+/// Compares a map key with `key`. If `fails_on_match`, a match raises the error that marks the position.
 struct IsKey<'a> {
     key: &'a str,
-    last: bool,
+    fails_on_match: bool,
 }
 
 impl<'de> DeserializeSeed<'de> for IsKey<'_> {
@@ -97,7 +102,7 @@ impl Visitor<'_> for IsKey<'_> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<bool, E> {
-        let right = text == self.key;
-        if right && self.last { Err(E::custom(HERE)) } else { Ok(right) }
+        let is_match = text == self.key;
+        if is_match && self.fails_on_match { Err(E::custom(HERE)) } else { Ok(is_match) }
     }
 }

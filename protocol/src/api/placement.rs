@@ -104,6 +104,7 @@ impl PlacementRules {
     #[must_use]
     pub fn with_defaults(&self, general: &PlacementRules) -> PlacementRules {
         PlacementRules {
+            // `replicas` and `each` exclude each other, so setting one also overrides the other's default.
             replicas: self.replicas.or(general.replicas.filter(|_| self.each.is_none())),
             each: self.each.or(general.each.filter(|_| self.replicas.is_none())),
             values: self.values.clone().or_else(|| general.values.clone()),

@@ -79,25 +79,27 @@ impl PodSpec {
     /// Returns, for each init container in order, whether it is a sidecar and its requests. Invalid
     /// quantities count as zero, because the cluster's API server rejects them anyway.
     pub(super) fn init_requests(&self) -> Vec<(bool, Resources)> {
-        let all = self.other.get("initContainers").and_then(Value::as_array).into_iter().flatten();
-        let one = |container: &Value| {
+        let init_containers =
+            self.other.get("initContainers").and_then(Value::as_array).into_iter().flatten();
+        let requests_of = |container: &Value| {
             let demands = &container["resources"];
-            let of = |key: &str| demands[key].as_object().cloned().unwrap_or_default();
-            let mut wanted = of("limits");
-            wanted.extend(of("requests"));
-            (container["restartPolicy"] == "Always", amounts(&wanted))
+            let resource_list = |key: &str| demands[key].as_object().cloned().unwrap_or_default();
+            // A missing request defaults to the limit.
+            let mut requests = resource_list("limits");
+            requests.extend(resource_list("requests"));
+            (container["restartPolicy"] == "Always", parse_resource_list(&requests))
         };
-        all.take(CONTAINERS_MAX).map(one).collect()
+        init_containers.take(CONTAINERS_MAX).map(requests_of).collect()
     }
 
     /// Returns the pod overhead: resources needed in addition to the containers' requests.
     pub(super) fn overhead(&self) -> Resources {
-        self.other.get("overhead").and_then(Value::as_object).map(amounts).unwrap_or_default()
+        self.other.get("overhead").and_then(Value::as_object).map(parse_resource_list).unwrap_or_default()
     }
 }
 
 /// Parses a Kubernetes resource list.
-fn amounts(list: &Map<String, Value>) -> Resources {
+fn parse_resource_list(list: &Map<String, Value>) -> Resources {
     let mut sum = Resources::default();
     for (name, amount) in list {
         let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);

@@ -92,11 +92,13 @@ impl Probe {
     /// # Errors
     /// Describes the first invalid field. Versions that did not parse probes may have accepted such a
     /// manifest.
-    pub fn of(container: &Value, kind: ProbeKind) -> Result<Option<Self>, String> {
+    pub fn from_container(container: &Value, kind: ProbeKind) -> Result<Option<Self>, String> {
         let report = Report::default();
         let probe = Node::root(container, &report).object().and_then(|fields| read_probe(&fields, kind));
         match report.into_problems().first() {
-            Some(wrong) => Err(format!("{}: found {}, expected {}", wrong.path, wrong.found, wrong.expected)),
+            Some(problem) => {
+                Err(format!("{}: found {}, expected {}", problem.path, problem.found, problem.expected))
+            }
             None => Ok(probe),
         }
     }

@@ -11,8 +11,8 @@ const POD_FIELDS: [&str; 3] = ["metadata.name", "metadata.namespace", "spec.node
 /// Volume types that the `process` runtime provides as directories.
 const VOLUMES: [&str; 5] = ["emptyDir", "hostPath", "persistentVolumeClaim", "secret", "configMap"];
 /// Security context fields that the `process` runtime supports.
-const USER: [&str; 3] = ["runAsUser", "runAsGroup", "runAsNonRoot"];
-const IGNORED_OF_POD: [&str; 8] = [
+const USER_FIELDS: [&str; 3] = ["runAsUser", "runAsGroup", "runAsNonRoot"];
+const IGNORED_POD_FIELDS: [&str; 8] = [
     "activeDeadlineSeconds",
     "dnsConfig",
     "hostAliases",
@@ -24,8 +24,8 @@ const IGNORED_OF_POD: [&str; 8] = [
 ];
 
 /// Iterates over the list at `key`, with indices. Yields nothing if the value is not a list.
-pub fn items<'a>(of: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
-    of[key].as_array().into_iter().flatten().enumerate()
+pub fn items<'a>(object: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
+    object[key].as_array().into_iter().flatten().enumerate()
 }
 
 /// Returns the paths of fields that a replica requires and only Kubernetes can provide.
@@ -36,23 +36,29 @@ pub fn needs_kubernetes(pod: &Value) -> Vec<String> {
         .filter(|key| is_filled(&pod[key]))
         .map(str::to_owned)
         .collect();
-    for (at, container) in items(pod, "containers") {
-        let foreign =
+    for (container_index, container) in items(pod, "containers") {
+        let unsupported =
             items(container, "env").filter(|(_, variable)| !is_supported_source(&variable["valueFrom"]));
-        needs.extend(foreign.map(|(index, _)| format!("containers[{at}].env[{index}].valueFrom")));
-        let foreign = items(container, "volumeMounts").filter(|(_, mount)| !is_supported_mount(pod, mount));
-        needs.extend(foreign.map(|(index, _)| format!("containers[{at}].volumeMounts[{index}]")));
         needs.extend(
-            is_filled(&container["volumeDevices"]).then(|| format!("containers[{at}].volumeDevices")),
+            unsupported.map(|(index, _)| format!("containers[{container_index}].env[{index}].valueFrom")),
+        );
+        let unsupported =
+            items(container, "volumeMounts").filter(|(_, mount)| !is_supported_mount(pod, mount));
+        needs.extend(
+            unsupported.map(|(index, _)| format!("containers[{container_index}].volumeMounts[{index}]")),
+        );
+        needs.extend(
+            is_filled(&container["volumeDevices"])
+                .then(|| format!("containers[{container_index}].volumeDevices")),
         );
     }
     needs
 }
 
-fn is_supported_source(from: &Value) -> bool {
-    match from["fieldRef"]["fieldPath"].as_str() {
+fn is_supported_source(value_from: &Value) -> bool {
+    match value_from["fieldRef"]["fieldPath"].as_str() {
         Some(field) => POD_FIELDS.contains(&field),
-        None => from.is_null() || SOURCES.iter().any(|source| from[source].is_object()),
+        None => value_from.is_null() || SOURCES.iter().any(|source| value_from[source].is_object()),
     }
 }
 
@@ -61,30 +67,32 @@ fn is_supported_mount(pod: &Value, mount: &Value) -> bool {
     let Some((_, volume)) = items(pod, "volumes").find(|(_, volume)| volume["name"] == mount["name"]) else {
         return true;
     };
-    let is_folder = |kind: &&str| volume.get(kind).is_some_and(|source| !is_filled(&source["items"]));
-    VOLUMES.iter().any(is_folder) && !is_filled(&mount["subPathExpr"])
+    // Selecting single keys with `items` is not supported.
+    let is_supported_kind = |kind: &&str| volume.get(kind).is_some_and(|source| !is_filled(&source["items"]));
+    VOLUMES.iter().any(is_supported_kind) && !is_filled(&mount["subPathExpr"])
 }
 
-/// Returns the paths of fields that the `process` runtime ignores. `limits` is true if all its nodes can
-/// enforce CPU and memory limits.
+/// Returns the paths of fields that the `process` runtime ignores. `enforces_limits` is true if all its nodes
+/// can enforce CPU and memory limits.
 #[must_use]
-pub fn ignored_by_processes(pod: &Value, limits: bool) -> Vec<String> {
-    let security = |of: &Value, prefix: &str| {
-        let fields = of["securityContext"].as_object().into_iter().flatten();
-        let ignored = fields.filter(|(key, _)| !USER.contains(&key.as_str()));
+pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
+    let ignored_security_fields = |spec: &Value, prefix: &str| {
+        let fields = spec["securityContext"].as_object().into_iter().flatten();
+        let ignored = fields.filter(|(key, _)| !USER_FIELDS.contains(&key.as_str()));
         ignored.map(|(key, _)| format!("{prefix}securityContext.{key:.64}")).collect::<Vec<_>>()
     };
     let mut ignored: Vec<String> =
-        IGNORED_OF_POD.into_iter().filter(|key| is_filled(&pod[key])).map(str::to_owned).collect();
-    ignored.extend(security(pod, ""));
-    for (at, container) in items(pod, "containers") {
-        let prefix = format!("containers[{at}].");
-        ignored.extend(security(container, &prefix));
-        let amounts = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
+        IGNORED_POD_FIELDS.into_iter().filter(|key| is_filled(&pod[key])).map(str::to_owned).collect();
+    ignored.extend(ignored_security_fields(pod, ""));
+    for (index, container) in items(pod, "containers") {
+        let prefix = format!("containers[{index}].");
+        ignored.extend(ignored_security_fields(container, &prefix));
+        let limit_names = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
         // Every runtime only counts extended resources, so they are not reported.
-        let idle = amounts
-            .filter(|name| !(name.contains('/') || (limits && matches!(name.as_str(), "cpu" | "memory"))));
-        ignored.extend(idle.map(|name| format!("{prefix}resources.limits.{name:.64}")));
+        let unenforced = limit_names.filter(|name| {
+            !(name.contains('/') || (enforces_limits && matches!(name.as_str(), "cpu" | "memory")))
+        });
+        ignored.extend(unenforced.map(|name| format!("{prefix}resources.limits.{name:.64}")));
         ignored.extend(is_filled(&container["lifecycle"]).then(|| format!("{prefix}lifecycle")));
     }
     ignored

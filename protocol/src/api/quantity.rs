@@ -71,8 +71,8 @@ impl Quantity for Bytes {
     /// `128MB` and `128 MiB` only get a hint: the string is passed on to Kubernetes, which would reject it.
     fn hint(text: &str) -> Option<String> {
         let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let letter = unit.trim().chars().next()?.to_ascii_uppercase();
-        let meant = format!("{number}{letter}i");
+        let unit_prefix = unit.trim().chars().next()?.to_ascii_uppercase();
+        let meant = format!("{number}{unit_prefix}i");
         Self::parse_quantity(&meant).is_ok().then(|| format!("did you mean {meant}?"))
     }
 }
@@ -87,7 +87,7 @@ impl Quantity for BitsPerSecond {
 impl Quantity for Micros {
     const EXPECTED: &'static str = "a span of time such as 250ms, 10s or 10e-3 (seconds when bare)";
     fn parse_quantity(text: &str) -> Result<Self, QuantityError> {
-        span(text).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
+        parse_duration(text).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
 }
 
@@ -103,12 +103,12 @@ pub fn parse_count(text: &str) -> Result<u64, QuantityError> {
 #[must_use]
 pub fn milli_bandwidth_warning(text: &str) -> Option<String> {
     let number = text.strip_suffix('m')?;
-    let read = BitsPerSecond::parse_quantity(text).ok()?;
-    Some(format!("{text} is {read}: m is a thousandth; did you mean {number}M?"))
+    let parsed = BitsPerSecond::parse_quantity(text).ok()?;
+    Some(format!("{text} is {parsed}: m is a thousandth; did you mean {number}M?"))
 }
 
 /// Parses a duration, including Go's compound form (`1h30m`). Next to another unit, `m` means minutes.
-fn span(text: &str) -> Result<u64, QuantityProblem> {
+fn parse_duration(text: &str) -> Result<u64, QuantityProblem> {
     let single = scaled(text, time_suffix, 6);
     if single != Err(QuantityProblem::Malformed) || text.len() > QUANTITY_LEN_MAX {
         return single;
@@ -116,8 +116,8 @@ fn span(text: &str) -> Result<u64, QuantityProblem> {
     let is_number = |c: char| c.is_ascii_digit() || c == '.';
     let (mut rest, mut sum) = (text, 0_u64);
     while !rest.is_empty() {
-        let unit = rest.find(|c| !is_number(c)).ok_or(QuantityProblem::Malformed)?;
-        let end = rest[unit..].find(is_number).map_or(rest.len(), |len| unit + len);
+        let unit_start = rest.find(|c| !is_number(c)).ok_or(QuantityProblem::Malformed)?;
+        let end = rest[unit_start..].find(is_number).map_or(rest.len(), |len| unit_start + len);
         let suffix_of = |suffix: &str| match suffix.trim() {
             "" => Err(QuantityProblem::Malformed),
             "m" => time_suffix("min"),
@@ -133,7 +133,7 @@ fn error(text: &str, expected: &str, problem: QuantityProblem) -> QuantityError 
     let expected = match problem {
         QuantityProblem::Malformed => expected.to_owned(),
         QuantityProblem::Negative => format!("{expected}, not below zero"),
-        QuantityProblem::TooLarge => format!("{expected}, not larger than 64 bits hold"),
+        QuantityProblem::TooLarge => format!("{expected}, small enough for 64 bits"),
         QuantityProblem::Ambiguous => {
             format!("{expected}; \"m\" is ambiguous here: write ms for milliseconds or min for minutes")
         }
@@ -185,6 +185,7 @@ fn rate_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     let suffix = suffix.trim_start();
     match ["bit/s", "bps", "b/s", "bit"].iter().find_map(|unit| suffix.strip_suffix(unit)) {
         Some("k" | "K") => kubernetes_suffix("k"),
+        // Fold to Kubernetes' spelling: `m` to `M`, `mi` to `Mi`.
         Some(prefix) => kubernetes_suffix(&prefix.to_uppercase().replace('I', "i")),
         None => kubernetes_suffix(suffix),
     }
@@ -203,11 +204,11 @@ fn time_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     })
 }
 
-/// The number in `text` times its suffix times `10^unit`, rounded up.
+/// Returns the number in `text` times its suffix times `10^unit_exponent`, rounded up.
 fn scaled(
     text: &str,
     suffix_of: fn(&str) -> Result<Scale, QuantityProblem>,
-    unit: i32,
+    unit_exponent: i32,
 ) -> Result<u64, QuantityProblem> {
     use QuantityProblem::{Malformed, Negative, TooLarge};
     if text.len() > QUANTITY_LEN_MAX {
@@ -220,7 +221,7 @@ fn scaled(
     };
     let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
     let (number, tail) = rest.split_at(end);
-    let (mantissa, point) = mantissa(number)?;
+    let (mantissa, decimals) = mantissa(number)?;
     let (power, suffix) = exponent(tail)?;
     let scale = suffix_of(suffix)?;
     if negative {
@@ -233,7 +234,7 @@ fn scaled(
     let product =
         mantissa.checked_mul(u128::from(scale.factor)).and_then(|m| m.checked_mul(1_u128 << scale.shift));
     let product = product.ok_or(TooLarge)?;
-    let exponent = power + scale.exponent + unit - point;
+    let exponent = power + scale.exponent + unit_exponent - decimals;
     let ten_to = |n: u32| 10_u128.checked_pow(n);
     let value = if exponent >= 0 {
         ten_to(exponent.unsigned_abs()).and_then(|p| product.checked_mul(p)).ok_or(TooLarge)?
@@ -260,8 +261,8 @@ fn mantissa(number: &str) -> Result<(u128, i32), QuantityProblem> {
         return Err(QuantityProblem::TooLarge);
     }
     let value = digits.parse().map_err(|_| QuantityProblem::Malformed)?;
-    let point = i32::try_from(fraction.len()).map_err(|_| QuantityProblem::Malformed)?;
-    Ok((value, point))
+    let decimals = i32::try_from(fraction.len()).map_err(|_| QuantityProblem::Malformed)?;
+    Ok((value, decimals))
 }
 
 /// Splits an exponent (`e-3`, `E6`) off the text after the digits. `E` and `Ei` alone are suffixes. A unit
@@ -269,11 +270,11 @@ fn mantissa(number: &str) -> Result<(u128, i32), QuantityProblem> {
 fn exponent(tail: &str) -> Result<(i32, &str), QuantityProblem> {
     let Some(after) = tail.strip_prefix(['e', 'E']) else { return Ok((0, tail)) };
     let sign_len = usize::from(after.starts_with(['+', '-']));
-    let digits = after[sign_len..].find(|c: char| !c.is_ascii_digit()).unwrap_or(after.len() - sign_len);
-    if digits == 0 {
+    let digit_count = after[sign_len..].find(|c: char| !c.is_ascii_digit()).unwrap_or(after.len() - sign_len);
+    if digit_count == 0 {
         return Ok((0, tail));
     }
-    let end = sign_len + digits;
+    let end = sign_len + digit_count;
     let power: i32 = after[..end].parse().map_err(|_| QuantityProblem::TooLarge)?;
     if power.abs() > 1_000 {
         return Err(if power > 0 { QuantityProblem::TooLarge } else { QuantityProblem::Malformed });
@@ -333,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn quantity_as_people_and_describe_write_it_is_read() {
+    fn quantity_accepts_everyday_units() {
         for text in ["100 Mbit/s", "100Mbps", "100 mbps", "100Mbit", "0.1 Gb/s", "100000 Kbps", "100 M"] {
             assert_eq!(BitsPerSecond::parse_quantity(text), Ok(BitsPerSecond(100_000_000)), "{text}");
         }
@@ -363,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn quantity_that_is_none_is_refused_by_class() {
+    fn quantity_errors_are_classified() {
         use QuantityProblem::{Ambiguous, Malformed, Negative, TooLarge};
         for bad in
             ["", "lots", "NaN", "inf", "1 Gi", "1gi", "1.2.3", "--1", "e3", ".", "1e", "1e3Mi", "٣", "0x10"]
@@ -392,7 +393,7 @@ mod tests {
         }
 
         #[test]
-        fn quantity_in_thousandths_is_the_number_itself(n in 0_u64..=u64::MAX / 1_000) {
+        fn quantity_in_millicores_is_exact(n in 0_u64..=u64::MAX / 1_000) {
             prop_assert_eq!(cpu(&format!("{n}m")), Ok(n));
             prop_assert_eq!(cpu(&n.to_string()), Ok(n * 1_000));
         }

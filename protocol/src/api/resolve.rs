@@ -120,12 +120,13 @@ impl CodecoApp {
         };
         let report = Report::default();
         read_app(&Node::root(&value, &report));
-        let problem = |p: super::read::Problem| ManifestError {
+        let to_error = |p: super::read::Problem| ManifestError {
             hint: p.hint,
+            // The empty `found` argument is replaced by the problem's own.
             found: p.found,
             ..*self.field_error(&p.path.to_string(), &p.expected, &"")
         };
-        report.into_problems().into_iter().map(problem).collect()
+        report.into_problems().into_iter().map(to_error).collect()
     }
 
     /// Converts this application to typed units. `generation` is the generation of this specification.
@@ -163,9 +164,9 @@ impl CodecoApp {
         let mut channels = Vec::new();
         let mut names = BTreeSet::new();
         for service in &spec.services {
-            let resolved = self.service(service, &namespace, &app, generation)?;
+            let resolved = self.resolve_service(service, &namespace, &app, generation)?;
             for channel in &service.service_channels {
-                let mut channel = self.channel(channel, &resolved.name)?;
+                let mut channel = self.resolve_channel(channel, &resolved.name)?;
                 unique_name(&mut channel, &mut names);
                 channels.push(channel);
             }
@@ -202,7 +203,7 @@ impl CodecoApp {
         text.map(Q::parse_quantity).transpose().map_err(error)
     }
 
-    fn service(
+    fn resolve_service(
         &self,
         service: &ServiceSpec,
         namespace: &Namespace,
@@ -218,7 +219,7 @@ impl CodecoApp {
         let pod = &service.pod_spec;
         let mut containers = Vec::new();
         for container in &pod.containers {
-            containers.push(self.container(container, namespace, app, &name)?);
+            containers.push(self.resolve_container(container, namespace, app, &name)?);
         }
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
@@ -255,6 +256,7 @@ impl CodecoApp {
         );
         let mut spread =
             pod.spread_with_anti_affinity([name.as_str(), app.as_str()], rules.spread.unwrap_or_default());
+        // Two copies on one node would conflict over a host port.
         if rules.each == Some(Each::Node) || !workload.host_ports().is_empty() {
             spread.max_per_node = Some(1);
         }
@@ -275,18 +277,19 @@ impl CodecoApp {
         })
     }
 
-    fn container(
+    fn resolve_container(
         &self,
         container: &Container,
         namespace: &Namespace,
         app: &AppName,
         service: &ServiceName,
     ) -> Result<ContainerSpec, ResolveError> {
-        let text = |name: &str, default: &'static str| {
+        let request_or = |name: &str, default: &'static str| {
             container.resources.request(name).map_or_else(|| default.to_owned(), str::to_owned)
         };
-        let cpu: Option<MilliCpu> = self.quantity("cpu", Some(&text("cpu", CPU_REQUEST_DEFAULT)))?;
-        let memory: Option<Bytes> = self.quantity("memory", Some(&text("memory", MEMORY_REQUEST_DEFAULT)))?;
+        let cpu: Option<MilliCpu> = self.quantity("cpu", Some(&request_or("cpu", CPU_REQUEST_DEFAULT)))?;
+        let memory: Option<Bytes> =
+            self.quantity("memory", Some(&request_or("memory", MEMORY_REQUEST_DEFAULT)))?;
         let mut requests = Resources::new(cpu.unwrap_or_default(), memory.unwrap_or_default());
         // Limits first, so that a request of the same name wins.
         for (name, amount) in container.resources.limits.iter().chain(&container.resources.requests) {
@@ -295,32 +298,35 @@ impl CodecoApp {
                 requests.extended.insert(name.clone(), count);
             }
         }
-        let own = container.env.iter().filter(|env| env.value_from.is_none());
-        let own = own.map(|env| (env.name.clone(), env.value.clone().unwrap_or_default()));
-        let ours =
+        let declared = container.env.iter().filter(|env| env.value_from.is_none());
+        let declared = declared.map(|env| (env.name.clone(), env.value.clone().unwrap_or_default()));
+        let built_in =
             [(ENV_APP, app.as_str()), (ENV_SERVICE, service.as_str()), (ENV_NAMESPACE, namespace.as_str())];
-        let ours = ours.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let built_in = built_in.map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ok(ContainerSpec {
             name: container.name.clone(),
             image: container.image.clone().unwrap_or_default(),
             command: container.command.clone(),
             args: container.args.clone(),
-            env: own.chain(ours).collect(),
+            env: declared.chain(built_in).collect(),
             working_dir: container.working_dir.clone(),
             requests,
         })
     }
 
-    fn channel(&self, channel: &Channel, from: &ServiceName) -> Result<ChannelSpec, ResolveError> {
+    fn resolve_channel(&self, channel: &Channel, from: &ServiceName) -> Result<ChannelSpec, ResolveError> {
         let other = &channel.other_service;
         let to = self.service_name("otherService.serviceName", &other.service_name)?;
-        let is_here = self.spec.services.iter().any(|service| service.service_name == other.service_name);
-        let own = |app: &&str| {
-            *app == self.metadata.name || (is_here && Some(*app) == self.spec.app_name.as_deref())
+        let is_own_service =
+            self.spec.services.iter().any(|service| service.service_name == other.service_name);
+        // Several objects can share one `appName`, so it means this object only if the receiver is listed
+        // here.
+        let is_own_app = |app: &&str| {
+            *app == self.metadata.name || (is_own_service && Some(*app) == self.spec.app_name.as_deref())
         };
-        let to_app = other.app_name.as_deref().filter(|app| !own(app)).map(AppName::new).transpose();
-        let none = ChannelSettings::default();
-        let settings = channel.advanced_channel_settings.as_ref().unwrap_or(&none);
+        let to_app = other.app_name.as_deref().filter(|app| !is_own_app(app)).map(AppName::new).transpose();
+        let no_settings = ChannelSettings::default();
+        let settings = channel.advanced_channel_settings.as_ref().unwrap_or(&no_settings);
         let bandwidth = settings.min_bandwidth.as_deref().or(settings.bandwidth.as_deref());
         let bandwidth: Option<BitsPerSecond> = self.quantity("bandwidth", bandwidth)?;
         let frame: Option<Bytes> = self.quantity("frameSize", settings.frame_size.as_deref())?;
@@ -352,14 +358,14 @@ fn bandwidth_of(frame: Bytes, interval: Micros) -> Option<BitsPerSecond> {
 /// Makes a channel name unique in the application by prefixing its sender: two services may each have a
 /// channel `uplink`.
 fn unique_name(channel: &mut ChannelSpec, names: &mut BTreeSet<String>) {
-    let plain = channel.name.clone();
+    let base_name = channel.name.clone();
     let mut number = 1_u32;
     while !names.insert(channel.name.clone()) {
         number += 1;
         channel.name = if number == 2 {
-            format!("{}-{plain}", channel.from)
+            format!("{}-{base_name}", channel.from)
         } else {
-            format!("{}-{plain}-{number}", channel.from)
+            format!("{}-{base_name}-{number}", channel.from)
         };
     }
 }

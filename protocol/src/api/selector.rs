@@ -78,15 +78,15 @@ impl Selector {
 }
 
 /// Splits at commas outside parentheses.
-fn parts(text: &str) -> Vec<&str> {
-    let (mut parts, mut start, mut within) = (Vec::new(), 0, false);
-    for (at, c) in text.char_indices() {
+fn split_requirements(text: &str) -> Vec<&str> {
+    let (mut parts, mut start, mut in_parentheses) = (Vec::new(), 0, false);
+    for (index, c) in text.char_indices() {
         match c {
-            '(' => within = true,
-            ')' => within = false,
-            ',' if !within => {
-                parts.push(&text[start..at]);
-                start = at + 1;
+            '(' => in_parentheses = true,
+            ')' => in_parentheses = false,
+            ',' if !in_parentheses => {
+                parts.push(&text[start..index]);
+                start = index + 1;
             }
             _ => {}
         }
@@ -95,10 +95,11 @@ fn parts(text: &str) -> Vec<&str> {
     parts
 }
 
-fn plain(text: &str) -> Option<&str> {
+/// Returns the trimmed key or value, unless it is too long or contains an operator or control character.
+fn operand(text: &str) -> Option<&str> {
     let text = text.trim();
-    let odd = |c: char| c.is_control() || "=!(),<>".contains(c);
-    (text.len() <= TEXT_MAX && !text.contains(odd)).then_some(text)
+    let is_forbidden = |c: char| c.is_control() || "=!(),<>".contains(c);
+    (text.len() <= TEXT_MAX && !text.contains(is_forbidden)).then_some(text)
 }
 
 impl FromStr for Selector {
@@ -107,7 +108,7 @@ impl FromStr for Selector {
     fn from_str(text: &str) -> Result<Self, SelectorError> {
         let error =
             |found: &str, expected| SelectorError { found: found.chars().take(100).collect(), expected };
-        let parts = parts(text);
+        let parts = split_requirements(text);
         if parts.len() > REQUIREMENTS_MAX {
             return Err(error(text, "at most 64 requirements"));
         }
@@ -120,10 +121,11 @@ fn requirement(part: &str) -> Result<(String, LabelCondition), SelectorError> {
         "KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY>NUMBER, KEY<NUMBER, KEY or !KEY";
     let error = || SelectorError { found: part.trim().chars().take(100).collect(), expected: EXPECTED };
     let key = |text: &str| {
-        let key = plain(text).filter(|key| !key.is_empty() && !key.contains(char::is_whitespace));
+        let key = operand(text).filter(|key| !key.is_empty() && !key.contains(char::is_whitespace));
         key.map(ToOwned::to_owned).ok_or_else(error)
     };
-    let one = |text: &str| plain(text).map(|value| BTreeSet::from([value.to_owned()])).ok_or_else(error);
+    let single_value =
+        |text: &str| operand(text).map(|value| BTreeSet::from([value.to_owned()])).ok_or_else(error);
     let trimmed = part.trim();
     if let Some(absent) = trimmed.strip_prefix('!') {
         return Ok((key(absent)?, LabelCondition::Absent));
@@ -131,7 +133,7 @@ fn requirement(part: &str) -> Result<(String, LabelCondition), SelectorError> {
     if let Some((name, list)) = trimmed.split_once('(') {
         let list = list.strip_suffix(')').ok_or_else(error)?;
         let values: Option<BTreeSet<String>> =
-            list.split(',').map(|value| plain(value).map(ToOwned::to_owned)).collect();
+            list.split(',').map(|value| operand(value).map(ToOwned::to_owned)).collect();
         let values = values.filter(|values| values.len() <= VALUES_MAX).ok_or_else(error)?;
         let (name, operator) = name.trim_end().rsplit_once(char::is_whitespace).ok_or_else(error)?;
         return match operator {
@@ -148,10 +150,10 @@ fn requirement(part: &str) -> Result<(String, LabelCondition), SelectorError> {
         }
     }
     if let Some((name, value)) = trimmed.split_once("!=") {
-        return Ok((key(name)?, LabelCondition::NotIn(one(value)?)));
+        return Ok((key(name)?, LabelCondition::NotIn(single_value(value)?)));
     }
     if let Some((name, value)) = trimmed.split_once("==").or_else(|| trimmed.split_once('=')) {
-        return Ok((key(name)?, LabelCondition::In(one(value)?)));
+        return Ok((key(name)?, LabelCondition::In(single_value(value)?)));
     }
     Ok((key(trimmed)?, LabelCondition::Exists))
 }
@@ -189,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn selector_means_what_it_means_in_kubernetes() {
+    fn selector_follows_kubernetes_semantics() {
         let labels = [("zone", "a"), ("disk", "ssd"), ("cores", "8"), ("example.com/gpu", "")];
         for (selector, expected) in [
             ("zone=a", true),
@@ -215,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_selector_is_refused_with_the_part_that_is_wrong() {
+    fn selector_error_names_the_invalid_part() {
         for (text, found) in [
             ("", ""),
             ("zone=a,", ""),
@@ -236,7 +238,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn selector_written_out_is_read_as_the_same(text in "[a-c1!=<>, ()in]{0,40}") {
+        fn selector_round_trips_through_text(text in "[a-c1!=<>, ()in]{0,40}") {
             if let Ok(selector) = text.parse::<Selector>() {
                 let again: Selector = selector.to_string().parse().unwrap();
                 prop_assert_eq!(again, selector);

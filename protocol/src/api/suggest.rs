@@ -7,6 +7,7 @@ pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
         return None;
     }
     let folded = word.to_lowercase();
+    // Up to a third of the longer word may differ, and always one character.
     known
         .iter()
         .map(|k| (distance(&folded, &k.to_lowercase()), *k))
@@ -20,14 +21,14 @@ pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
 pub(super) fn misspelt<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let fold = |text: &str| text.to_lowercase().replace(['_', '-'], "").trim_end_matches('s').to_owned();
     let folded = fold(word);
-    let most = match folded.len() {
+    let distance_max = match folded.len() {
         0..5 => 0,
         5..12 => 1,
         12..=64 => 2,
         _ => return None,
     };
     let near = known.iter().map(|known| (distance(&folded, &fold(known)), *known));
-    near.filter(|(distance, _)| *distance <= most).min().map(|(_, known)| known)
+    near.filter(|(distance, _)| *distance <= distance_max).min().map(|(_, known)| known)
 }
 
 /// Optimal string alignment distance: insertions, deletions, replacements and swaps of neighbours.
@@ -39,8 +40,9 @@ fn distance(a: &str, b: &str) -> usize {
     for i in 1..=a.len() {
         rows[i][0] = i;
         for j in 1..width {
-            let change = usize::from(a[i - 1] != b[j - 1]);
-            let mut best = (rows[i - 1][j] + 1).min(rows[i][j - 1] + 1).min(rows[i - 1][j - 1] + change);
+            let substitution_cost = usize::from(a[i - 1] != b[j - 1]);
+            let mut best =
+                (rows[i - 1][j] + 1).min(rows[i][j - 1] + 1).min(rows[i - 1][j - 1] + substitution_cost);
             if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
                 best = best.min(rows[i - 2][j - 2] + 1);
             }
@@ -56,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suggestion_for_a_slip_is_the_word_meant_and_for_another_word_is_none() {
+    fn suggestion_is_made_only_for_typos() {
         let known = ["appName", "qosClass", "securityClass"];
         assert_eq!(nearest("appname", &known), Some("appName"));
         assert_eq!(nearest("qosCalss", &known), Some("qosClass"));

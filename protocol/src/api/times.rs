@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_written_and_read_again_is_the_same() {
+    fn time_round_trips_through_rfc3339() {
         assert_eq!(rfc3339(WallTime(0)), "1970-01-01T00:00:00.000Z");
         assert_eq!(rfc3339(WallTime(1_793_867_400_250)), "2026-11-05T08:30:00.250Z");
         for at in [0, 1, 951_782_400_000, 253_402_300_799_999] {
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn time_that_cannot_be_told_or_read_is_not_made_up() {
+    fn time_out_of_range_is_not_approximated() {
         assert_eq!(rfc3339(WallTime(u64::MAX)), "18446744073709551615 ms");
         assert_eq!(parse_rfc3339("yesterday"), None);
         assert_eq!(parse_rfc3339("1960-01-01T00:00:00Z"), None);

@@ -73,11 +73,11 @@ fn is_marker(line: &str, marker: &str) -> bool {
 }
 
 fn push_chunk<'a>(chunks: &mut Vec<Chunk<'a>>, text: &'a str, lines_before: u64) {
-    let empty = |line: &str| {
+    let has_no_content = |line: &str| {
         let line = line.trim();
         line.is_empty() || line == "---" || line.starts_with(['#', '%'])
     };
-    if !text.lines().all(empty) {
+    if !text.lines().all(has_no_content) {
         chunks.push(Chunk { text, lines_before });
     }
 }
@@ -96,9 +96,12 @@ pub(super) enum TreeError {
 /// Parses one document. Also returns its size as a multiple of the maximum document size. Duplicate fields
 /// are recorded in `report`.
 pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f64), TreeError> {
-    let says_list = |line: &str| line.contains("kind") && line.contains("List");
-    let budget =
-        Budget { factor: if text.lines().any(says_list) { LIST_FACTOR } else { 1 }, ..Budget::default() };
+    // A list gets larger limits. The kind is guessed from the text here, and checked after parsing.
+    let looks_like_list = |line: &str| line.contains("kind") && line.contains("List");
+    let budget = Budget {
+        factor: if text.lines().any(looks_like_list) { LIST_FACTOR } else { 1 },
+        ..Budget::default()
+    };
     let too_long = |factor: usize| {
         let expected = format!("at most {} KiB", DOCUMENT_BYTES_MAX * factor / 1024);
         TreeError::Limit { found: format!("{} bytes", text.len()), expected }
@@ -111,9 +114,10 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
         let expected = format!("at most {}", DOCUMENT_VALUES_MAX / 5);
         return Err(TreeError::Limit { found: "too many opening brackets".to_owned(), expected });
     }
-    let seed = Tree { budget: &budget, report, path: Path::root(), depth: 0 };
+    let seed = TreeBuilder { budget: &budget, report, path: Path::root(), depth: 0 };
     let (message, line) = match if json { read_json(text, seed) } else { read_yaml(text, seed) } {
         Ok(value) if budget.factor == 1 || is_list(&value) => return Ok((value, budget.weight())),
+        // The guess was wrong: the document is not a list, so the normal limits apply.
         Ok(_) if text.len() > DOCUMENT_BYTES_MAX => return Err(too_long(1)),
         Ok(_) if budget.weight() > 1.0 => {
             let found = "too much once aliases are written out".to_owned();
@@ -125,7 +129,7 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
         Ok(value) => return Ok((value, budget.weight())),
         Err(error) => error,
     };
-    if let Some((found, expected)) = budget.broken.take() {
+    if let Some((found, expected)) = budget.exceeded.take() {
         return Err(TreeError::Limit { found, expected });
     }
     if !json && let Some(line) = tab_near(text, line) {
@@ -137,23 +141,23 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
 /// The parser's message and line.
 type ParserError = (String, Option<u64>);
 
-fn read_json(text: &str, seed: Tree<'_>) -> Result<Value, ParserError> {
+fn read_json(text: &str, seed: TreeBuilder<'_>) -> Result<Value, ParserError> {
     let mut deserializer = serde_json::Deserializer::from_str(text);
     let value = seed.deserialize(&mut deserializer).and_then(|value| deserializer.end().map(|()| value));
     value.map_err(|error| (error.to_string(), u64::try_from(error.line()).ok()))
 }
 
-fn read_yaml(text: &str, seed: Tree<'_>) -> Result<Value, ParserError> {
-    let refusal = |error: serde_yaml_ng::Error| {
+fn read_yaml(text: &str, seed: TreeBuilder<'_>) -> Result<Value, ParserError> {
+    let to_parser_error = |error: serde_yaml_ng::Error| {
         (error.to_string(), error.location().and_then(|at| u64::try_from(at.line()).ok()))
     };
     let mut documents = serde_yaml_ng::Deserializer::from_str(text);
     let Some(document) = documents.next() else { return Ok(Value::Null) };
-    let value = seed.deserialize(document).map_err(refusal)?;
+    let value = seed.deserialize(document).map_err(to_parser_error)?;
     // The text was already split at document markers, so trailing content is a syntax error.
     match documents.next().map(IgnoredAny::deserialize) {
         None => Ok(value),
-        Some(Err(error)) => Err(refusal(error)),
+        Some(Err(error)) => Err(to_parser_error(error)),
         Some(Ok(_)) => Err(("text after the end of the document".to_owned(), None)),
     }
 }
@@ -171,79 +175,82 @@ fn tab_near(text: &str, line: Option<u64>) -> Option<u64> {
 /// file.
 fn without_positions(message: &str) -> String {
     let parts = message.split(", ").map(|part| part.split(" at line ").next().unwrap_or(part));
-    let cut: String = parts.collect::<Vec<_>>().join(", ");
-    cut.chars().take(200).collect()
+    let stripped: String = parts.collect::<Vec<_>>().join(", ");
+    stripped.chars().take(200).collect()
 }
 
+/// Counts the values and string bytes of one document, after alias expansion.
 #[derive(Default)]
 struct Budget {
     /// Multiplier of the per-document limits.
     factor: usize,
     values: Cell<usize>,
-    text: Cell<usize>,
-    broken: Cell<Option<(String, String)>>,
+    text_bytes: Cell<usize>,
+    // The found and expected texts of the limit that was exceeded.
+    exceeded: Cell<Option<(String, String)>>,
 }
 
 impl Budget {
+    /// Returns the larger of the two counts, as a multiple of its per-document limit.
     #[allow(clippy::cast_precision_loss)] // far below 2^52
     fn weight(&self) -> f64 {
         let values = self.values.get() as f64 / DOCUMENT_VALUES_MAX as f64;
-        values.max(self.text.get() as f64 / DOCUMENT_TEXT_MAX as f64)
+        values.max(self.text_bytes.get() as f64 / DOCUMENT_TEXT_MAX as f64)
     }
 
     fn fail<E: de::Error>(&self, found: String, expected: String) -> E {
-        self.broken.set(Some((found, expected)));
+        self.exceeded.set(Some((found, expected)));
         E::custom("over a limit")
     }
 
-    fn value<E: de::Error>(&self, depth: usize) -> Result<(), E> {
+    fn count_value<E: de::Error>(&self, depth: usize) -> Result<(), E> {
         self.values.set(self.values.get() + 1);
         if depth > DOCUMENT_DEPTH_MAX {
             let found = format!("nesting deeper than {DOCUMENT_DEPTH_MAX}");
             return Err(self.fail(found, format!("at most {DOCUMENT_DEPTH_MAX} levels")));
         }
-        let most = DOCUMENT_VALUES_MAX * self.factor;
-        if self.values.get() > most {
-            let found = format!("more than {most} values once aliases are written out");
-            return Err(self.fail(found, format!("at most {most}")));
+        let limit = DOCUMENT_VALUES_MAX * self.factor;
+        if self.values.get() > limit {
+            let found = format!("more than {limit} values once aliases are written out");
+            return Err(self.fail(found, format!("at most {limit}")));
         }
         Ok(())
     }
 
-    fn text<E: de::Error>(&self, len: usize) -> Result<(), E> {
-        self.text.set(self.text.get().saturating_add(len));
-        let most = DOCUMENT_TEXT_MAX * self.factor;
-        if self.text.get() > most {
-            let found = format!("more than {} KiB of text once aliases are written out", most / 1024);
-            return Err(self.fail(found, format!("at most {} KiB", most / 1024)));
+    fn count_text<E: de::Error>(&self, len: usize) -> Result<(), E> {
+        self.text_bytes.set(self.text_bytes.get().saturating_add(len));
+        let limit = DOCUMENT_TEXT_MAX * self.factor;
+        if self.text_bytes.get() > limit {
+            let found = format!("more than {} KiB of text once aliases are written out", limit / 1024);
+            return Err(self.fail(found, format!("at most {} KiB", limit / 1024)));
         }
         Ok(())
     }
 }
 
-/// Builds the tree.
-struct Tree<'a> {
+/// A deserializer seed that builds the tree and charges it to the budget.
+struct TreeBuilder<'a> {
     budget: &'a Budget,
     report: &'a Report,
     path: Path,
     depth: usize,
 }
 
-impl Tree<'_> {
-    fn below(&self, path: Path) -> Tree<'_> {
-        Tree { budget: self.budget, report: self.report, path, depth: self.depth + 1 }
+impl TreeBuilder<'_> {
+    fn child(&self, path: Path) -> TreeBuilder<'_> {
+        TreeBuilder { budget: self.budget, report: self.report, path, depth: self.depth + 1 }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Tree<'_> {
+impl<'de> DeserializeSeed<'de> for TreeBuilder<'_> {
     type Value = Value;
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        self.budget.value(self.depth)?;
+        self.budget.count_value(self.depth)?;
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for Tree<'_> {
+impl<'de> Visitor<'de> for TreeBuilder<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -294,13 +301,13 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 
     fn visit_str<E: de::Error>(self, value: &str) -> Result<Value, E> {
-        self.budget.text(value.len())?;
+        self.budget.count_text(value.len())?;
         Ok(Value::String(value.to_owned()))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(value) = seq.next_element_seed(self.below(self.path.index(list.len())))? {
+        while let Some(value) = seq.next_element_seed(self.child(self.path.index(list.len())))? {
             list.push(value);
         }
         Ok(Value::Array(list))
@@ -309,9 +316,9 @@ impl<'de> Visitor<'de> for Tree<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
         while let Some(key) = map.next_key::<String>()? {
-            self.budget.text(key.len())?;
+            self.budget.count_text(key.len())?;
             let path = self.path.key(&key);
-            let value = map.next_value_seed(self.below(path.clone()))?;
+            let value = map.next_value_seed(self.child(path.clone()))?;
             if object.insert(key, value).is_some() {
                 self.report.add(&path, "a field given twice", "it once", None);
             }

@@ -12,13 +12,13 @@ use crate::units::{Bytes, Micros, MilliCpu};
 /// Maximum number of warnings per service.
 const WARNINGS_MAX: usize = 16;
 /// A request of at least this many cores was probably meant as millicores.
-const CORES_DOUBTFUL: u64 = 100;
+const SUSPICIOUS_CORES: u64 = 100;
 /// No program runs in less memory than this.
-const MEMORY_DOUBTFUL: Bytes = Bytes(1 << 16);
+const SUSPICIOUS_MEMORY: Bytes = Bytes(1 << 16);
 /// A unitless delay of at least this many seconds was probably meant as milliseconds.
-const DELAY_DOUBTFUL: Micros = Micros::from_secs(5);
+const SUSPICIOUS_DELAY: Micros = Micros::from_secs(5);
 /// Pod spec fields that placement ignores, each with its CODECO equivalent.
-const NOT_PLACED_BY: [(&str, &str); 3] = [
+const IGNORED_BY_PLACEMENT: [(&str, &str); 3] = [
     ("topologySpreadConstraints", "use placement.spread"),
     ("resources", "give each container its requests"),
     ("replicas", "use placement.replicas"),
@@ -29,13 +29,18 @@ impl CodecoApp {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let of_service = |service: &ServiceSpec| {
-            let idle = service.pod_spec.ignored_affinity_paths([&service.service_name, &self.metadata.name]);
-            let idle = idle.iter().map(|field| {
+            let ignored =
+                service.pod_spec.ignored_affinity_paths([&service.service_name, &self.metadata.name]);
+            let ignored = ignored.iter().map(|field| {
                 format!("{field} counts for nothing in placement; use placement.spread, or a channel")
             });
-            let all =
-                [idle.collect(), fields(&service.pod_spec), amounts(&service.pod_spec), channels(service)]
-                    .concat();
+            let all = [
+                ignored.collect(),
+                field_warnings(&service.pod_spec),
+                amount_warnings(&service.pod_spec),
+                channel_warnings(service),
+            ]
+            .concat();
             let named = |warning| format!("service {}: {warning}", service.service_name);
             all.into_iter().take(WARNINGS_MAX).map(named).collect::<Vec<_>>()
         };
@@ -43,10 +48,10 @@ impl CodecoApp {
     }
 }
 
-fn fields(pod: &PodSpec) -> Vec<String> {
+fn field_warnings(pod: &PodSpec) -> Vec<String> {
     let is_set = |field: &str| pod.other.get(field).is_some_and(is_filled);
-    let unplaced = NOT_PLACED_BY.iter().filter(|(field, _)| is_set(field));
-    let mut warnings: Vec<String> = unplaced
+    let ignored = IGNORED_BY_PLACEMENT.iter().filter(|(field, _)| is_set(field));
+    let mut warnings: Vec<String> = ignored
         .map(|(field, instead)| format!("{field} counts for nothing in placement; {instead}"))
         .collect();
     let mut note_unknown = |prefix: &str, other: &Map<String, Value>, known: &[&str]| {
@@ -59,8 +64,8 @@ fn fields(pod: &PodSpec) -> Vec<String> {
         );
     };
     note_unknown("", &pod.other, pod_fields::POD);
-    for (at, container) in pod.containers.iter().enumerate() {
-        note_unknown(&format!("containers[{at}]."), &container.other, pod_fields::CONTAINER);
+    for (index, container) in pod.containers.iter().enumerate() {
+        note_unknown(&format!("containers[{index}]."), &container.other, pod_fields::CONTAINER);
     }
     warnings
 }
@@ -75,56 +80,57 @@ pub(super) fn is_filled(value: &Value) -> bool {
     }
 }
 
-fn amounts(pod: &PodSpec) -> Vec<String> {
+fn amount_warnings(pod: &PodSpec) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (at, container) in pod.containers.iter().enumerate() {
+    for (index, container) in pod.containers.iter().enumerate() {
         for (list, amounts) in
             [("requests", &container.resources.requests), ("limits", &container.resources.limits)]
         {
             for (name, text) in amounts {
-                let doubt = match name.as_str() {
-                    "cpu" => cores(text),
+                let warning = match name.as_str() {
+                    "cpu" => cpu_warning(text),
                     name if name.contains('/') => None,
-                    _ => bytes(text),
+                    _ => memory_warning(text),
                 };
-                warnings
-                    .extend(doubt.map(|doubt| format!("containers[{at}].resources.{list}.{name}: {doubt}")));
+                warnings.extend(
+                    warning.map(|warning| format!("containers[{index}].resources.{list}.{name}: {warning}")),
+                );
             }
         }
     }
     warnings
 }
 
-fn cores(text: &str) -> Option<String> {
-    let many =
-        MilliCpu::parse_quantity(text).ok()?.0 >= CORES_DOUBTFUL * 1_000 && text.parse::<u64>().is_ok();
-    many.then(|| format!("{text} is {text} cores; did you mean {text}m?"))
+fn cpu_warning(text: &str) -> Option<String> {
+    let is_suspicious =
+        MilliCpu::parse_quantity(text).ok()?.0 >= SUSPICIOUS_CORES * 1_000 && text.parse::<u64>().is_ok();
+    is_suspicious.then(|| format!("{text} is {text} cores; did you mean {text}m?"))
 }
 
-fn bytes(text: &str) -> Option<String> {
+fn memory_warning(text: &str) -> Option<String> {
     let amount =
-        Bytes::parse_quantity(text).ok().filter(|amount| amount.0 > 0 && *amount < MEMORY_DOUBTFUL)?;
+        Bytes::parse_quantity(text).ok().filter(|amount| amount.0 > 0 && *amount < SUSPICIOUS_MEMORY)?;
     let number = text.trim_end_matches('m');
     number.parse::<f64>().is_ok().then(|| format!("{text} is {} B; did you mean {number}Mi?", amount.0))
 }
 
-fn channels(service: &ServiceSpec) -> Vec<String> {
+fn channel_warnings(service: &ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (at, channel) in service.service_channels.iter().enumerate() {
+    for (index, channel) in service.service_channels.iter().enumerate() {
         let Some(settings) = &channel.advanced_channel_settings else { continue };
         let bandwidth = settings.min_bandwidth.as_deref().or(settings.bandwidth.as_deref());
         warnings.extend(
             bandwidth
                 .and_then(milli_bandwidth_warning)
-                .map(|doubt| format!("serviceChannels[{at}]: bandwidth {doubt}")),
+                .map(|warning| format!("serviceChannels[{index}]: bandwidth {warning}")),
         );
-        let is_doubtful = |text: &&str| {
+        let is_suspicious = |text: &&str| {
             text.parse::<u64>().is_ok()
-                && Micros::parse_quantity(text).is_ok_and(|delay| delay >= DELAY_DOUBTFUL)
+                && Micros::parse_quantity(text).is_ok_and(|delay| delay >= SUSPICIOUS_DELAY)
         };
-        if let Some(text) = settings.max_delay.as_deref().filter(is_doubtful) {
+        if let Some(text) = settings.max_delay.as_deref().filter(is_suspicious) {
             warnings.push(format!(
-                "serviceChannels[{at}]: maxDelay {text} is {text} seconds; did you mean {text}ms?"
+                "serviceChannels[{index}]: maxDelay {text} is {text} seconds; did you mean {text}ms?"
             ));
         }
     }

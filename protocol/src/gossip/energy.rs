@@ -68,17 +68,18 @@ pub struct AppEnergy {
     pub energy: MicroJoules,
 }
 
-/// A node's energy report. Published only after a significant change, so the figures lag by up to a tenth.
+/// A node's energy report. Published only after a significant change, so each figure may be off by up to a
+/// tenth of its value.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct EnergyFact {
     /// Source of the figures; `None` if there are none.
     pub source: Option<EnergySource>,
     /// Reason for missing or outdated figures; empty if there is no problem.
-    pub trouble: String,
+    pub problem: String,
     /// Recent power draw.
     pub power: Option<MilliWatts>,
-    /// Measured idle power (unless it is declared) and power at full load. `None` if only declared values are
-    /// known.
+    /// Measured power as `(idle, full load)`. The idle power is `None` if it is declared instead of measured;
+    /// the whole is `None` if nothing was measured.
     pub range: Option<(Option<MilliWatts>, MilliWatts)>,
     /// Energy used by the node since it began metering.
     pub node: MicroJoules,

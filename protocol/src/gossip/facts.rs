@@ -109,13 +109,13 @@ pub struct ClusterFact {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct HostFact {
     /// Discovered properties, by name; at most [`HOST_ITEMS_MAX`].
-    pub found: Vec<(String, String)>,
+    pub discovered: Vec<(String, String)>,
     /// Data sources declared by operators, by name.
     pub data_sources: Vec<(String, String)>,
     /// Container images the runtime has; `None` where it keeps none.
     pub images: Option<Vec<String>>,
     /// Scan interval in seconds. A property may be this much older than the member's last sign of life.
-    pub every_seconds: u32,
+    pub scan_interval_seconds: u32,
 }
 
 /// Maximum number each of discovered properties, data sources and images of a host.
@@ -153,7 +153,7 @@ pub struct BrakeFact {
     /// Nodes that are missing.
     pub missing: u32,
     /// Total number of nodes counted.
-    pub of: u32,
+    pub total: u32,
     /// Replicas that wait for their nodes.
     pub held: u32,
     /// Time at which the brake engaged.
@@ -197,7 +197,7 @@ pub enum Fact {
     Load(Box<LoadFact>),
     /// A hub's model.
     Model(Box<ModelFact>),
-    /// Its cluster's gate, if it is the lead.
+    /// Its cluster's forecast gate, if it is the lead.
     Gate(Box<GateFact>),
     /// An application for which it is the home or a keeper.
     App(Box<AppFact>),

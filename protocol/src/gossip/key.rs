@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::ids::{AppUid, ReplicaId};
 
-/// The members whose decisions depend on a fact.
+/// The readers of a fact, which determine if a change wakes the decision cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FactScope {
     /// It describes its owner and is read on demand: a change wakes no core.
@@ -94,7 +94,7 @@ mod tests {
     use crate::ids::ServiceName;
 
     #[test]
-    fn keys_have_the_texts_of_released_versions_and_only_those_that_cores_read_wake_them() {
+    fn fact_keys_keep_their_wire_text_and_scope() {
         use FactKey::*;
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index: 2 };
         let of_member = [Member, Certificate, Api, Dialable, Host, Load, Energy, Gate, Replica(replica)];

@@ -12,7 +12,7 @@ pub const WINDOW: usize = 24;
 /// Number of future steps that are forecast.
 pub const HORIZON: usize = 12;
 /// 100 % load. Loads are given in thousandths and clipped to this value.
-pub const WHOLE: u16 = 1_000;
+pub const FULL_LOAD: u16 = 1_000;
 /// Maximum size of a model artefact, in bytes.
 pub const ARTEFACT_MAX: usize = 48 << 10;
 /// Maximum length of a text field in these facts, in bytes.
@@ -43,7 +43,8 @@ fn invalid_field(field: &'static str, found: impl ToString, expected: impl ToStr
 pub struct LoadSeries {
     /// The last [`WINDOW`] steps, oldest first.
     pub window: Vec<u16>,
-    /// The [`HORIZON`] steps that followed this time one season ago; empty if unknown.
+    /// The [`HORIZON`] steps that followed this time one season (one period of the load's cycle) ago; empty
+    /// if unknown.
     pub season: Vec<u16>,
     /// Mean over the node's whole retained history.
     pub mean: u16,
@@ -65,9 +66,9 @@ impl LoadSeries {
             return Err(invalid_field(field, found, format!("{HORIZON} or none")));
         }
         let all = self.window.iter().chain(&self.season).chain([&self.mean, &self.median]);
-        match all.into_iter().find(|share| **share > WHOLE) {
+        match all.into_iter().find(|share| **share > FULL_LOAD) {
             Some(share) => {
-                Err(invalid_field(field, format!("a load of {share} ‰"), format!("0 to {WHOLE} ‰")))
+                Err(invalid_field(field, format!("a load of {share} ‰"), format!("0 to {FULL_LOAD} ‰")))
             }
             None => Ok(()),
         }
@@ -237,11 +238,11 @@ mod tests {
     }
 
     #[test]
-    fn summary_out_of_range_or_of_the_wrong_length_is_refused_and_its_field_named() {
+    fn invalid_summary_is_refused_with_its_field() {
         assert_eq!(fact().check(), Ok(()));
-        let mut lying = fact();
-        lying.memory.window[3] = 1_001;
-        let error = lying.check().unwrap_err().to_string();
+        let mut out_of_range = fact();
+        out_of_range.memory.window[3] = 1_001;
+        let error = out_of_range.check().unwrap_err().to_string();
         assert_eq!(error, "memory: found a load of 1001 ‰, expected 0 to 1000 ‰");
         let mut short = fact();
         short.cpu.window.pop();
@@ -253,14 +254,15 @@ mod tests {
     }
 
     #[test]
-    fn weights_have_the_golden_bytes_of_version_one_and_claims_of_length_are_not_believed() {
+    fn weights_match_the_golden_bytes_and_reject_a_false_length() {
         let weights = Weights { inputs: 1, hidden: 2, horizon: 3, values: vec![1.0, -2.0] };
         let frame = wire::encode(&weights).unwrap();
         let golden = [80, 0, 0, 0, 12, 0, 0, 0, 1, 2, 3, 2, 0, 0, 0x80, 0x3f, 0, 0, 0, 0xc0];
         assert_eq!(frame, golden);
         assert_eq!(wire::decode::<Weights>(&golden).unwrap(), weights);
-        let mut claims = golden;
-        claims[11] = 250;
-        assert!(wire::decode::<Weights>(&claims).is_err());
+        let mut false_length = golden;
+        // Byte 11 is the length of `values`.
+        false_length[11] = 250;
+        assert!(wire::decode::<Weights>(&false_length).is_err());
     }
 }

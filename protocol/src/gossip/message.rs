@@ -26,8 +26,8 @@ pub enum Probe {
     Ping {
         /// Distinguishes probes.
         sequence: u32,
-        /// True if the sender has received from the receiver within its window. Only then does the ping prove
-        /// that the link works both ways.
+        /// True if the sender has recently received a probe or reply from the receiver. Only then does the
+        /// ping prove that the link works both ways.
         reverse_path_ok: bool,
         /// Digest of the sender's membership view.
         view: u32,

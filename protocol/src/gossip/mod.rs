@@ -19,7 +19,7 @@ pub use facts::{
 pub use homes::{ApiTokenFact, AppFact};
 pub use key::{FactKey, FactScope};
 pub use learning::{
-    ARTEFACT_MAX, GateFact, GateState, HORIZON, LearningError, LoadFact, LoadSeries, LossPpm, ModelFact,
-    WHOLE, WINDOW, Weights,
+    ARTEFACT_MAX, FULL_LOAD, GateFact, GateState, HORIZON, LearningError, LoadFact, LoadSeries, LossPpm,
+    ModelFact, WINDOW, Weights,
 };
 pub use message::{GossipMessage, Hint, LIST_MAX, Life, NOWHERE, Probe, Rumor};

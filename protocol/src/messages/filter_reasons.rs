@@ -100,7 +100,7 @@ impl std::fmt::Display for FilterReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent(Some(age)) => write!(f, "node does not answer (for {age})"),
-            Self::Silent(None) => f.write_str("node does not answer (for ever)"),
+            Self::Silent(None) => f.write_str("node does not answer (never has)"),
             Self::NotReported => f.write_str("node has not reported to this lead yet"),
             Self::Cordoned => f.write_str("node is cordoned"),
             Self::Refused => f.write_str("node refused it a moment ago"),
@@ -125,22 +125,22 @@ impl std::fmt::Display for FilterReason {
             Self::Level { field, wanted, declared: None } => {
                 write!(f, "{field} {wanted} is demanded, the node declares no level")
             }
-            Self::Spread { place, present: there, max: most } => {
-                write!(f, "spread: {place} has {there} of at most {most} copies")
+            Self::Spread { place, present, max } => {
+                write!(f, "spread: {place} has {present} of at most {max} copies")
             }
-            Self::Power { draws: Some(draws), max: most } => {
-                write!(f, "appEnergyLimit: would draw {}, may draw {}", watts(*draws), watts(*most))
+            Self::Power { draws: Some(draws), max } => {
+                write!(f, "appEnergyLimit: would draw {}, may draw {}", watts(*draws), watts(*max))
             }
-            Self::Power { draws: None, max: most } => {
-                write!(f, "appEnergyLimit: may draw {}, the node's power is not declared", watts(*most))
+            Self::Power { draws: None, max } => {
+                write!(f, "appEnergyLimit: may draw {}, the node's power is not declared", watts(*max))
             }
-            Self::Delay { channel, other, delay: Some(delay), max: most } => {
-                write!(f, "channel {channel}: {delay} to {other}, at most {most} is assured")
+            Self::Delay { channel, other, delay: Some(delay), max } => {
+                write!(f, "channel {channel}: {delay} to {other}, at most {max} is assured")
             }
-            Self::Delay { channel, other, delay: None, max: most } => {
+            Self::Delay { channel, other, delay: None, max } => {
                 write!(
                     f,
-                    "channel {channel}: at most {most} is assured, the delay to {other} is not measured"
+                    "channel {channel}: at most {max} is assured, the delay to {other} is not measured"
                 )
             }
             Self::Link { link, wanted, free: Some(free) } => {

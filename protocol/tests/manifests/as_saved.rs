@@ -11,14 +11,17 @@ use serde_json::{Value, json};
 
 use super::{app_with, errors_of, folder, load_one};
 
+/// Returns a manifest whose only container has these extra fields.
 fn container(fields: &str) -> String {
     app_with(&format!("{{containers: [{{name: c, image: i, {fields}}}]}}"))
 }
 
+/// Returns a manifest whose pod spec has these extra fields.
 fn pod(fields: &str) -> String {
     app_with(&format!("{{{fields}, containers: [{{name: c, image: i}}]}}"))
 }
 
+/// Loads a manifest and returns its first pod spec as JSON.
 fn pod_of(text: &str) -> Value {
     serde_json::to_value(&load_one(text).spec.services[0].pod_spec).unwrap()
 }
@@ -82,16 +85,16 @@ fn thousand_applications_are_read_as_documents_as_lines_and_as_a_list() {
 }
 
 #[test]
-fn document_that_only_mentions_a_list_gets_no_more_room() {
+fn document_that_only_mentions_a_list_keeps_the_normal_limits() {
     assert_only_error(&format!("# kind: List\na: {}", "x".repeat(300_000)), "at most 256 KiB");
     let heavy = container(&format!("args: [&a {}, {}]", "x".repeat(2_000), vec!["*a"; 500].join(", ")));
     let many: Vec<String> =
-        (0..70).map(|at| heavy.replace("{name: a}", &format!("{{name: a{at}}}"))).collect();
+        (0..70).map(|index| heavy.replace("{name: a}", &format!("{{name: a{index}}}"))).collect();
     assert_only_error(&many.join("---\n"), "too much once aliases are written out");
 }
 
 #[test]
-fn slip_in_a_pod_spec_is_an_error_that_names_what_was_meant() {
+fn typo_in_a_pod_spec_is_an_error_with_a_hint() {
     for (text, meant) in [
         (pod("nodeselector: {disk: ssd}"), "did you mean \"nodeSelector\"?"),
         (pod("node_selector: {disk: ssd}"), "did you mean \"nodeSelector\"?"),
@@ -120,7 +123,7 @@ fn slip_in_a_pod_spec_is_an_error_that_names_what_was_meant() {
 }
 
 #[test]
-fn hint_for_a_number_has_it_as_it_was_typed() {
+fn hint_quotes_a_number_as_typed() {
     for typed in ["1.10", "1e3", "0x1F", "+49301234", "1234567e12", "12345678901234567890123", "True"] {
         let text = container(&format!("env: [{{name: V, value: {typed}}}]"));
         assert_only_error(
@@ -131,7 +134,7 @@ fn hint_for_a_number_has_it_as_it_was_typed() {
 }
 
 #[test]
-fn booleans_and_file_modes_of_older_yaml_are_read_as_kubectl_does_and_texts_stay() {
+fn yaml_1_1_booleans_and_file_modes_are_read_like_kubectl() {
     let read = pod_of(&pod(
         "hostNetwork: yes, nodeSelector: {tty: no}, volumes: [{name: c, configMap: {defaultMode: 0644, optional: Off}}]",
     ));
@@ -141,7 +144,7 @@ fn booleans_and_file_modes_of_older_yaml_are_read_as_kubectl_does_and_texts_stay
 }
 
 #[test]
-fn syntax_error_names_its_cause_and_the_line_of_that() {
+fn syntax_error_names_its_cause_and_line() {
     let block =
         |line: &str| app_with(&format!("\n      containers:\n      - name: c\n{line}\n        args: [a]"));
     for (line, cause) in [
@@ -157,7 +160,7 @@ fn syntax_error_names_its_cause_and_the_line_of_that() {
 }
 
 #[test]
-fn manifest_of_another_tool_gets_one_error_with_the_way_on() {
+fn manifest_of_another_tool_gets_one_error_with_advice() {
     for (text, found) in [
         ("apiVersion: batch/v1\nkind: Job\n", "\"Job\""),
         ("apiVersion: v1\nkind: Pod\n", "\"Pod\""),
@@ -171,7 +174,7 @@ fn manifest_of_another_tool_gets_one_error_with_the_way_on() {
 }
 
 #[test]
-fn value_that_nobody_means_and_field_without_effect_are_warned_of() {
+fn suspicious_values_and_ignored_fields_get_warnings() {
     let channel = |settings: &str| {
         format!(
             "{}    serviceChannels: [{{otherService: {{appName: o, serviceName: t}}, advancedChannelSettings: {settings}}}]",
@@ -215,12 +218,12 @@ fn probe_has_the_defaults_of_kubernetes_and_finds_its_port_by_name() {
         failures: 3,
         grace: None,
     };
-    assert_eq!(Probe::of(&read["containers"][0], ProbeKind::Liveness), Ok(Some(expected)));
-    assert_eq!(Probe::of(&read["containers"][0], ProbeKind::Readiness), Ok(None));
+    assert_eq!(Probe::from_container(&read["containers"][0], ProbeKind::Liveness), Ok(Some(expected)));
+    assert_eq!(Probe::from_container(&read["containers"][0], ProbeKind::Readiness), Ok(None));
 }
 
 #[test]
-fn what_plain_processes_cannot_do_is_named_and_what_they_can_is_not() {
+fn process_runtime_lists_only_unsupported_fields() {
     let pod = json!({
         "initContainers": [{"name": "first"}],
         "securityContext": {"runAsUser": 1, "fsGroup": 2},
@@ -258,16 +261,16 @@ fn affinity_node_name_and_host_ports_become_rules_of_placement() {
         service(&pod(&format!("affinity: {{nodeAffinity: {{{required}: {{nodeSelectorTerms: {terms}}}}}}}")))
             .node_selector;
     let meets = |labels: &[(&str, &'static str)]| {
-        let label = |key: &str| labels.iter().find(|(known, _)| *known == key).map(|(_, value)| *value);
+        let label = |key: &str| labels.iter().find(|(name, _)| *name == key).map(|(_, value)| *value);
         codeco_protocol::api::meets_affinity(&selector[codeco_protocol::api::NODE_AFFINITY], label)
     };
     assert!(meets(&[("disk", "ssd")]) && meets(&[("cores", "9")]));
     assert!(!meets(&[]) && !meets(&[("disk", "ssd"), ("old", ""), ("cores", "8")]));
     assert_eq!(service(&pod("nodeName: n")).node_selector["kubernetes.io/hostname"], "n");
 
-    let own = load_one(&pod("os: {}")).metadata.name;
+    let app_name = load_one(&pod("os: {}")).metadata.name;
     let term = format!(
-        "{{topologyKey: topology.kubernetes.io/zone, labelSelector: {{matchLabels: {{app: {own}}}}}}}"
+        "{{topologyKey: topology.kubernetes.io/zone, labelSelector: {{matchLabels: {{app: {app_name}}}}}}}"
     );
     assert_eq!(
         service(&pod(&format!("affinity: {{podAntiAffinity: {{{required}: [{term}]}}}}")))
@@ -275,17 +278,17 @@ fn affinity_node_name_and_host_ports_become_rules_of_placement() {
             .max_per_zone,
         Some(1)
     );
-    let door = service(&container(
+    let with_host_port = service(&container(
         "ports: [{containerPort: 80, hostPort: 8080, protocol: UDP}, {containerPort: 81}]",
     ));
     assert_eq!(
-        (door.spread.max_per_node, door.workload.host_ports()),
+        (with_host_port.spread.max_per_node, with_host_port.workload.host_ports()),
         (Some(1), ["8080/UDP".to_owned()].into())
     );
 }
 
 #[test]
-fn rules_that_do_not_go_together_are_refused_with_the_way_on() {
+fn conflicting_rules_are_refused_with_advice() {
     for (placement, part) in [
         ("{each: node, replicas: 2}", "either replicas or each"),
         ("{each: node, disruptionBudget: {maxUnavailable: 0}}", "a copy stops before the next one starts"),

@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 
 /// Returns the directory of the published data, if it exists.
 pub(crate) fn data() -> Option<PathBuf> {
-    let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data");
-    let folder = std::env::var_os("CODECO_DATA").map_or(beside, PathBuf::from);
+    let default_folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data");
+    let folder = std::env::var_os("CODECO_DATA").map_or(default_folder, PathBuf::from);
     folder.is_dir().then_some(folder)
 }
 
@@ -28,29 +28,29 @@ pub(crate) fn samples(name: &str, schema: &Value) -> Vec<Value> {
     match (schema["type"].as_str(), &schema["enum"]) {
         (_, Value::Array(list)) => list.clone(),
         (Some("object"), _) => {
-            let mut all = vec![Map::new()];
+            let mut objects = vec![Map::new()];
             for (key, field) in schema["properties"].as_object().into_iter().flatten() {
                 let values = samples(key, field);
                 // Every value of every field once, not every combination.
-                let most = all.len().max(values.len());
-                all = (0..most)
+                let count = objects.len().max(values.len());
+                objects = (0..count)
                     .map(|i| {
-                        let mut object = all[i % all.len()].clone();
+                        let mut object = objects[i % objects.len()].clone();
                         object.insert(key.clone(), values[i % values.len()].clone());
                         object
                     })
                     .collect();
             }
-            all.into_iter().map(Value::Object).collect()
+            objects.into_iter().map(Value::Object).collect()
         }
         (Some("array"), _) => samples(name, &schema["items"]).into_iter().map(|one| json!([one])).collect(),
         (Some("integer"), _) => vec![json!(8080)],
-        _ => texts(name),
+        _ => string_samples(name),
     }
 }
 
 /// Returns real-world values for a field that the CRD declares as a free-form string.
-fn texts(name: &str) -> Vec<Value> {
+fn string_samples(name: &str) -> Vec<Value> {
     let list: &[&str] = match name {
         "complianceClass" | "appFailureTolerance" => &["High", "Medium", "Low", ""],
         "serviceClass" => &["ASSURED", "BESTEFFORT", ""],
@@ -68,6 +68,7 @@ fn texts(name: &str) -> Vec<Value> {
     list.iter().map(|text| json!(text)).collect()
 }
 
+/// Returns a minimal pod spec, and one with many fields that CODECO only passes on.
 pub(crate) fn pods() -> Vec<Value> {
     vec![
         json!({"containers": [{"name": "c", "image": "quay.io/x/y:1"}], "schedulerName": "qos-scheduler"}),
@@ -104,7 +105,8 @@ pub(crate) fn manifest(spec: &Value, status: Option<&Value>) -> Value {
     manifest
 }
 
-/// Fields of the CRD as published, and those of newer samples and of an earlier type.
+/// Returns a schema with the fields of the published CRD, of newer sample manifests and of an earlier CRD
+/// version.
 pub(crate) fn fields() -> Value {
     let text = json!({"type": "string"});
     json!({"type": "object", "properties": {

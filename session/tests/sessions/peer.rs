@@ -16,6 +16,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 /// The settings of this process, read from its environment.
 pub(super) struct Role {
+    // The name that this peer uses in the handshake.
     claimed: String,
     folder: PathBuf,
 }
@@ -27,7 +28,7 @@ impl Role {
     }
 }
 
-/// The identity of a peer with this name.
+/// Returns the identity of a peer. Its id is the bytes of its name, so that `name` can recover it.
 fn identity(name: &str) -> Identity {
     let id = name.bytes().fold(0, |id: u128, byte| id << 8 | u128::from(byte));
     Identity { role: MemberRole::Hub, id: MemberId(id) }
@@ -46,6 +47,7 @@ struct Node {
     sessions: Sessions,
     endpoint: quinn::Endpoint,
     connections: Connections,
+    // Names of the peers that will dial in, in order. The test certificates carry no names.
     expected: Arc<Mutex<Vec<String>>>,
 }
 
@@ -182,6 +184,7 @@ impl Node {
     }
 }
 
+/// Returns the text itself, or for `pad:N` a body of N bytes.
 fn body(text: &str) -> Vec<u8> {
     match text.strip_prefix("pad:") {
         Some(length) => vec![b'x'; length.parse().unwrap()],
@@ -189,7 +192,7 @@ fn body(text: &str) -> Vec<u8> {
     }
 }
 
-fn hex(text: &str) -> Vec<u8> {
+fn decode_hex(text: &str) -> Vec<u8> {
     let digits = text.as_bytes().chunks(2).filter(|pair| pair.len() == 2);
     digits.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }
@@ -206,9 +209,9 @@ fn pose_as(peer: &str) -> String {
 async fn forge(peer: &str, version: &str, rest: &str) -> String {
     let mut fields = rest.splitn(3, ' ');
     let mut field = || fields.next().unwrap_or_default();
-    let mut args = hex(version);
-    args.extend(hex(field()));
-    args.extend(hex(field()));
+    let mut args = decode_hex(version);
+    args.extend(decode_hex(field()));
+    args.extend(decode_hex(field()));
     args.extend(body(field()));
     let group = format!("codeco-facade{}", identity(peer));
     let facade = ractor::pg::get_members(&group).into_iter().find(|cell| !cell.get_id().is_local()).unwrap();
@@ -223,6 +226,7 @@ async fn forge(peer: &str, version: &str, rest: &str) -> String {
     }
 }
 
+/// The request handler. The body is `verb:argument`, and the verb selects the behaviour.
 #[allow(clippy::needless_pass_by_value)] // as Sessions wants it
 fn handle(sender: Identity, body: Vec<u8>) -> futures::future::BoxFuture<'static, Vec<u8>> {
     let sender = name(&sender);
@@ -262,6 +266,7 @@ fn loopback_listener() -> u16 {
         .collect();
     let table = std::fs::read_to_string("/proc/self/net/tcp").unwrap();
     let rows = table.lines().skip(1).map(|row| row.split_whitespace().collect::<Vec<_>>());
+    // Column 3 is the state (`0A` is LISTEN), column 9 the inode, and column 1 the local address.
     let mut ours = rows.filter(|row| row[3] == "0A" && sockets.iter().any(|inode| inode == row[9]));
     let (address, port) = ours.next().unwrap()[1].split_once(':').unwrap();
     assert_eq!(address, "0100007F", "listens on loopback only");

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, PKCS_ED25519};
 
 /// Timeout for an expected line; only a failing test reaches it.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const LINE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One certificate authority and a folder for its certificates.
 pub(super) struct Harness {
@@ -36,6 +36,7 @@ impl Harness {
         self.peer_calling_itself(name, name)
     }
 
+    /// Starts a peer that others know as `name`, and that uses the name `claimed` in the handshake.
     pub(super) fn peer_calling_itself(&self, name: &str, claimed: &str) -> Peer {
         let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
         let certificate = CertificateParams::new(vec!["peer".to_owned()]).unwrap();
@@ -53,7 +54,9 @@ pub(super) struct Peer {
     child: Child,
     stdin: ChildStdin,
     lines: Receiver<String>,
+    // Lines that were received but not yet expected.
     unread: Vec<String>,
+    // Number of commands sent so far.
     commands: u32,
 }
 
@@ -96,6 +99,7 @@ impl Peer {
         self.expect(&format!("#{command}"))
     }
 
+    /// Sends a command and waits for its outcome.
     pub(super) fn ask(&mut self, command: &str) -> String {
         let command = self.send(command);
         self.outcome(command)
@@ -103,7 +107,7 @@ impl Peer {
 
     /// Repeats a command until its answer contains `wanted`. For state changes that emit no event.
     pub(super) fn ask_until(&mut self, command: &str, wanted: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + LINE_TIMEOUT;
         loop {
             let answer = self.ask(command);
             if answer.contains(wanted) {
@@ -126,18 +130,19 @@ impl Peer {
         other.expect(&format!("attached {}", self.name));
     }
 
-    /// Waits for a line that starts like this and returns the rest; other lines are kept for later.
+    /// Waits for a line that begins with the words `start`, and returns the rest. Other lines are kept for
+    /// later.
     pub(super) fn expect(&mut self, start: &str) -> String {
-        let is_it = |line: &String| {
+        let matches_start = |line: &String| {
             line.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         };
-        let found = self.unread.iter().position(is_it).map(|at| self.unread.remove(at));
+        let found = self.unread.iter().position(matches_start).map(|index| self.unread.remove(index));
         let line = found.unwrap_or_else(|| {
             loop {
-                let Ok(line) = self.lines.recv_timeout(PATIENCE) else {
+                let Ok(line) = self.lines.recv_timeout(LINE_TIMEOUT) else {
                     panic!("{} never said {start:?}, but {:?}", self.name, self.unread);
                 };
-                if is_it(&line) {
+                if matches_start(&line) {
                     break line;
                 }
                 self.unread.push(line);

@@ -57,7 +57,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if options.figures {
-        figures(&options, config);
+        print_figures(&options, config);
         return ExitCode::SUCCESS;
     }
     let effort = Effort { kills: options.kills, minutes: options.minutes };
@@ -82,10 +82,11 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn figures(options: &Options, config: RingConfig) {
+/// Runs `--figures`: prints the measurements for each cluster size.
+fn print_figures(options: &Options, config: RingConfig) {
     let (kills, pauses) = (options.kills, options.pauses);
     for &nodes in &options.nodes {
-        let extent = MeasurementPlan {
+        let plan = MeasurementPlan {
             kills,
             rest: 60,
             loss: 60,
@@ -93,19 +94,19 @@ fn figures(options: &Options, config: RingConfig) {
             paused_per_second: nodes.div_ceil(20),
             updates: 5,
         };
-        let figures = membership::measure(nodes, config, options.seed, extent);
-        let times = |name: &str, times: &[f64]| {
+        let figures = membership::measure(nodes, config, options.seed, plan);
+        let print_times = |name: &str, times: &[f64]| {
             let cell = |share| {
                 let quantile = MembershipStats::quantile(times, share);
                 quantile.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.2}"))
             };
             println!("{nodes:>6} {name:<32} {:>7} {:>7} {:>7}", cell(0.5), cell(0.99), cell(1.0));
         };
-        times("kill, the last knows", &figures.kills);
-        times("kill, each knows", &figures.kills_each);
-        times("restart, the last knows", &figures.restarts);
-        times("change, the last has it", &figures.updates);
-        times("change, each has it", &figures.updates_each);
+        print_times("kill, the last knows", &figures.kills);
+        print_times("kill, each knows", &figures.kills_each);
+        print_times("restart, the last knows", &figures.restarts);
+        print_times("change, the last has it", &figures.updates);
+        print_times("change, each has it", &figures.updates_each);
         let missed = figures.missed + figures.updates_missed;
         println!("{nodes:>6} {:<32} {:>7}", "not known to all in a minute", missed);
         println!("{nodes:>6} {:<32} {:>7.0}", "bytes in a second, at rest", figures.bytes);
@@ -123,12 +124,13 @@ fn bench(options: &Options, config: RingConfig, time: Micros) {
         "NODES", "VIRTUAL S", "REAL S", "RATIO", "US/NODE-S", "PEAK MB"
     );
     for &nodes in &options.nodes {
-        let rest = membership::measure_idle_cost(nodes, config, options.seed, time);
-        let (played, took) = (rest.played.to_duration().as_secs_f64(), rest.took.as_secs_f64());
+        let cost = membership::measure_idle_cost(nodes, config, options.seed, time);
+        let (virtual_seconds, real_seconds) =
+            (cost.simulated.to_duration().as_secs_f64(), cost.took.as_secs_f64());
         println!(
-            "{nodes:>6} {played:>10.1} {took:>10.2} {:>8.2} {:>14.2} {:>10}",
-            played / took,
-            rest.micros,
+            "{nodes:>6} {virtual_seconds:>10.1} {real_seconds:>10.2} {:>8.2} {:>14.2} {:>10}",
+            virtual_seconds / real_seconds,
+            cost.micros,
             peak_megabytes().map_or_else(|| "-".to_owned(), |megabytes| megabytes.to_string()),
         );
     }

@@ -49,7 +49,7 @@ fn main() -> ExitCode {
     }
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = arguments.threads.unwrap_or(cores);
-    let number = arguments.seeds.end - arguments.seeds.start;
+    let seed_count = arguments.seeds.end - arguments.seeds.start;
     let began = Instant::now();
     match run_seeds(arguments.seeds, threads, &|_| {}) {
         Ok(batch) => {
@@ -57,8 +57,9 @@ fn main() -> ExitCode {
             print!("{}", batch.counts);
             println!("digest {:016x}", batch.digest);
             #[allow(clippy::cast_precision_loss)]
-            let rate = number as f64 / seconds;
-            println!("{number} seeds in {seconds:.1} s on {threads} threads: {rate:.0} seeds/s");
+            let rate = seed_count as f64 / seconds;
+            println!("{seed_count} seeds in {seconds:.1} s on {threads} threads: {rate:.0} seeds/s");
+            // `slowest` holds the time in microseconds and the seed.
             #[allow(clippy::cast_precision_loss)]
             let slowest = batch.slowest.0 as f64 / 1e6;
             println!("slowest to converge: {slowest:.1} s of virtual time, seed {}", batch.slowest.1);

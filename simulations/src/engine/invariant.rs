@@ -5,7 +5,7 @@ use std::fmt;
 /// An invariant of the protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Invariant {
-    /// I1: a node never promises more than its capacity minus known foreign use.
+    /// I1: a node never promises more than its capacity minus the known use of foreign pods.
     Promises,
     /// I2: a `fence` replica runs on at most one node.
     Single,
@@ -21,7 +21,7 @@ pub enum Invariant {
     Unknown,
     /// I6: a running copy is stopped only by a newer decision.
     Stops,
-    /// I6: deleted applications never return.
+    /// Commitments made to other members survive a crash.
     Deleted,
     /// I2 for attempts: an attempt that a node has closed never runs there.
     Closed,
@@ -29,7 +29,7 @@ pub enum Invariant {
     Journal,
     /// Promises made to other members survive a crash.
     Durable,
-    /// I7: ASSURED channels never overbook a link or an uplink.
+    /// I7: channels with guaranteed bandwidth (`ASSURED`) never overbook a link or an uplink.
     Links,
     /// I8: once faults stop, every feasible replica runs exactly once.
     Converges,
@@ -45,7 +45,7 @@ pub enum Invariant {
     Bounded,
     /// No event occurs that the scenario forbids.
     Never,
-    /// The KPIs of a use case stay within their bounds.
+    /// The key performance indicators (KPIs) of a use case stay within their bounds.
     Kpi,
     /// A core never panics.
     Panic,

@@ -14,26 +14,30 @@ const TAIL: usize = 120;
 pub(crate) struct EventLog {
     digest: u64,
     tail: VecDeque<String>,
+    // True if every line is also printed.
     trace: bool,
     has_text: bool,
 }
 
 impl EventLog {
+    /// Creates an empty log. The digest starts at the FNV-1a offset basis.
     pub(crate) fn new(trace: bool) -> Self {
         Self { digest: 0xcbf2_9ce4_8422_2325, tail: VecDeque::with_capacity(TAIL), trace, has_text: true }
     }
 
-    /// Creates a log that digests only the times of its lines. Searches use it because formatting takes much
-    /// of a schedule's time.
+    /// Creates a log that digests only the times of its lines. Searches over many seeds use it, because
+    /// formatting takes much of a run's time.
     pub(crate) fn without_text() -> Self {
         Self { has_text: false, ..Self::new(false) }
     }
 
+    /// Adds a line at the true time `now`, in microseconds.
     pub(crate) fn line(&mut self, now: u64, text: fmt::Arguments<'_>) {
         if !self.has_text {
             self.digest = fold(self.digest, &now.to_le_bytes());
             return;
         }
+        // Once the tail is full, reuse the allocation of its oldest line.
         let mut line =
             if self.tail.len() == TAIL { self.tail.pop_front().unwrap_or_default() } else { String::new() };
         line.clear();
@@ -63,7 +67,7 @@ impl EventLog {
     }
 }
 
-/// FNV-1a (Fowler, Noll, Vo), 64 bits.
+/// Adds `bytes` to a 64-bit FNV-1a (Fowler, Noll, Vo) digest.
 pub(crate) fn fold(digest: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(digest, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
@@ -83,7 +87,7 @@ impl fmt::Display for Brief<'_> {
                 write!(f, "LeaseGrant {:x} {term}", nonce & 0xffff)?;
                 revoke.iter().try_for_each(|(replica, token)| write!(f, " revokes {replica} {token}"))
             }
-            M::Holds { .. } | M::AskCopy { .. } | M::CopyIs { .. } | M::TakeOver { .. } => {
+            M::Holds { .. } | M::RequestBackup { .. } | M::BackupReply { .. } | M::TakeOver { .. } => {
                 write!(f, "{:?}", self.0)
             }
             M::Fence { term } => write!(f, "Fence {term}"),
@@ -126,8 +130,10 @@ impl fmt::Display for Brief<'_> {
             M::LeadIs { term, .. } => write!(f, "LeadIs {term}"),
             M::Watch { nonce, term, .. } => write!(f, "Watch {nonce:x} by {term}"),
             M::Watched { nonce, term, lost } => write!(f, "Watched {nonce:x} by {term}, lost {lost:?}"),
-            M::Keep { app, epoch, revision, .. } => write!(f, "Keep {app} {epoch} revision {revision}"),
-            M::Kept { app, epoch, revision } => write!(f, "Kept {app} {epoch} revision {revision}"),
+            M::StoreBackup { app, epoch, revision, .. } => {
+                write!(f, "Keep {app} {epoch} revision {revision}")
+            }
+            M::BackupStored { app, epoch, revision } => write!(f, "Kept {app} {epoch} revision {revision}"),
             M::Left { replica, token, .. } => write!(f, "Left {replica} {token}"),
             M::Taken { term, replica, token } => write!(f, "Taken {replica} {token} by {term}"),
             M::HandedBack { term, mandate, replica, declined, checkpoint, .. } => {
@@ -137,7 +143,7 @@ impl fmt::Display for Brief<'_> {
                     mandate.0
                 )
             }
-            M::Drop { app, epoch } => write!(f, "Drop {app} {epoch}"),
+            M::DropBackup { app, epoch } => write!(f, "Drop {app} {epoch}"),
             M::Election(message) => write!(f, "{}", BriefElection(message)),
         }
     }

@@ -7,12 +7,14 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 /// The binary logarithm of a slot's width in microseconds.
-const SLOT: u32 = 8;
+const SLOT_BITS: u32 = 8;
+/// Number of slots in the wheel.
 const SLOTS: u64 = 2_048;
 
 #[derive(Debug)]
 struct Entry<T> {
     at: u64,
+    // Insertion number, which orders events that are due at the same time.
     order: u64,
     event: T,
 }
@@ -23,7 +25,7 @@ impl<T> Entry<T> {
     }
 
     fn slot(&self) -> u64 {
-        self.at >> SLOT
+        self.at >> SLOT_BITS
     }
 }
 
@@ -51,34 +53,36 @@ impl<T> Ord for Entry<T> {
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     /// Events of the current slot and earlier ones.
-    present: BinaryHeap<Reverse<Entry<T>>>,
+    current: BinaryHeap<Reverse<Entry<T>>>,
+    // Number of the current slot, counted from time zero.
     slot: u64,
     wheel: Vec<Vec<Entry<T>>>,
     in_wheel: usize,
     /// Events more than one turn of the wheel ahead.
     far: BinaryHeap<Reverse<Entry<T>>>,
-    made: u64,
+    // Number of events ever pushed.
+    pushed: u64,
 }
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
         let wheel = std::iter::repeat_with(Vec::new).take(usize::try_from(SLOTS).unwrap_or(0)).collect();
-        Self { present: BinaryHeap::new(), slot: 0, wheel, in_wheel: 0, far: BinaryHeap::new(), made: 0 }
+        Self { current: BinaryHeap::new(), slot: 0, wheel, in_wheel: 0, far: BinaryHeap::new(), pushed: 0 }
     }
 
     /// Returns the number of queued events.
     pub(crate) fn len(&self) -> usize {
-        self.present.len() + self.in_wheel + self.far.len()
+        self.current.len() + self.in_wheel + self.far.len()
     }
 
     pub(crate) fn push(&mut self, at: u64, event: T) {
-        self.made += 1;
-        self.put(Entry { at, order: self.made, event });
+        self.pushed += 1;
+        self.put(Entry { at, order: self.pushed, event });
     }
 
     /// Cancels the events for which `keep` returns `false`.
     pub(crate) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
-        self.present.retain(|Reverse(entry)| keep(&entry.event));
+        self.current.retain(|Reverse(entry)| keep(&entry.event));
         self.far.retain(|Reverse(entry)| keep(&entry.event));
         self.wheel.iter_mut().for_each(|slot| slot.retain(|entry| keep(&entry.event)));
         self.in_wheel = self.wheel.iter().map(Vec::len).sum();
@@ -87,33 +91,35 @@ impl<T> Queue<T> {
     fn put(&mut self, entry: Entry<T>) {
         let slot = entry.slot();
         if slot <= self.slot {
-            self.present.push(Reverse(entry));
+            self.current.push(Reverse(entry));
         } else if slot < self.slot + SLOTS {
             self.in_wheel += 1;
-            self.place(slot).push(entry);
+            self.bucket(slot).push(entry);
         } else {
             self.far.push(Reverse(entry));
         }
     }
 
-    fn place(&mut self, slot: u64) -> &mut Vec<Entry<T>> {
+    /// Returns the wheel's bucket for `slot`.
+    fn bucket(&mut self, slot: u64) -> &mut Vec<Entry<T>> {
         &mut self.wheel[usize::try_from(slot % SLOTS).unwrap_or(0)]
     }
 
     /// Removes the next event if it is due no later than `end`.
     pub(crate) fn pop(&mut self, end: u64) -> Option<(u64, T)> {
-        while self.present.is_empty() {
-            if !self.advance(end >> SLOT) {
+        while self.current.is_empty() {
+            if !self.advance(end >> SLOT_BITS) {
                 return None;
             }
         }
-        if self.present.peek().is_some_and(|Reverse(entry)| entry.at > end) {
+        if self.current.peek().is_some_and(|Reverse(entry)| entry.at > end) {
             return None;
         }
-        self.present.pop().map(|Reverse(entry)| (entry.at, entry.event))
+        self.current.pop().map(|Reverse(entry)| (entry.at, entry.event))
     }
 
-    /// Advances to the next slot, but not beyond `last`.
+    /// Advances by one slot, or straight to the first far event if the wheel is empty. Returns `false` if no
+    /// event is left or that slot lies beyond `last`.
     fn advance(&mut self, last: u64) -> bool {
         let far = self.far.peek().map(|Reverse(entry)| entry.slot());
         let next = match far {
@@ -130,11 +136,11 @@ impl<T> Queue<T> {
                 self.put(entry);
             }
         }
-        let mut due = std::mem::take(self.place(next));
+        let mut due = std::mem::take(self.bucket(next));
         self.in_wheel -= due.len();
-        self.present.extend(due.drain(..).map(Reverse));
+        self.current.extend(due.drain(..).map(Reverse));
         // Reuse the slot's allocation.
-        *self.place(next) = due;
+        *self.bucket(next) = due;
         true
     }
 }
@@ -145,21 +151,22 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn queue_gives_events_in_the_order_of_a_sorted_map_whenever_they_are_put_and_taken() {
+    fn queue_orders_events_like_a_sorted_map() {
         let mut rng = fastrand::Rng::with_seed(1);
         let (mut queue, mut map) = (Queue::new(), BTreeMap::new());
-        let (mut now, mut made) = (0, 0_u64);
+        let (mut now, mut pushed) = (0, 0_u64);
         for round in 0..20_000 {
             if round % 1_000 == 0 {
                 queue.retain(|event| event % 3 != 0);
                 map.retain(|_, event| *event % 3 != 0);
             }
             for _ in 0..rng.usize(..4) {
+                // Delays that land in the current slot, in the wheel, and beyond it.
                 let longest = [10, 2_000, 400_000, 5_000_000][rng.usize(..4)];
                 let wait = rng.u64(..longest);
-                made += 1;
-                queue.push(now + wait, made);
-                map.insert((now + wait, made), made);
+                pushed += 1;
+                queue.push(now + wait, pushed);
+                map.insert((now + wait, pushed), pushed);
             }
             let longest = [1, 1_000, 300_000][rng.usize(..3)];
             let end = now + rng.u64(..longest);
@@ -172,6 +179,6 @@ mod tests {
             now = end;
             assert_eq!(queue.len(), map.len());
         }
-        assert!(made > 20_000);
+        assert!(pushed > 20_000);
     }
 }

@@ -1,5 +1,8 @@
-//! The processes that really run on a machine. They survive the agent. The guard, a separate process, kills
-//! those that need a lease when it expires. A reboot kills all of them.
+//! The simulated container runtime of a machine: the copies that really run there, whatever the cores
+//! believe.
+//!
+//! The processes survive the agent. The guard, a separate process, kills the `fence` copies when their lease
+//! expires. A reboot kills all of them.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +37,8 @@ impl Process {
         self.state == State::Ready && !self.stopping && self.workload.replica == *replica
     }
 
-    pub(crate) fn is_fenced(&self) -> bool {
+    /// Returns `true` if the copy has the `fence` partition policy.
+    pub(crate) fn needs_lease(&self) -> bool {
         self.workload.spec.partition == PartitionPolicy::Fence
     }
 }
@@ -42,7 +46,9 @@ impl Process {
 #[derive(Debug, Default)]
 pub(crate) struct Runtime {
     processes: BTreeMap<(ReplicaId, Token), Process>,
+    // End of the lease that the guard enforces.
     guard_until: BootTime,
+    // Number of processes ever started; also the id of the last one.
     started: u64,
     /// The checkpoints that stopped copies have left on disk.
     checkpoints: BTreeMap<(ReplicaId, Token), Reference>,
@@ -61,8 +67,8 @@ impl Runtime {
         Some(id)
     }
 
-    /// Handles a stop order. Returns `Some(true)` if a running process must be waited for, and `None` if it
-    /// is already stopping.
+    /// Handles a stop order. Returns `Some(true)` if a running process must be waited for, `Some(false)` if
+    /// nothing runs, and `None` if the process is already stopping.
     pub(crate) fn stop(&mut self, replica: &ReplicaId, token: Token) -> Option<bool> {
         let key = (replica.clone(), token);
         let Some(process) = self.processes.get_mut(&key) else { return Some(false) };
@@ -77,9 +83,12 @@ impl Runtime {
     /// for its successor.
     pub(crate) fn stopped(&mut self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         let key = (replica.clone(), token);
-        if self.processes.remove(&key).is_some_and(|process| process.runs() && process.is_fenced()) {
-            self.checkpoints
-                .extend(Reference::read(token.to_string().as_bytes()).ok().map(|left| (key.clone(), left)));
+        if self.processes.remove(&key).is_some_and(|process| process.runs() && process.needs_lease()) {
+            self.checkpoints.extend(
+                Reference::read(token.to_string().as_bytes())
+                    .ok()
+                    .map(|checkpoint| (key.clone(), checkpoint)),
+            );
         }
         self.checkpoints.get(&key).cloned()
     }
@@ -93,7 +102,7 @@ impl Runtime {
     }
 
     /// Extends the lease that the guard enforces.
-    pub(crate) fn lease(&mut self, until: BootTime) {
+    pub(crate) fn extend_lease(&mut self, until: BootTime) {
         self.guard_until = self.guard_until.max(until);
     }
 
@@ -103,7 +112,7 @@ impl Runtime {
 
     /// Returns `true` if any process needs a lease.
     pub(crate) fn has_fenced(&self) -> bool {
-        self.processes.values().any(Process::is_fenced)
+        self.processes.values().any(Process::needs_lease)
     }
 
     pub(crate) fn lease_holds(&self, now: BootTime) -> bool {
@@ -115,7 +124,7 @@ impl Runtime {
         let dead: Vec<_> = self
             .processes
             .iter()
-            .filter(|(_, process)| process.runs() && process.is_fenced())
+            .filter(|(_, process)| process.runs() && process.needs_lease())
             .map(|(key, _)| key.clone())
             .collect();
         for key in &dead {

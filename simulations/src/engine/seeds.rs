@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_come_in_the_order_of_seeds_and_the_lowest_failure_is_reported() {
+    fn outcomes_are_in_seed_order_and_the_lowest_failure_wins() {
         let squares = run_all(3..200, 4, |seed| Ok::<_, u64>(seed * seed));
         assert_eq!(squares, Ok((3..200).map(|seed| (seed, seed * seed)).collect()));
         assert_eq!(run_all(0..u64::MAX, 4, |seed| if seed < 50 { Ok(()) } else { Err(seed) }), Err(50));

@@ -1,5 +1,5 @@
-//! Executes acts: faults and operator commands. The target and duration of an act depend only on its own seed
-//! (`lot`), so that removing one act changes no other.
+//! Executes acts: the faults, user requests and operator commands of a run. The target and duration of an act
+//! depend only on its own seed (the field `lot`), so that removing one act changes no other.
 
 use codeco_placement::election::elector::RecoveredJournal;
 use codeco_placement::election::electorate::Voter;
@@ -25,6 +25,7 @@ pub(crate) fn micros(seconds: f64) -> u64 {
 
 impl World {
     pub(crate) fn execute_act(&mut self, act: &Act) -> Result<(), Violation> {
+        // If a time series is recorded, mark the act on its timeline.
         if self.series.every > 0 && !matches!(act, Act::User { .. }) {
             self.series.timeline.push((super::series::seconds(self.now), act.to_string()));
         }
@@ -33,10 +34,10 @@ impl World {
                 if !self.faults_active {
                     return Ok(());
                 }
-                let mut lot = fastrand::Rng::with_seed(*lot);
+                let mut rng = fastrand::Rng::with_seed(*lot);
                 self.counts.faults.add(*kind);
                 self.log.line(self.now, format_args!("fault {kind:?}"));
-                self.inject_fault(*kind, &mut lot)
+                self.inject_fault(*kind, &mut rng)
             }
             Act::User { lot } if self.faults_active => self.user_request(&mut fastrand::Rng::with_seed(*lot)),
             Act::User { .. } => Ok(()),
@@ -50,9 +51,10 @@ impl World {
                 Ok(())
             }
             Act::FailNodes { percent, for_s, lot } => {
-                let mut lot = fastrand::Rng::with_seed(*lot);
-                self.fail_nodes(*percent, for_s.map(micros), &mut lot)
+                let mut rng = fastrand::Rng::with_seed(*lot);
+                self.fail_nodes(*percent, for_s.map(micros), &mut rng)
             }
+            // An act whose target does not exist in this fleet is ignored.
             Act::Crash { machine, for_s } if *machine < self.machines.len() => {
                 self.crash_for(*machine, micros(*for_s))
             }
@@ -69,6 +71,7 @@ impl World {
         rng.usize(hubs..self.machines.len())
     }
 
+    /// Injects a fault of `kind`, with a target and a duration (`span`, in microseconds) drawn from `rng`.
     fn inject_fault(&mut self, kind: FaultKind, rng: &mut fastrand::Rng) -> Result<(), Violation> {
         let node = self.random_node(rng);
         let cluster = rng.usize(0..self.clusters.len());
@@ -76,13 +79,13 @@ impl World {
         match kind {
             FaultKind::Crash => self.crash(node),
             FaultKind::CrashLead => {
-                let at = self.lead_of(cluster).map_or(node, |(at, _)| at);
-                self.crash(at)
+                let host = self.lead_of(cluster).map_or(node, |(host, _)| host);
+                self.crash(host)
             }
             FaultKind::CorePanic => {
-                let at = rng.usize(0..self.machines.len());
+                let host = rng.usize(0..self.machines.len());
                 let cores = [Core::Ledger, Core::Elector, Core::Home];
-                self.fail_core(at, cores[rng.usize(0..cores.len())]);
+                self.fail_core(host, cores[rng.usize(0..cores.len())]);
                 Ok(())
             }
             FaultKind::Reboot => {
@@ -91,24 +94,24 @@ impl World {
             }
             FaultKind::DiskLoss => self.lose_disk(node),
             FaultKind::DiskFull => {
-                let at = rng.usize(0..self.machines.len());
-                self.machines[at].disk.full_until = self.now + span;
+                let host = rng.usize(0..self.machines.len());
+                self.machines[host].disk.full_until = self.now + span;
                 Ok(())
             }
             FaultKind::DiskSlow => {
-                let at = rng.usize(0..self.machines.len());
-                self.machines[at].disk.slow_until = self.now + span;
+                let host = rng.usize(0..self.machines.len());
+                self.machines[host].disk.slow_until = self.now + span;
                 Ok(())
             }
             FaultKind::TornWrite => {
-                // Leads write most.
-                let at = self.lead_of(cluster).filter(|_| rng.bool()).map_or(node, |(at, _)| at);
-                self.machines[at].disk.tear_next_write = true;
+                // Prefer the lead, which writes the most.
+                let host = self.lead_of(cluster).filter(|_| rng.bool()).map_or(node, |(host, _)| host);
+                self.machines[host].disk.tear_next_write = true;
                 Ok(())
             }
             FaultKind::Pause => {
-                let at = rng.usize(0..self.machines.len());
-                self.machines[at].paused_until = self.now + span;
+                let host = rng.usize(0..self.machines.len());
+                self.machines[host].paused_until = self.now + span;
                 Ok(())
             }
             FaultKind::Overload => {
@@ -145,11 +148,11 @@ impl World {
                 Ok(())
             }
             FaultKind::Echo => {
-                // The lag exceeds a reservation's lifetime, so that attempts closed in the meantime are
-                // requested again.
+                // Every message to these nodes arrives a second time, `lag` later. The lag exceeds a
+                // reservation's lifetime, so that attempts closed in the meantime are requested again.
                 let lag = rng.u64(1_500_000..10_000_000);
-                for at in self.nodes_of(cluster) {
-                    self.machines[at].echo = (self.now + span, lag);
+                for host in self.nodes_of(cluster) {
+                    self.machines[host].echo = (self.now + span, lag);
                 }
                 Ok(())
             }
@@ -176,15 +179,15 @@ impl World {
                 self.fail_nodes(percent, Some(span), rng)
             }
             FaultKind::ForeignUse => {
-                let Some(part) = &mut self.machines[node].node else { return Ok(()) };
+                let Some(node_state) = &mut self.machines[node].node else { return Ok(()) };
                 let used = rng.u64(0..4) * 100;
-                part.foreign = Resources::new(MilliCpu(used), Bytes(used));
-                let (capacity, foreign) = (part.capacity.clone(), part.foreign.clone());
+                node_state.foreign = Resources::new(MilliCpu(used), Bytes(used));
+                let (capacity, foreign) = (node_state.capacity.clone(), node_state.foreign.clone());
                 self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })
             }
             FaultKind::Liar => {
-                if let Some(part) = &mut self.machines[node].node {
-                    part.inflates_capacity = true;
+                if let Some(node_state) = &mut self.machines[node].node {
+                    node_state.inflates_capacity = true;
                 }
                 Ok(())
             }
@@ -204,28 +207,29 @@ impl World {
 
     /// Cuts the machines `inside` off from all others for `span`.
     pub(crate) fn cut_off(&mut self, inside: &[usize], span: u64) {
-        let outside: Vec<usize> = (0..self.machines.len()).filter(|at| !inside.contains(at)).collect();
+        let outside: Vec<usize> = (0..self.machines.len()).filter(|host| !inside.contains(host)).collect();
         self.cut(inside, &outside, span);
         self.cut(&outside, inside, span);
     }
 
+    /// Cuts the cluster of the machines `inside` off several times in a row, with short gaps.
     fn flap(&mut self, inside: &[usize], rng: &mut fastrand::Rng) {
-        let first = self.machines[inside[0]].cluster().unwrap_or(0);
-        let mut wait = 0;
+        let cluster = self.machines[inside[0]].cluster().unwrap_or(0);
+        let mut delay = 0;
         for _ in 0..rng.u32(2..8) {
-            if self.now + wait >= self.faults_end {
+            if self.now + delay >= self.faults_end {
                 return;
             }
             let span = rng.u64(100_000..3_000_000);
             #[allow(clippy::cast_precision_loss)]
             let for_s = span as f64 / 1e6;
-            let act = Act::CutClusters { clusters: vec![first], for_s };
-            self.after(wait, Event::Act(Box::new(act)));
-            wait += span + rng.u64(100_000..3_000_000);
+            let act = Act::CutClusters { clusters: vec![cluster], for_s };
+            self.after(delay, Event::Act(Box::new(act)));
+            delay += span + rng.u64(100_000..3_000_000);
         }
     }
 
-    /// Fails `percent` of the nodes at once.
+    /// Fails `percent` of the nodes at once, for `span` microseconds or, with `None`, permanently.
     fn fail_nodes(
         &mut self,
         percent: f64,
@@ -236,15 +240,16 @@ impl World {
         let mut nodes: Vec<usize> = (hubs..self.machines.len()).collect();
         rng.shuffle(&mut nodes);
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
-        let many = (nodes.len() as f64 * percent / 100.0).round() as usize;
+        let count = (nodes.len() as f64 * percent / 100.0).round() as usize;
         let until = span.map_or(FOREVER, |span| self.now + span);
-        for at in nodes.into_iter().take(many) {
-            self.machines[at].down_until = until;
-            self.reboot(at)?;
+        for host in nodes.into_iter().take(count) {
+            self.machines[host].down_until = until;
+            self.reboot(host)?;
         }
         Ok(())
     }
 
+    /// Crashes a hub and erases its applications.
     fn empty_hub(&mut self, hub: usize) -> Result<(), Violation> {
         self.crash_for(hub, 500_000)?;
         let machine = &mut self.machines[hub];
@@ -255,15 +260,16 @@ impl World {
     }
 
     /// Crashes the process and erases its journals. Its copies may keep running.
-    fn lose_disk(&mut self, at: usize) -> Result<(), Violation> {
-        let speaks = self.machines[at].process.as_ref().is_none_or(|process| process.is_home());
-        if speaks || !self.machines[at].disk.home.records.is_empty() || !self.can_spare(at) {
+    fn lose_disk(&mut self, host: usize) -> Result<(), Violation> {
+        // Skip a machine that is down, is a home, or is needed for its cluster's records.
+        let is_down_or_home = self.machines[host].process.as_ref().is_none_or(|process| process.is_home());
+        if is_down_or_home || !self.machines[host].disk.home.records.is_empty() || !self.can_spare(host) {
             return Ok(());
         }
         self.counts.disk_losses += 1;
-        self.crash(at)?;
-        self.note(at, format_args!("loses its disk"));
-        let machine = &mut self.machines[at];
+        self.crash(host)?;
+        self.note(host, format_args!("loses its disk"));
+        let machine = &mut self.machines[host];
         machine.disk.ledger.clear();
         machine.disk.election.clear();
         if let Some(node) = &mut machine.node {
@@ -272,48 +278,47 @@ impl World {
         Ok(())
     }
 
-    /// Returns `true` if the cluster's records and votes survive the loss of this disk. That holds if the
-    /// node is no voter, or if the voters agree on the electorate, a majority remains without this node, and
-    /// no other voter is lost already.
-    fn can_spare(&self, at: usize) -> bool {
-        let Some(cluster) = self.machines[at].cluster() else { return false };
-        let known: Vec<_> = self
+    /// Returns `true` if the cluster's records and votes survive the loss of this machine's disk. For a
+    /// voter, the electorate must have at least three voters, and all of them must have it in their journals.
+    fn can_spare(&self, host: usize) -> bool {
+        let Some(cluster) = self.machines[host].cluster() else { return false };
+        let journals: Vec<_> = self
             .nodes_of(cluster)
-            .filter_map(|at| {
-                RecoveredJournal::read(&self.machines[at].disk.election.records)
+            .filter_map(|host| {
+                RecoveredJournal::read(&self.machines[host].disk.election.records)
                     .ok()
-                    .map(|written| (at, written))
+                    .map(|journal| (host, journal))
             })
             .collect();
-        let voting = known.iter().filter_map(|(at, written)| {
-            let voter = Voter { member: self.machines[*at].id(), incarnation: written.incarnation? };
-            let electorate = written.electorate.as_ref()?;
-            electorate.contains(voter).then_some((*at, electorate))
+        let voters = journals.iter().filter_map(|(host, journal)| {
+            let voter = Voter { member: self.machines[*host].id(), incarnation: journal.incarnation? };
+            let electorate = journal.electorate.as_ref()?;
+            electorate.contains(voter).then_some((*host, electorate))
         });
-        let voting: Vec<_> = voting.collect();
-        let Some((_, newest)) = voting.iter().max_by_key(|(_, electorate)| electorate.version()) else {
+        let voters: Vec<_> = voters.collect();
+        let Some((_, newest)) = voters.iter().max_by_key(|(_, electorate)| electorate.version()) else {
             return false;
         };
         // An electorate of two can spare neither voter, so a node about to become the second voter cannot be
         // spared either.
-        if !voting.iter().any(|(voter, _)| *voter == at) {
+        if !voters.iter().any(|(voter, _)| *voter == host) {
             return self.scenario.fleet.nodes < 3 || newest.size() >= 3;
         }
-        let agreed = voting.iter().filter(|(_, electorate)| electorate == newest).count();
+        let agreed = voters.iter().filter(|(_, electorate)| electorate == newest).count();
         newest.size() >= 3 && agreed == newest.size()
     }
 
     /// An operator declares a cluster lost. If the cluster still runs copies, a replica may run twice.
     fn cluster_lost(&mut self, cluster: usize) -> Result<(), Violation> {
         let name = self.clusters[cluster].clone();
-        let held: Vec<ReplicaId> = self
+        let fence_replicas: Vec<ReplicaId> = self
             .nodes_of(cluster)
-            .filter_map(|at| self.machines[at].node.as_ref())
+            .filter_map(|host| self.machines[host].node.as_ref())
             .flat_map(|node| node.runtime.processes())
             .filter(|process| process.workload.spec.partition == PartitionPolicy::Fence)
             .map(|process| process.workload.replica.clone())
             .collect();
-        self.oracles.single.excused.extend(held);
+        self.oracles.single.excused.extend(fence_replicas);
         self.command_all_homes(|home, now, out| {
             home.cluster_lost(now, &name, out);
         })?;
@@ -321,11 +326,11 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn set_maintenance(&mut self, at: usize, upkeep: Maintenance) -> Result<(), Violation> {
-        let Some(node) = &mut self.machines[at].node else { return Ok(()) };
-        node.drained |= upkeep == Maintenance::Draining;
-        self.counts.drains += u64::from(upkeep != Maintenance::Open);
-        self.feed_ledger(at, LedgerInput::Maintenance(upkeep))
+    pub(crate) fn set_maintenance(&mut self, host: usize, maintenance: Maintenance) -> Result<(), Violation> {
+        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
+        node.drained |= maintenance == Maintenance::Draining;
+        self.counts.drains += u64::from(maintenance != Maintenance::Open);
+        self.feed_ledger(host, LedgerInput::Maintenance(maintenance))
     }
 
     pub(crate) fn set_cluster_drained(&mut self, cluster: usize, drained: bool) -> Result<(), Violation> {
@@ -340,13 +345,13 @@ impl World {
         &mut self,
         mut command: impl FnMut(&mut Home, BootTime, &mut Vec<HomeOutput>),
     ) -> Result<(), Violation> {
-        for at in 0..self.machines.len() {
-            let now = self.read_clock(at);
-            let process = self.machines[at].process.as_mut();
+        for host in 0..self.machines.len() {
+            let now = self.read_clock(host);
+            let process = self.machines[host].process.as_mut();
             let Some(home) = process.and_then(|process| process.home.as_mut()) else { continue };
             let mut out = Vec::new();
             command(home, now, &mut out);
-            self.execute_home_outputs(at, out)?;
+            self.execute_home_outputs(host, out)?;
         }
         Ok(())
     }
@@ -357,22 +362,22 @@ impl World {
         self.series.timeline.push((super::series::seconds(self.now), "faults end".to_owned()));
         self.faults_active = false;
         self.net.end_faults();
-        for at in 0..self.machines.len() {
-            let machine = &mut self.machines[at];
+        for host in 0..self.machines.len() {
+            let machine = &mut self.machines[host];
             machine.paused_until = machine.paused_until.min(self.now);
             (machine.slow_until, machine.echo) = (0, (0, 0));
             (machine.disk.full_until, machine.disk.slow_until, machine.disk.tear_next_write) = (0, 0, false);
             if machine.process.is_none() && machine.down_until < FOREVER {
                 machine.down_until = 0;
                 let life = machine.life;
-                let span = self.rng.u64(0..2_000_000);
-                self.after(span, Event::Start { at, life });
+                let delay = self.rng.u64(0..2_000_000);
+                self.after(delay, Event::Start { host, life });
             }
-            if let Some(node) = &mut self.machines[at].node {
+            if let Some(node) = &mut self.machines[host].node {
                 node.inflates_capacity = false;
             }
-            if self.machines[at].node.is_some() {
-                self.set_maintenance(at, Maintenance::Open)?;
+            if self.machines[host].node.is_some() {
+                self.set_maintenance(host, Maintenance::Open)?;
             }
         }
         for cluster in 0..self.clusters.len() {

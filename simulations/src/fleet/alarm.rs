@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn alarm_that_is_put_off_rings_once_at_its_last_time_with_two_events() {
+    fn postponed_alarm_fires_once_at_the_new_deadline() {
         let mut alarm = Alarm::default();
         assert_eq!(alarm.set(100), Some(100));
         assert_eq!(alarm.set(150), None);
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn alarm_that_is_brought_forward_rings_then_and_again_when_asked() {
+    fn advanced_alarm_fires_early_and_can_be_set_again() {
         let mut alarm = Alarm::default();
         assert_eq!(alarm.set(100), Some(100));
         assert_eq!(alarm.set_no_later_than(40), Some(40));

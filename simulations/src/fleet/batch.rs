@@ -18,13 +18,13 @@ pub struct Batch {
     /// Digest of all run digests, in seed order.
     pub digest: u64,
     /// Simulated time, in seconds.
-    pub played_s: f64,
+    pub simulated_s: f64,
     /// Times from the end of faults until lasting convergence, in seconds.
     pub settled: Convergence<Times>,
     /// The seed that took longest to converge.
     pub slowest: u64,
     /// Most copies moved by one cluster within a second.
-    pub moves_most: u64,
+    pub peak_moves_per_second: u64,
     /// The scenario's KPIs, each with the sorted values of all runs.
     pub kpis: Vec<(KpiResult, Vec<f64>)>,
 }
@@ -38,13 +38,13 @@ impl Batch {
     }
 
     /// Adds the KPI values of a run.
-    pub fn add_kpis(&mut self, figures: &[KpiResult]) {
+    pub fn add_kpis(&mut self, results: &[KpiResult]) {
         if self.kpis.is_empty() {
-            self.kpis = figures.iter().map(|figure| (figure.clone(), Vec::new())).collect();
+            self.kpis = results.iter().map(|result| (result.clone(), Vec::new())).collect();
         }
-        for ((_, values), figure) in self.kpis.iter_mut().zip(figures) {
-            let at = values.partition_point(|known| *known < figure.value);
-            values.insert(at, figure.value);
+        for ((_, values), result) in self.kpis.iter_mut().zip(results) {
+            let index = values.partition_point(|other| *other < result.value);
+            values.insert(index, result.value);
         }
     }
 }
@@ -56,7 +56,7 @@ pub struct Times(Vec<f64>);
 impl Times {
     /// Adds the time of one run.
     pub fn insert(&mut self, seconds: f64) {
-        self.0.insert(self.0.partition_point(|known| *known < seconds), seconds);
+        self.0.insert(self.0.partition_point(|other| *other < seconds), seconds);
     }
 
     /// Returns a quantile: 0.5 is the median, 1 the maximum.
@@ -64,8 +64,8 @@ impl Times {
     pub fn quantile(&self, share: f64) -> f64 {
         let last = self.0.len().saturating_sub(1);
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
-        let at = (last as f64 * share).round() as usize;
-        self.0.get(at).copied().unwrap_or_default()
+        let index = (last as f64 * share).round() as usize;
+        self.0.get(index).copied().unwrap_or_default()
     }
 }
 
@@ -75,7 +75,7 @@ pub struct Progress {
     /// Number of finished runs.
     pub done: u64,
     /// Simulated time of the finished runs, in seconds.
-    pub played_s: f64,
+    pub simulated_s: f64,
 }
 
 /// Runs every seed of `seeds` on `jobs` threads. `progress` is called after each run, from any of the
@@ -87,27 +87,27 @@ pub fn run_seeds(
     scenario: &Scenario,
     seeds: Range<u64>,
     jobs: usize,
-    playing: SimulationOptions,
+    options: SimulationOptions,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Batch, Box<Failure>> {
     let total = Mutex::new(Progress::default());
     let outcomes = run_all(seeds, jobs, |seed| {
-        let outcome = run(scenario, seed, playing);
+        let outcome = run(scenario, seed, options);
         let mut total = total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         total.done += 1;
-        total.played_s += outcome.as_ref().map_or(0.0, |outcome| outcome.played_s);
+        total.simulated_s += outcome.as_ref().map_or(0.0, |outcome| outcome.simulated_s);
         progress(*total);
         outcome
     })?;
     let mut batch = Batch::default();
-    let mut slowest = 0.0;
+    let mut slowest_time = 0.0;
     for (seed, outcome) in outcomes {
         batch.counts.add(&outcome.counts);
         batch.digest = fold(batch.digest, &outcome.digest.to_le_bytes());
-        batch.played_s += outcome.played_s;
-        batch.moves_most = batch.moves_most.max(outcome.moves_most);
-        if outcome.settled.all > slowest {
-            (slowest, batch.slowest) = (outcome.settled.all, seed);
+        batch.simulated_s += outcome.simulated_s;
+        batch.peak_moves_per_second = batch.peak_moves_per_second.max(outcome.peak_moves_per_second);
+        if outcome.settled.all > slowest_time {
+            (slowest_time, batch.slowest) = (outcome.settled.all, seed);
         }
         batch.add_kpis(&outcome.kpis);
         batch.add_convergence_times(&outcome.settled);

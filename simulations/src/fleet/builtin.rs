@@ -55,34 +55,36 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// Reads a file that a scenario refers to, from the scenario's folder or else from the built-in files.
 pub(super) fn read_referenced_file(folder: Option<&Path>, file: &str) -> Result<String, String> {
-    let own = match folder.map(|folder| read(&folder.join(file))) {
+    // Only a missing file falls back to the built-in ones; any other error is reported.
+    let local_read = match folder.map(|folder| read(&folder.join(file))) {
         Some(Ok(text)) => return Ok(text),
         Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
             return Err(format!("{file}: {error}"));
         }
-        own => own,
+        not_found => not_found,
     };
-    let name = |path: &'static str| path.rsplit('/').next().unwrap_or(path);
-    if let Some((_, text)) = FILES.iter().find(|(path, _)| name(path) == file) {
+    let file_name = |path: &'static str| path.rsplit('/').next().unwrap_or(path);
+    if let Some((_, text)) = FILES.iter().find(|(path, _)| file_name(path) == file) {
         return Ok((*text).to_owned());
     }
-    let why = own.and_then(Result::err).map(|error| format!(" ({error})")).unwrap_or_default();
-    let known: Vec<&str> = FILES.iter().map(|(path, _)| name(path)).collect();
+    let why = local_read.and_then(Result::err).map(|error| format!(" ({error})")).unwrap_or_default();
+    let builtin_names: Vec<&str> = FILES.iter().map(|(path, _)| file_name(path)).collect();
     Err(format!(
         "found no file {file} beside the scenario{why}: expected one there, or one of those that come with the program: {}",
-        known.join(", ")
+        builtin_names.join(", ")
     ))
 }
 
 /// Reads a scenario or a file that it refers to. XML files may declare Latin-1 encoding (XML 1.0, 4.3.3).
 pub(super) fn read(path: &Path) -> io::Result<String> {
     text::read_file(path, FILE_BYTES_MAX).or_else(|error| {
+        // If the file is not UTF-8, decode it as Latin-1, but accept that only if its XML header says so.
         let bytes =
             if error.kind() == io::ErrorKind::InvalidData { std::fs::read(path)? } else { Vec::new() };
         let latin: String = bytes.into_iter().map(char::from).collect();
-        let declared =
+        let declares_latin1 =
             latin.split_once("?>").is_some_and(|(head, _)| head.to_uppercase().contains("ISO-8859-1"));
-        if declared { Ok(latin) } else { Err(error) }
+        if declares_latin1 { Ok(latin) } else { Err(error) }
     })
 }
 
@@ -94,7 +96,7 @@ pub fn builtin() -> impl Iterator<Item = (&'static str, String)> {
 /// Returns the built-in scenario with this name, if there is one.
 #[must_use]
 pub fn builtin_by_name(name: &str) -> Option<Result<Scenario, ScenarioError>> {
-    let (name, text) = ALL.iter().find(|(known, _)| *known == name)?;
+    let (name, text) = ALL.iter().find(|(candidate, _)| *candidate == name)?;
     Some(Scenario::parse(name, text))
 }
 
@@ -103,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scenarios_that_come_with_the_program_can_be_read_and_say_what_they_are_for() {
+    fn builtin_scenarios_parse_and_have_a_description() {
         for (name, text) in ALL {
             let scenario = Scenario::parse(name, text).unwrap_or_else(|error| panic!("{error}"));
             assert!(!scenario.about.is_empty(), "{name}");
@@ -121,10 +123,10 @@ mod tests {
     }
 
     #[test]
-    fn use_case_that_names_what_is_not_there_is_refused_with_what_there_is() {
+    fn scenario_with_an_invalid_value_is_refused_with_the_valid_ones() {
         let app = "[[apps]]\nmanifest = \"smart-buildings.yaml\"\n";
         let kpi = "[[kpis]]\nabout = \"k\"\nat_most = 1.0\nmeasure = ";
-        for (text, told) in [
+        for (text, expected) in [
             ("[[apps]]\nmanifest = \"x.yaml\"\n".to_owned(), "found no file x.yaml beside the scenario"),
             (format!("{kpi}\"power\""), "app: found 1, expected the number of one of 0 apps"),
             (
@@ -148,7 +150,7 @@ mod tests {
             ("[[clusters]]\nsecurity = \"Best\"\n".to_owned(), "expected one of None, Low"),
         ] {
             let error = Scenario::parse("x", &text).unwrap_err().to_string();
-            assert!(error.contains(told), "{told}: {error}");
+            assert!(error.contains(expected), "{expected}: {error}");
         }
     }
 }

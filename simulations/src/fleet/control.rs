@@ -16,57 +16,60 @@ const LOCAL_DELAY: std::ops::Range<u64> = 10..300;
 impl World {
     /// Sends the control messages of one step, as one ordered batch per recipient.
     pub(crate) fn send_control(&mut self, from: usize, messages: Vec<(usize, ControlMessage)>) {
-        let mut letters: Vec<(usize, Vec<ControlMessage>)> = Vec::new();
+        let mut batches: Vec<(usize, Vec<ControlMessage>)> = Vec::new();
         for (to, message) in messages {
-            match letters.iter_mut().find(|(known, _)| *known == to) {
-                Some((_, letter)) => letter.push(message),
-                None => letters.push((to, vec![message])),
+            match batches.iter_mut().find(|(recipient, _)| *recipient == to) {
+                Some((_, batch)) => batch.push(message),
+                None => batches.push((to, vec![message])),
             }
         }
-        for (to, letter) in letters {
-            self.send(from, to, letter);
+        for (to, batch) in batches {
+            self.send(from, to, batch);
         }
     }
 
     fn send(&mut self, from: usize, to: usize, messages: Vec<ControlMessage>) {
         if from == to {
-            let span = self.rng.u64(LOCAL_DELAY);
-            self.after(span, Event::Control { to, from, messages });
+            let delay = self.rng.u64(LOCAL_DELAY);
+            self.after(delay, Event::Control { to, from, messages });
             return;
         }
-        let many = messages.len() as u64;
-        self.counts.sent += many;
+        let count = messages.len() as u64;
+        self.counts.sent += count;
         self.traffic.control_batch(&mut self.sent[from], &messages);
         let Some(process) = &self.machines[from].process else { return };
         let now = self.now;
-        let open = process.links.get(&to).is_some_and(|link| link.session_at <= now);
-        if !open || !self.net.passes(from, to) {
-            self.counts.undelivered += many;
+        let is_connected = process.links.get(&to).is_some_and(|link| link.session_at <= now);
+        if !is_connected || !self.net.passes(from, to) {
+            self.counts.undelivered += count;
             return;
         }
-        let (until, lag) = self.machines[to].echo;
-        if until > now {
-            self.counts.echoes += many;
-            let span = self.net.delay(from, to, &mut self.rng);
-            self.after(span + lag, Event::Control { to, from, messages: messages.clone() });
+        // During an `Echo` fault, a duplicate arrives `lag` later.
+        let (echo_until, lag) = self.machines[to].echo;
+        if echo_until > now {
+            self.counts.echoes += count;
+            let delay = self.net.delay(from, to, &mut self.rng);
+            self.after(delay + lag, Event::Control { to, from, messages: messages.clone() });
         }
         if self.net.repeats(&mut self.rng) {
-            self.counts.repeated += many;
+            self.counts.repeated += count;
             self.transmit_batch(from, to, messages.clone());
         }
         self.transmit_batch(from, to, messages);
     }
 
+    /// Sends a batch through the network, which may delay or lose it.
     fn transmit_batch(&mut self, from: usize, to: usize, messages: Vec<ControlMessage>) {
-        let many = messages.len() as u64;
-        let Some(span) = self.net.batch_delay(from, to, &mut self.rng) else {
-            self.counts.lost += many;
+        let count = messages.len() as u64;
+        let Some(delay) = self.net.batch_delay(from, to, &mut self.rng) else {
+            self.counts.lost += count;
             return;
         };
-        self.counts.delayed += if span >= 500_000 { many } else { 0 };
-        self.after(span, Event::Control { to, from, messages });
+        self.counts.delayed += if delay >= 500_000 { count } else { 0 };
+        self.after(delay, Event::Control { to, from, messages });
     }
 
+    /// Hands each message of a batch to the core that it addresses.
     pub(crate) fn deliver(
         &mut self,
         to: usize,
@@ -82,6 +85,7 @@ impl World {
             }
             match message.addressee() {
                 Addressee::Ledger => {
+                    // `lease_from_receipt` and `forget_closed` act only if their defect is planted.
                     if let ControlMessage::LeaseGrant { duration, .. } = &message {
                         self.lease_from_receipt(to, *duration);
                     }
@@ -105,8 +109,9 @@ impl World {
             return false;
         }
         self.counts.delivered += 1;
-        let (name, other) = (&machine.name, &sender.name);
-        self.log.line(self.now, format_args!("{name} <- {other} {}", crate::engine::log::Brief(message)));
+        let (name, sender_name) = (&machine.name, &sender.name);
+        self.log
+            .line(self.now, format_args!("{name} <- {sender_name} {}", crate::engine::log::Brief(message)));
         true
     }
 }

@@ -14,13 +14,13 @@ use super::world::{Core, Event, World};
 /// expensive, so the interval grows with the number of nodes.
 const REPLAY_INTERVAL: usize = 16;
 
-/// The extent to which a step's outputs are executed. In every variant but `Whole` the process crashes.
+/// Describes how much of a step's outputs is executed. In every variant but `Whole` the process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StepExtent {
     Whole,
     /// Only this many records are written, and no other output is executed.
     CrashWhileWriting(usize),
-    /// The batch of records is torn, and no other output is executed.
+    /// The batch of records is torn (only partly written), and no other output is executed.
     Torn,
     /// All records are written, and only this many of the other outputs are executed.
     CrashWhileSending(usize),
@@ -31,28 +31,30 @@ impl World {
     /// process gets. Returns `None` if the disk is full, which fails the core.
     pub(super) fn split_outputs<R, O>(
         &mut self,
-        at: usize,
+        host: usize,
         core: Core,
         out: Vec<O>,
-        sort: impl Fn(O, &mut Vec<R>, &mut Vec<O>),
+        classify: impl Fn(O, &mut Vec<R>, &mut Vec<O>),
     ) -> Option<(Vec<R>, Vec<O>, StepExtent)> {
         let (mut records, mut others) = (Vec::new(), Vec::new());
         for output in out {
-            sort(output, &mut records, &mut others);
+            classify(output, &mut records, &mut others);
         }
-        if !records.is_empty() && !self.can_write(at, core) {
+        if !records.is_empty() && !self.can_write(host, core) {
             return None;
         }
-        let step = self.draw_step(at, records.len(), others.len());
-        if let StepExtent::CrashWhileWriting(some) = step {
-            records.truncate(some);
+        let step = self.draw_step(host, records.len(), others.len());
+        if let StepExtent::CrashWhileWriting(count) = step {
+            records.truncate(count);
             others.clear();
         }
         Some((records, others, step))
     }
 
-    fn draw_step(&mut self, at: usize, records: usize, others: usize) -> StepExtent {
-        if records > 0 && std::mem::take(&mut self.machines[at].disk.tear_next_write) {
+    /// Decides at random whether and where the process crashes in a step with that many records and other
+    /// outputs.
+    fn draw_step(&mut self, host: usize, records: usize, others: usize) -> StepExtent {
+        if records > 0 && std::mem::take(&mut self.machines[host].disk.tear_next_write) {
             return StepExtent::Torn;
         }
         let rate = self.scenario.faults.crash_amid_per_million;
@@ -68,57 +70,59 @@ impl World {
     }
 
     /// Picks a random element. Draws no random number if there is only one.
-    fn pick_random<'a, T>(&mut self, several: &'a [T]) -> Option<&'a T> {
-        let at = if several.len() > 1 { self.rng.usize(0..several.len()) } else { 0 };
-        several.get(at)
+    fn pick_random<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        let index = if items.len() > 1 { self.rng.usize(0..items.len()) } else { 0 };
+        items.get(index)
     }
 
+    /// Decides at random whether to deliver a message a second time, to check that repeats change nothing.
     pub(crate) fn should_replay(&mut self) -> bool {
         let nodes = self.scenario.fleet.nodes;
         self.rng.usize(0..REPLAY_INTERVAL.max(nodes * nodes / 4)) == 0
     }
 
     /// Returns `true` if the disk accepts writes. Otherwise fails the core, which is restarted later.
-    fn can_write(&mut self, at: usize, core: Core) -> bool {
-        if self.machines[at].disk.full_until <= self.now {
+    fn can_write(&mut self, host: usize, core: Core) -> bool {
+        if self.machines[host].disk.full_until <= self.now {
             return true;
         }
         self.counts.writes_refused += 1;
-        self.fail_core(at, core);
+        self.fail_core(host, core);
         false
     }
 
     /// Stops a core until its supervisor restarts it from its journal.
-    pub(crate) fn fail_core(&mut self, at: usize, core: Core) {
-        let life = self.machines[at].life;
-        let Some(process) = &mut self.machines[at].process else { return };
+    pub(crate) fn fail_core(&mut self, host: usize, core: Core) {
+        let life = self.machines[host].life;
+        let Some(process) = &mut self.machines[host].process else { return };
         process.syncing.forget(core);
-        let known = match core {
+        let was_running = match core {
             Core::Ledger => process.ledger.take().is_some(),
             Core::Elector => process.elector.take().is_some(),
             Core::Home => process.home.take().is_some(),
         };
-        if known {
-            let span = self.rng.u64(100_000..1_500_000);
-            self.after(span, Event::RestartCore { at, life, core });
-            self.note(at, format_args!("{core:?} fails"));
+        if was_running {
+            let delay = self.rng.u64(100_000..1_500_000);
+            self.after(delay, Event::RestartCore { host, life, core });
+            self.note(host, format_args!("{core:?} fails"));
         }
     }
 
-    /// Schedules a core's next tick for a time on its machine's clock, unless an earlier tick is scheduled.
+    /// Schedules a core's next tick for the time `next` on its machine's clock, unless an earlier tick is
+    /// scheduled. `tick` selects the core's timer, and `event` builds the event from the process's life.
     pub(super) fn schedule_tick(
         &mut self,
-        at: usize,
+        host: usize,
         next: BootTime,
         tick: impl Fn(&mut Ticks) -> &mut Option<u64>,
         event: impl FnOnce(u64) -> Event,
     ) {
-        let when = self.true_time_of(at, next).max(self.now + 1_000);
-        let life = self.machines[at].life;
-        let Some(process) = &mut self.machines[at].process else { return };
-        let tick = tick(&mut process.ticks);
-        if tick.is_none_or(|known| when < known) {
-            *tick = Some(when);
+        let when = self.true_time_of(host, next).max(self.now + 1_000);
+        let life = self.machines[host].life;
+        let Some(process) = &mut self.machines[host].process else { return };
+        let timer = tick(&mut process.ticks);
+        if timer.is_none_or(|scheduled| when < scheduled) {
+            *timer = Some(when);
             self.queue.push(when, event(life));
         }
     }

@@ -69,12 +69,13 @@ impl Counts {
     /// Returns the events that the scenario requires but that never occurred.
     #[must_use]
     pub fn missing(&self, scenario: &Scenario) -> Vec<String> {
-        let wanted = scenario.ends.happens.iter().filter(|name| self.called(name) == Some(0));
-        let mut missing: Vec<String> = wanted.cloned().collect();
+        let absent = scenario.ends.happens.iter().filter(|name| self.called(name) == Some(0));
+        let mut missing: Vec<String> = absent.cloned().collect();
         if scenario.faults.per_minute > 0.0 {
-            let drawn = scenario.faults.mix.iter().filter(|(_, weight)| *weight > 0).map(|(kind, _)| *kind);
-            let never = drawn.filter(|kind| !self.faults.0.contains_key(kind));
-            missing.extend(never.map(|kind| format!("fault {kind:?}")));
+            // Every kind of fault with a weight in the mix must have been injected.
+            let enabled = scenario.faults.mix.iter().filter(|(_, weight)| *weight > 0).map(|(kind, _)| *kind);
+            let never_injected = enabled.filter(|kind| !self.faults.0.contains_key(kind));
+            missing.extend(never_injected.map(|kind| format!("fault {kind:?}")));
         }
         missing
     }
@@ -83,9 +84,9 @@ impl Counts {
 impl World {
     /// Checks that no event occurred that the scenario forbids.
     pub(crate) fn check_never(&self) -> Result<(), Violation> {
-        let never = self.scenario.ends.never.iter();
-        let happened = never.filter_map(|name| Some((name, self.counts.called(name)?)));
-        for (name, count) in happened {
+        let forbidden = self.scenario.ends.never.iter();
+        let counts = forbidden.filter_map(|name| Some((name, self.counts.called(name)?)));
+        for (name, count) in counts {
             check(count == 0, Invariant::Never, || format!("{name}: {count}"))?;
         }
         Ok(())
@@ -113,7 +114,7 @@ counts! {
     lost: "control messages lost",
     /// Control messages delivered twice.
     repeated: "control messages repeated",
-    /// Control messages repeated seconds later, together with their neighbours.
+    /// Control messages whose whole batch was repeated seconds later.
     echoes: "control messages that came once more, much later",
     /// Control messages delayed by half a second or more.
     delayed: "control messages held up",
@@ -175,7 +176,7 @@ counts! {
     voters_added: "voters admitted",
     /// Voters removed.
     voters_removed: "voters removed",
-    /// Copies adopted by a lead that did not know of them.
+    /// Running copies that a lead did not know of and kept.
     taken_over: "copies found running and kept",
     /// Nodes waited out.
     nodes_lost: "nodes waited out",

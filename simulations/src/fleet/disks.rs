@@ -28,6 +28,7 @@ const BATCH: usize = 1_024;
 /// The inputs and outputs of one core that wait for its records to be synced.
 #[derive(Debug)]
 pub(crate) struct SyncQueue<I, O> {
+    // End of the sync in progress, if there is one.
     until: Option<u64>,
     inputs: VecDeque<I>,
     outputs: Vec<O>,
@@ -108,34 +109,35 @@ pub(crate) enum SyncOutcome {
 
 impl World {
     /// Syncs the records that a core wrote in a step. `wrote` is true if there are any.
-    pub(crate) fn sync(&mut self, at: usize, core: Core, step: StepExtent, wrote: bool) -> SyncOutcome {
-        let (now, life) = (self.now, self.machines[at].life);
+    pub(crate) fn sync(&mut self, host: usize, core: Core, step: StepExtent, wrote: bool) -> SyncOutcome {
+        let (now, life) = (self.now, self.machines[host].life);
         if step == StepExtent::Torn {
-            self.machines[at].disk.journal_of(core).begin_write();
+            self.machines[host].disk.journal_of(core).begin_write();
             return SyncOutcome::Torn;
         }
-        let slow = wrote && step == StepExtent::Whole && self.machines[at].disk.slow_until > now;
-        let Some(process) = &mut self.machines[at].process else { return SyncOutcome::Synced };
+        let is_slow = wrote && step == StepExtent::Whole && self.machines[host].disk.slow_until > now;
+        let Some(process) = &mut self.machines[host].process else { return SyncOutcome::Synced };
+        // A sync is already in progress: this step waits for it too.
         let until = process.syncing.until(core);
         if until.is_some() {
             return SyncOutcome::Pending;
         }
-        if !slow {
-            self.machines[at].disk.journal_of(core).sync();
+        if !is_slow {
+            self.machines[host].disk.journal_of(core).sync();
             return SyncOutcome::Synced;
         }
         let when = now + self.rng.u64(SLOW_SYNC);
         *until = Some(when);
-        self.machines[at].disk.journal_of(core).begin_write();
+        self.machines[host].disk.journal_of(core).begin_write();
         self.counts.slow_syncs += 1;
-        self.queue.push(when, Event::Synced { at, life, core });
+        self.queue.push(when, Event::Synced { host, life, core });
         SyncOutcome::Pending
     }
 
     /// Completes a slow sync: executes the core's deferred outputs, then feeds it the queued inputs.
-    pub(crate) fn on_synced(&mut self, at: usize, core: Core) -> Result<(), Violation> {
+    pub(crate) fn on_synced(&mut self, host: usize, core: Core) -> Result<(), Violation> {
         let now = self.now;
-        let machine = &mut self.machines[at];
+        let machine = &mut self.machines[host];
         let Some(process) = &mut machine.process else { return Ok(()) };
         // The core was blocked, so it gets the same grace period as a paused process.
         machine.paused_until = machine.paused_until.max(now);
@@ -143,25 +145,25 @@ impl World {
             Core::Ledger => {
                 let Some(outputs) = process.syncing.ledger.finish_sync(now) else { return Ok(()) };
                 machine.disk.ledger.sync();
-                self.finish_ledger_step(at, outputs, StepExtent::Whole, false)?;
-                while let Some(input) = self.next_queued_input(at, |syncing| syncing.ledger.next()) {
-                    self.feed_ledger(at, input)?;
+                self.finish_ledger_step(host, outputs, StepExtent::Whole, false)?;
+                while let Some(input) = self.next_queued_input(host, |syncing| syncing.ledger.next()) {
+                    self.feed_ledger(host, input)?;
                 }
             }
             Core::Elector => {
                 let Some(outputs) = process.syncing.elector.finish_sync(now) else { return Ok(()) };
                 machine.disk.election.sync();
-                self.finish_elector_step(at, outputs, StepExtent::Whole, false)?;
-                while let Some(input) = self.next_queued_input(at, |syncing| syncing.elector.next()) {
-                    self.feed_elector(at, input)?;
+                self.finish_elector_step(host, outputs, StepExtent::Whole, false)?;
+                while let Some(input) = self.next_queued_input(host, |syncing| syncing.elector.next()) {
+                    self.feed_elector(host, input)?;
                 }
             }
             Core::Home => {
                 let Some(outputs) = process.syncing.home.finish_sync(now) else { return Ok(()) };
                 machine.disk.home.sync();
-                self.finish_home_step(at, outputs, StepExtent::Whole)?;
-                while let Some(input) = self.next_queued_input(at, |syncing| syncing.home.next()) {
-                    self.feed_home(at, input)?;
+                self.finish_home_step(host, outputs, StepExtent::Whole)?;
+                while let Some(input) = self.next_queued_input(host, |syncing| syncing.home.next()) {
+                    self.feed_home(host, input)?;
                 }
             }
         }
@@ -170,10 +172,10 @@ impl World {
 
     fn next_queued_input<I>(
         &mut self,
-        at: usize,
+        host: usize,
         next: impl FnOnce(&mut SyncQueues) -> Option<I>,
     ) -> Option<I> {
-        let input = next(&mut self.machines[at].process.as_mut()?.syncing);
+        let input = next(&mut self.machines[host].process.as_mut()?.syncing);
         self.counts.heard_after_sync += u64::from(input.is_some());
         input
     }
@@ -214,25 +216,27 @@ impl super::machine::Disk {
 }
 
 impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
+    /// Drops the records that a crash would lose. Returns `true` if a batch was being written.
     fn crash(&mut self, rng: &mut fastrand::Rng) -> Result<bool, Violation> {
-        let amid = std::mem::take(&mut self.writing) && self.synced < self.records.len();
-        if amid {
-            let (bytes, whole) = self.torn(rng).map_err(|error| Violation::of(Invariant::Journal, error))?;
+        let was_writing = std::mem::take(&mut self.writing) && self.synced < self.records.len();
+        if was_writing {
+            let (bytes, is_complete) =
+                self.torn_file(rng).map_err(|error| Violation::of(Invariant::Journal, error))?;
             let read = format::read::<R>(Path::new("journal"), &bytes);
             let (records, _) = read.map_err(|error| Violation::of(Invariant::Journal, error.to_string()))?;
-            let wanted = if whole { &self.records[..] } else { &self.records[..self.synced] };
-            check(records == wanted, Invariant::Journal, || {
-                format!("a batch torn by a crash leaves {records:?}\n  instead of {wanted:?}")
+            let expected = if is_complete { &self.records[..] } else { &self.records[..self.synced] };
+            check(records == expected, Invariant::Journal, || {
+                format!("a batch torn by a crash leaves {records:?}\n  instead of {expected:?}")
             })?;
             self.synced = records.len();
         }
         self.records.truncate(self.synced);
-        Ok(amid)
+        Ok(was_writing)
     }
 
     /// Returns the file's bytes with the last batch cut at a random byte, and `true` if that batch is
     /// complete. The file may already have its full length, in which case it ends in zeros.
-    fn torn(&self, rng: &mut fastrand::Rng) -> Result<(Vec<u8>, bool), String> {
+    fn torn_file(&self, rng: &mut fastrand::Rng) -> Result<(Vec<u8>, bool), String> {
         let batch = |records| format::batch::<R>(records).map_err(|error| error.to_string());
         let mut bytes = format::header("simulated").to_vec();
         for records in self.records[..self.synced].chunks(BATCH) {
@@ -245,7 +249,7 @@ impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
         if rng.bool() {
             bytes.resize(bytes.len() - end + last.len(), 0);
         }
-        let whole = bytes.ends_with(&last);
-        Ok((bytes, whole))
+        let is_complete = bytes.ends_with(&last);
+        Ok((bytes, is_complete))
     }
 }

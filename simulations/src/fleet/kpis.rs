@@ -41,7 +41,7 @@ struct KpiSamples {
     /// Start of the current period in which the condition does not hold.
     bad_since: Option<u64>,
     /// The longest such period, or the largest value, depending on the KPI.
-    most: f64,
+    max: f64,
     /// All values, for percentile KPIs.
     values: Vec<f64>,
     /// The time of the last user move that the service has followed.
@@ -53,9 +53,11 @@ type ReadyReplicas = BTreeMap<(AppUid, ServiceName), Vec<usize>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct KpiMonitor {
+    // The resolved manifests, by application and instance.
     apps: BTreeMap<(usize, usize), ResolvedApp>,
-    /// Applications that have been fully running at some time.
+    /// Application instances that have been fully running at some time. Only these are sampled.
     complete: BTreeSet<(usize, usize)>,
+    // The samples, by KPI and instance.
     samples: BTreeMap<(usize, usize), KpiSamples>,
 }
 
@@ -65,10 +67,11 @@ impl World {
         if self.scenario.kpis.is_empty() {
             return;
         }
-        for (app, shape) in self.scenario.apps.iter().enumerate() {
-            for copy in 0..shape.copies {
-                let manifest = shape.manifest(copy, 0).ok().and_then(|manifest| manifest.resolve(1).ok());
-                self.kpi_monitor.apps.extend(manifest.map(|manifest| ((app, copy), manifest)));
+        for (app, template) in self.scenario.apps.iter().enumerate() {
+            for instance in 0..template.copies {
+                let manifest =
+                    template.manifest(instance, 0).ok().and_then(|manifest| manifest.resolve(1).ok());
+                self.kpi_monitor.apps.extend(manifest.map(|manifest| ((app, instance), manifest)));
             }
         }
         self.after(SAMPLE_INTERVAL, Event::SampleKpis);
@@ -78,117 +81,132 @@ impl World {
     pub(crate) fn sample_kpis(&mut self) {
         self.after(SAMPLE_INTERVAL, Event::SampleKpis);
         let mut ready = ReadyReplicas::new();
-        for (at, _, node) in self.nodes() {
+        for (host, _, node) in self.nodes() {
             let serving = node.runtime.processes().filter(|p| p.state == State::Ready && !p.stopping);
             for process in serving {
                 let replica = &process.workload.replica;
-                ready.entry((replica.app, replica.service.clone())).or_default().push(at);
+                ready.entry((replica.app, replica.service.clone())).or_default().push(host);
             }
         }
-        let mut watch = std::mem::take(&mut self.kpi_monitor);
-        for ((app, copy), resolved) in &watch.apps {
-            let uid = uid_of(*app, *copy);
-            let all = resolved.services.iter().all(|service| {
-                let there = ready.get(&(uid, service.name.clone())).map_or(0, Vec::len);
-                there >= service.replicas as usize
+        let mut monitor = std::mem::take(&mut self.kpi_monitor);
+        for ((app, instance), resolved) in &monitor.apps {
+            let uid = uid_of(*app, *instance);
+            let all_ready = resolved.services.iter().all(|service| {
+                let ready_count = ready.get(&(uid, service.name.clone())).map_or(0, Vec::len);
+                ready_count >= service.replicas as usize
             });
-            if all {
-                watch.complete.insert((*app, *copy));
+            if all_ready {
+                monitor.complete.insert((*app, *instance));
             }
-            if !watch.complete.contains(&(*app, *copy)) {
+            if !monitor.complete.contains(&(*app, *instance)) {
                 continue;
             }
-            for (number, kpi) in self.scenario.kpis.iter().enumerate().filter(|(_, kpi)| kpi.app == app + 1) {
-                let seen = watch.samples.entry((number, *copy)).or_default();
-                self.sample_kpi(kpi, (*app, *copy), resolved, &ready, seen);
+            // KPIs number the applications from 1.
+            for (kpi_index, kpi) in
+                self.scenario.kpis.iter().enumerate().filter(|(_, kpi)| kpi.app == app + 1)
+            {
+                let samples = monitor.samples.entry((kpi_index, *instance)).or_default();
+                self.sample_kpi(kpi, (*app, *instance), resolved, &ready, samples);
             }
         }
-        self.kpi_monitor = watch;
+        self.kpi_monitor = monitor;
     }
 
     fn sample_kpi(
         &self,
         kpi: &KpiShape,
-        (app, copy): (usize, usize),
+        (app, instance): (usize, usize),
         resolved: &ResolvedApp,
         ready: &ReadyReplicas,
-        seen: &mut KpiSamples,
+        samples: &mut KpiSamples,
     ) {
-        let uid = uid_of(app, copy);
-        let there = |service: &str| {
-            let known = resolved.services.iter().find(|known| known.name.as_str() == service);
-            let places = known.and_then(|known| ready.get(&(uid, known.name.clone())));
-            (places.map_or(&[][..], Vec::as_slice), known.map_or(0, |known| known.replicas as usize))
+        let uid = uid_of(app, instance);
+        // Returns the machines with a ready replica of a service, and the number of replicas it should have.
+        let replicas_of = |service: &str| {
+            let spec = resolved.services.iter().find(|spec| spec.name.as_str() == service);
+            let machines = spec.and_then(|spec| ready.get(&(uid, spec.name.clone())));
+            (machines.map_or(&[][..], Vec::as_slice), spec.map_or(0, |spec| spec.replicas as usize))
         };
-        seen.total += 1;
+        samples.total += 1;
         match &kpi.measure {
             Measure::Serving { service, replicas } | Measure::Interruption { service, replicas } => {
-                let (places, wanted) = there(service);
-                seen.note(self.now, places.len() >= replicas.unwrap_or(wanted));
+                let (machines, wanted) = replicas_of(service);
+                samples.record(self.now, machines.len() >= replicas.unwrap_or(wanted));
             }
             Measure::Delay { channel, .. } => {
                 let Some(channel) = resolved.channels.iter().find(|c| c.name == *channel) else { return };
-                let (from, to) = (there(channel.from.as_str()).0, there(channel.to.as_str()).0);
+                let (from, to) = (replicas_of(channel.from.as_str()).0, replicas_of(channel.to.as_str()).0);
                 let delays = from.iter().map(|from| self.nearest_us(*from, to) / 1_000.0);
-                seen.values.extend(delays);
+                samples.values.extend(delays);
                 if from.is_empty() {
-                    seen.values.push(f64::INFINITY);
+                    samples.values.push(f64::INFINITY);
                 }
             }
+            // Measures the time until the service runs at the user's new stop, within the delay limits of its
+            // channels.
             Measure::Following { .. } => {
                 let Some(route) = &self.scenario.apps[app].route else { return };
-                let Some(UserLocation { stop, since: Some(since) }) = self.endpoints.get(&(app, copy)) else {
+                let Some(UserLocation { stop, since: Some(since) }) = self.endpoints.get(&(app, instance))
+                else {
                     return;
                 };
                 let stop = &route.stops[*stop];
-                if seen.followed == Some(*since) {
+                if samples.followed == Some(*since) {
                     return;
                 }
                 // The user moved again before the service had followed, so following took at least as long as
                 // the stay.
-                let before = seen.bad_since.replace(*since).filter(|before| before != since);
-                seen.values.extend(before.map(|before| seconds(since - before)));
-                let places: Vec<usize> =
-                    there(&route.service).0.iter().copied().filter(|at| self.is_at(*at, stop)).collect();
-                let near = resolved.channels.iter().all(|channel| {
+                let previous_move = samples.bad_since.replace(*since).filter(|before| before != since);
+                samples.values.extend(previous_move.map(|before| seconds(since - before)));
+                let at_stop: Vec<usize> = replicas_of(&route.service)
+                    .0
+                    .iter()
+                    .copied()
+                    .filter(|host| self.matches_stop(*host, stop))
+                    .collect();
+                let within_limits = resolved.channels.iter().all(|channel| {
                     let other = match route.service.as_str() {
                         service if channel.from.as_str() == service => &channel.to,
                         service if channel.to.as_str() == service => &channel.from,
                         _ => return true,
                     };
                     let limit = channel.delay_max.map_or(f64::MAX, Micros::as_f64);
-                    self.worst_delay_us(&places, there(other.as_str()).0) <= limit
+                    self.worst_delay_us(&at_stop, replicas_of(other.as_str()).0) <= limit
                 });
-                if near && !places.is_empty() {
-                    seen.followed = seen.bad_since.take();
-                    seen.values.push(seconds(self.now - since));
+                if within_limits && !at_stop.is_empty() {
+                    samples.followed = samples.bad_since.take();
+                    samples.values.push(seconds(self.now - since));
                 }
             }
             Measure::Outside { regions, service: only } => {
                 let is_outside =
-                    |at: &&usize| !self.region_of(**at).is_some_and(|region| regions.contains(&region));
+                    |host: &&usize| !self.region_of(**host).is_some_and(|region| regions.contains(&region));
                 let count: usize = resolved
                     .services
                     .iter()
                     .filter(|service| only.as_deref().is_none_or(|only| only == service.name.as_str()))
-                    .map(|service| there(service.name.as_str()).0.iter().filter(is_outside).count())
+                    .map(|service| replicas_of(service.name.as_str()).0.iter().filter(is_outside).count())
                     .sum();
-                seen.most = seen.most.max(f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
+                samples.max = samples.max.max(f64::from(u32::try_from(count).unwrap_or(u32::MAX)));
             }
+            // The application's share of the fleet's full-load power, attributed by requested CPU.
             Measure::Power => {
-                let full = |node: &NodePart| node.ledger.power.map_or(0.0, |(_, full)| full.as_f64());
-                let fleet: f64 = self.nodes().map(|(_, _, node)| full(node)).sum();
-                let drawn: f64 = resolved
+                let full_load_power =
+                    |node: &NodePart| node.ledger.power.map_or(0.0, |(_, full)| full.as_f64());
+                let fleet_power: f64 = self.nodes().map(|(_, _, node)| full_load_power(node)).sum();
+                let app_power: f64 = resolved
                     .services
                     .iter()
                     .flat_map(|service| {
                         let cpu = service.workload.resources.cpu.as_f64();
-                        let nodes = there(service.name.as_str()).0.iter();
-                        nodes.filter_map(|at| self.machines[*at].node.as_ref()).map(move |node| (node, cpu))
+                        let nodes = replicas_of(service.name.as_str()).0.iter();
+                        nodes
+                            .filter_map(|host| self.machines[*host].node.as_ref())
+                            .map(move |node| (node, cpu))
                     })
-                    .map(|(node, cpu)| full(node) * cpu / node.capacity.cpu.as_f64().max(1.0))
+                    .map(|(node, cpu)| full_load_power(node) * cpu / node.capacity.cpu.as_f64().max(1.0))
                     .sum();
-                seen.most = seen.most.max(100.0 * drawn / fleet.max(1.0));
+                samples.max = samples.max.max(100.0 * app_power / fleet_power.max(1.0));
             }
         }
     }
@@ -199,22 +217,24 @@ impl World {
         from.iter().map(|from| self.nearest_us(*from, to)).reduce(f64::max).unwrap_or(f64::INFINITY)
     }
 
+    /// Returns the one-way delay from `from` to the nearest machine in `to`, in microseconds.
     fn nearest_us(&self, from: usize, to: &[usize]) -> f64 {
         to.iter().filter_map(|to| self.net.mean_delay(from, *to)).fold(f64::INFINITY, f64::min)
     }
 
-    fn is_at(&self, at: usize, stop: &Stop) -> bool {
+    /// Returns `true` if the machine's node and cluster have all labels of `stop`.
+    fn matches_stop(&self, host: usize, stop: &Stop) -> bool {
         let has = |labels: &[(String, String)], key: &String, value: &String| {
-            labels.iter().any(|(known, is)| known == key && is == value)
+            labels.iter().any(|(label_key, label_value)| label_key == key && label_value == value)
         };
-        self.machines[at].node.as_ref().is_some_and(|node| {
+        self.machines[host].node.as_ref().is_some_and(|node| {
             stop.node.iter().all(|(key, value)| has(&node.ledger.labels, key, value))
                 && stop.cluster.iter().all(|(key, value)| has(&node.cluster_labels, key, value))
         })
     }
 
-    fn region_of(&self, at: usize) -> Option<String> {
-        let node = self.machines[at].node.as_ref()?;
+    fn region_of(&self, host: usize) -> Option<String> {
+        let node = self.machines[host].node.as_ref()?;
         let labels = node.ledger.labels.iter().chain(&node.cluster_labels);
         labels.filter(|(key, _)| key == REGION_LABEL).map(|(_, value)| value.clone()).next()
     }
@@ -224,37 +244,41 @@ impl World {
     /// # Errors
     /// Fails if a KPI is out of bounds or has no samples.
     pub(crate) fn evaluate_kpis(&self) -> Result<Vec<KpiResult>, Violation> {
-        let mut figures = Vec::new();
-        for (number, kpi) in self.scenario.kpis.iter().enumerate() {
-            let of = || self.kpi_monitor.samples.range((number, 0)..(number + 1, 0)).map(|(_, seen)| seen);
+        let mut results = Vec::new();
+        for (kpi_index, kpi) in self.scenario.kpis.iter().enumerate() {
+            let samples_of_kpi = || {
+                self.kpi_monitor.samples.range((kpi_index, 0)..(kpi_index + 1, 0)).map(|(_, samples)| samples)
+            };
             let value = if let Some(percent) = kpi.measure.percent() {
                 // A move that the service has not yet followed counts too.
-                let waiting = |seen: &KpiSamples| seen.bad_since.map(|since| seconds(self.now - since));
-                let values = of().flat_map(|seen| seen.values.iter().copied().chain(waiting(seen)));
+                let waiting = |samples: &KpiSamples| samples.bad_since.map(|since| seconds(self.now - since));
+                let values = samples_of_kpi()
+                    .flat_map(|samples| samples.values.iter().copied().chain(waiting(samples)));
                 quantile(values.collect(), percent)
             } else {
                 let worst = if kpi.at_least.is_some() { f64::min } else { f64::max };
-                of().filter_map(|seen| seen.figure(&kpi.measure, self.now)).reduce(worst)
+                samples_of_kpi().filter_map(|samples| samples.value(&kpi.measure, self.now)).reduce(worst)
             };
-            let wrong = |found: String| {
+            let violation = |found: String| {
                 Violation::of(Invariant::Kpi, format!("{}: {found}, wanted {}", kpi.about, kpi.bound()))
             };
-            let value = value.ok_or_else(|| wrong("never happened".to_owned()))?;
+            let value = value.ok_or_else(|| violation("never happened".to_owned()))?;
             let unit = kpi.measure.unit();
             if !kpi.holds(value) {
-                return Err(wrong(format!("{value:.3} {unit}")));
+                return Err(violation(format!("{value:.3} {unit}")));
             }
-            figures.push(KpiResult { about: kpi.about.clone(), value, unit, bound: kpi.bound() });
+            results.push(KpiResult { about: kpi.about.clone(), value, unit, bound: kpi.bound() });
         }
-        Ok(figures)
+        Ok(results)
     }
 }
 
 impl KpiSamples {
-    fn note(&mut self, now: u64, holds: bool) {
+    /// Records whether the KPI's condition holds at `now`.
+    fn record(&mut self, now: u64, holds: bool) {
         self.good += u64::from(holds);
         if holds {
-            self.most = self.most.max(self.bad_since.take().map_or(0.0, |since| seconds(now - since)));
+            self.max = self.max.max(self.bad_since.take().map_or(0.0, |since| seconds(now - since)));
         } else {
             self.bad_since.get_or_insert(now);
         }
@@ -263,14 +287,14 @@ impl KpiSamples {
     /// Returns the value for one application instance; `None` for percentile KPIs, which pool the values of
     /// all instances.
     #[allow(clippy::cast_precision_loss)]
-    fn figure(&self, measure: &Measure, now: u64) -> Option<f64> {
+    fn value(&self, measure: &Measure, now: u64) -> Option<f64> {
         match measure {
             Measure::Serving { .. } => Some(100.0 * self.good as f64 / self.total.max(1) as f64),
             Measure::Interruption { .. } => {
-                Some(self.most.max(self.bad_since.map_or(0.0, |since| seconds(now - since))))
+                Some(self.max.max(self.bad_since.map_or(0.0, |since| seconds(now - since))))
             }
             Measure::Delay { .. } | Measure::Following { .. } => None,
-            Measure::Outside { .. } | Measure::Power => Some(self.most),
+            Measure::Outside { .. } | Measure::Power => Some(self.max),
         }
     }
 }
@@ -279,6 +303,6 @@ impl KpiSamples {
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
 fn quantile(mut values: Vec<f64>, percent: f64) -> Option<f64> {
     values.sort_by(f64::total_cmp);
-    let within = (values.len() as f64 * percent / 100.0).ceil() as usize;
-    values.get(within.saturating_sub(1)).copied()
+    let rank = (values.len() as f64 * percent / 100.0).ceil() as usize;
+    values.get(rank.saturating_sub(1)).copied()
 }

@@ -24,56 +24,57 @@ const CONTACTS: usize = 4;
 
 impl World {
     /// Kills a machine's process with all its cores, and schedules its restart.
-    pub(crate) fn crash(&mut self, at: usize) -> Result<(), Violation> {
-        let span =
+    pub(crate) fn crash(&mut self, host: usize) -> Result<(), Violation> {
+        let downtime =
             if self.rng.bool() { self.rng.u64(10_000..800_000) } else { self.rng.u64(800_000..9_000_000) };
-        self.crash_for(at, span)
+        self.crash_for(host, downtime)
     }
 
-    pub(crate) fn crash_for(&mut self, at: usize, span: u64) -> Result<(), Violation> {
-        let clock = self.read_clock(at);
-        if self.machines[at].process.is_none() {
+    /// Kills a machine's process and restarts it after `downtime` microseconds.
+    pub(crate) fn crash_for(&mut self, host: usize, downtime: u64) -> Result<(), Violation> {
+        let clock = self.read_clock(host);
+        if self.machines[host].process.is_none() {
             return Ok(());
         }
-        self.orphan_links(at);
-        let Some(process) = self.machines[at].process.take() else { return Ok(()) };
-        let leads = process.elector.as_ref().is_some_and(|elector| elector.is_leading(clock));
+        self.orphan_links(host);
+        let Some(process) = self.machines[host].process.take() else { return Ok(()) };
+        let was_leading = process.elector.as_ref().is_some_and(|elector| elector.is_leading(clock));
         self.counts.crashes += 1;
-        self.counts.lead_crashes += u64::from(leads);
-        self.counts.hub_crashes += u64::from(self.machines[at].node.is_none());
-        self.note(at, format_args!("crashes"));
-        let machine = &mut self.machines[at];
+        self.counts.lead_crashes += u64::from(was_leading);
+        self.counts.hub_crashes += u64::from(self.machines[host].node.is_none());
+        self.note(host, format_args!("crashes"));
+        let machine = &mut self.machines[host];
         machine.life += 1;
         machine.paused_until = 0;
         self.counts.torn += machine.disk.crash(&mut self.rng)?;
-        self.compare_recoveries(at)?;
-        let when = (self.now + span).max(self.machines[at].down_until);
-        let life = self.machines[at].life;
-        self.queue.push(when, Event::Start { at, life });
+        self.compare_recoveries(host)?;
+        let when = (self.now + downtime).max(self.machines[host].down_until);
+        let life = self.machines[host].life;
+        self.queue.push(when, Event::Start { host, life });
         Ok(())
     }
 
     /// Reboots a machine, killing everything on it. Its boot clock restarts.
-    pub(crate) fn reboot(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn reboot(&mut self, host: usize) -> Result<(), Violation> {
         self.counts.reboots += 1;
-        self.note(at, format_args!("reboots"));
-        let Some(node) = &mut self.machines[at].node else { return self.crash(at) };
+        self.note(host, format_args!("reboots"));
+        let Some(node) = &mut self.machines[host].node else { return self.crash(host) };
         for process in node.runtime.processes() {
-            self.oracles.single.stopped(at, &process.workload.replica, process.workload.token);
+            self.oracles.single.stopped(host, &process.workload.replica, process.workload.token);
         }
         node.runtime.reboot();
-        self.machines[at].boot += 1;
-        if self.machines[at].process.is_some() {
-            self.crash(at)?;
+        self.machines[host].boot += 1;
+        if self.machines[host].process.is_some() {
+            self.crash(host)?;
         }
-        self.machines[at].clock = Clock::boot(self.now, &mut self.rng);
+        self.machines[host].clock = Clock::boot(self.now, &mut self.rng);
         Ok(())
     }
 
     /// Checks that recovery from each journal equals recovery from its snapshot.
-    fn compare_recoveries(&mut self, at: usize) -> Result<(), Violation> {
+    fn compare_recoveries(&mut self, host: usize) -> Result<(), Violation> {
         let fresh = Incarnation(1);
-        let machine = &self.machines[at];
+        let machine = &self.machines[host];
         if let Some(node) = &machine.node
             && !machine.disk.ledger.records.is_empty()
         {
@@ -89,13 +90,13 @@ impl World {
             && !machine.disk.election.records.is_empty()
         {
             let records = &machine.disk.election.records;
-            let revived = Elector::recover(node.elector.clone(), records, fresh, BootTime(0));
-            let snapshot = revived.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
+            let recovered = Elector::recover(node.elector.clone(), records, fresh, BootTime(0));
+            let snapshot = recovered.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
             self.counts.recoveries += 1;
             let read = |journal: &[ElectionRecord]| {
-                RecoveredJournal::read(journal).map(|w| {
-                    let lead = Lead::recover(node.elector.lead.clone(), &w.records);
-                    (w.incarnation, w.promised, w.last, w.electorate, lead)
+                RecoveredJournal::read(journal).map(|recovered| {
+                    let lead = Lead::recover(node.elector.lead.clone(), &recovered.records);
+                    (recovered.incarnation, recovered.promised, recovered.last, recovered.electorate, lead)
                 })
             };
             let (a, b) = (read(records), read(&snapshot));
@@ -115,18 +116,20 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn start(&mut self, at: usize) -> Result<(), Violation> {
-        if self.machines[at].process.is_some() {
+    /// Starts a machine's process, or postpones that if the machine is still down.
+    pub(crate) fn start(&mut self, host: usize) -> Result<(), Violation> {
+        if self.machines[host].process.is_some() {
             return Ok(());
         }
-        if self.machines[at].down_until > self.now {
-            let (when, life) = (self.machines[at].down_until, self.machines[at].life);
-            self.queue.push(when, Event::Start { at, life });
+        if self.machines[host].down_until > self.now {
+            let (when, life) = (self.machines[host].down_until, self.machines[host].life);
+            self.queue.push(when, Event::Start { host, life });
             return Ok(());
         }
-        let (now, clock) = (self.now, self.read_clock(at));
+        let (now, clock) = (self.now, self.read_clock(host));
         let seed = self.rng.u64(..);
-        let machine = &self.machines[at];
+        let machine = &self.machines[host];
+        // The start time serves as the number of this life, so a later life has a higher one.
         let ring = Ring::new(self.ring, machine.identity.clone(), now + 1, seed, clock);
         let mut process = Process::new(machine.identity.clone(), &machine.name, now + 1, ring);
         process.network_monitor = self
@@ -134,61 +137,62 @@ impl World {
             .network
             .measured
             .then(|| SimNetworkMonitor::new(machine.identity.id, self.ring.period, clock));
-        self.machines[at].process = Some(Box::new(process));
-        self.note(at, format_args!("starts"));
-        self.publish_member(at);
+        self.machines[host].process = Some(Box::new(process));
+        self.note(host, format_args!("starts"));
+        self.publish_member(host);
         for core in [Core::Ledger, Core::Elector, Core::Home] {
-            self.start_core(at, core)?;
+            self.start_core(host, core)?;
         }
-        let life = self.machines[at].life;
-        self.after(1, Event::Ring { at, life });
+        let life = self.machines[host].life;
+        self.after(1, Event::Ring { host, life });
         // Dial remembered peers and the hubs.
         let hubs = self.scenario.fleet.hubs;
-        let known: Vec<_> = self.machines[at].disk.peers.iter().copied().collect();
-        let cluster = self.machines[at].identity.cluster().cloned();
-        for member in &known {
-            let identity = Identity { role: self.machines[at].identity.role.clone(), id: *member };
+        let remembered: Vec<_> = self.machines[host].disk.peers.iter().copied().collect();
+        let cluster = self.machines[host].identity.cluster().cloned();
+        for member in &remembered {
+            let identity = Identity { role: self.machines[host].identity.role.clone(), id: *member };
             debug_assert!(cluster.is_some());
-            self.feed_ring(at, MembershipInput::Discovered(identity))?;
+            self.feed_ring(host, MembershipInput::Discovered(identity))?;
         }
-        let mut contacts: Vec<usize> = known.iter().map(|member| machine_of(*member)).collect();
+        let mut contacts: Vec<usize> = remembered.iter().map(|member| machine_of(*member)).collect();
         self.rng.shuffle(&mut contacts);
         for peer in contacts.into_iter().take(CONTACTS) {
-            self.dial(at, peer);
+            self.dial(host, peer);
         }
-        for hub in (0..hubs).filter(|hub| *hub != at) {
-            self.dial(at, hub);
+        for hub in (0..hubs).filter(|hub| *hub != host) {
+            self.dial(host, hub);
         }
-        self.schedule_reconcile(at, now + 1_000);
+        self.schedule_reconcile(host, now + 1_000);
         Ok(())
     }
 
     /// Starts a core from its journal.
-    pub(crate) fn start_core(&mut self, at: usize, core: Core) -> Result<(), Violation> {
+    pub(crate) fn start_core(&mut self, host: usize, core: Core) -> Result<(), Violation> {
         match core {
-            Core::Ledger => self.start_ledger(at),
-            Core::Elector => self.start_elector(at),
-            Core::Home => self.start_home(at),
+            Core::Ledger => self.start_ledger(host),
+            Core::Elector => self.start_elector(host),
+            Core::Home => self.start_home(host),
         }
     }
 
-    fn start_ledger(&mut self, at: usize) -> Result<(), Violation> {
+    fn start_ledger(&mut self, host: usize) -> Result<(), Violation> {
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
-        let machine = &mut self.machines[at];
+        let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &mut machine.node) else { return Ok(()) };
         if process.ledger.is_some() {
             return Ok(());
         }
         node.ledger.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(node.ledger.clone(), &machine.disk.ledger.records, fresh);
+        // Every commit that the node has reported must have survived.
         for (replica, token) in &node.reported_commits {
-            let there = ledger.entries().any(|(id, entry)| {
+            let survived = ledger.entries().any(|(id, entry)| {
                 id == replica
                     && matches!(entry.slot.held, Some((held, HeldPhase::Committed | HeldPhase::Stopping)) if held == *token)
             });
-            check(there, Invariant::Durable, || {
-                format!("{} said Committed of {replica} {token}; after a restart: {ledger:?}", machine.name)
+            check(survived, Invariant::Durable, || {
+                format!("{} sent Committed for {replica} {token}; after a restart: {ledger:?}", machine.name)
             })?;
         }
         process.ledger = Some(ledger);
@@ -202,26 +206,26 @@ impl World {
             .filter(|process| process.state == State::Ready)
             .map(|process| (process.workload.replica.clone(), process.workload.token))
             .collect();
-        self.execute_ledger_outputs(at, out, false)?;
-        self.feed_ledger(at, LedgerInput::Capacity { capacity, foreign })?;
-        self.feed_ledger(at, LedgerInput::Listed(running))?;
+        self.execute_ledger_outputs(host, out, false)?;
+        self.feed_ledger(host, LedgerInput::Capacity { capacity, foreign })?;
+        self.feed_ledger(host, LedgerInput::Listed(running))?;
         for (replica, token) in ready {
-            self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })?;
+            self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })?;
         }
         if let Some(lead) = lead {
-            self.feed_ledger(at, LedgerInput::LeadIs(lead))?;
+            self.feed_ledger(host, LedgerInput::LeadIs(lead))?;
         }
         if !self.faults_active {
-            self.feed_ledger(at, LedgerInput::Maintenance(codeco_placement::ledger::Maintenance::Open))?;
+            self.feed_ledger(host, LedgerInput::Maintenance(codeco_placement::ledger::Maintenance::Open))?;
         }
         Ok(())
     }
 
-    fn start_elector(&mut self, at: usize) -> Result<(), Violation> {
-        let now = self.read_clock(at);
+    fn start_elector(&mut self, host: usize) -> Result<(), Violation> {
+        let now = self.read_clock(host);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
-        let machine = &mut self.machines[at];
+        let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &mut machine.node) else { return Ok(()) };
         if process.elector.is_some() {
             return Ok(());
@@ -232,32 +236,34 @@ impl World {
             restored.map_err(|error| Violation::of(Invariant::Journal, format!("{error}")))?;
         process.elector = Some(elector);
         process.electorate = None;
-        self.execute_elector_outputs(at, out, false)?;
-        self.feed_elector(at, ElectorInput::Tick)
+        self.execute_elector_outputs(host, out, false)?;
+        self.feed_elector(host, ElectorInput::Tick)
     }
 
-    fn start_home(&mut self, at: usize) -> Result<(), Violation> {
+    fn start_home(&mut self, host: usize) -> Result<(), Violation> {
         let seed = self.rng.u64(..);
         let now = self.now;
-        let machine = &mut self.machines[at];
+        let machine = &mut self.machines[host];
         let Some(process) = &mut machine.process else { return Ok(()) };
         if process.home.is_some() {
             return Ok(());
         }
+        // The first revision grows with the time, so a later start numbers its revisions higher.
         let config = home_config(machine.identity.id, seed, (now / 1_000) << 16);
         let home = Home::recover(config, &machine.disk.home.records);
+        // Every mandate that the home has offered must have survived.
         for ((replica, mandate), term) in &machine.offered {
-            let there = home.apps().any(|(uid, app)| {
+            let survived = home.apps().any(|(uid, app)| {
                 let key = (replica.service.clone(), replica.index);
                 let entry = app.replicas.get(&key);
                 let held = entry.into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
                 uid == replica.app
-                    && held.into_iter().any(|m| m.id == *mandate && m.rule.offered_to >= Some(*term))
+                    && held.into_iter().any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
             });
             // A home that gave an application up to another home withdraws the mandates that the new home
             // does not know.
             let retired = home.apps().all(|(uid, app)| uid != replica.app || app.retired);
-            check(there || retired, Invariant::Durable, || {
+            check(survived || retired, Invariant::Durable, || {
                 format!(
                     "{} offered {replica} mandate {} to {term}; after a restart: {home:?}",
                     machine.name, mandate.0
@@ -265,13 +271,14 @@ impl World {
             })?;
         }
         process.home = Some(home);
-        self.publish_home_anew(at);
-        self.schedule_reconcile(at, now + 1_000);
-        self.feed_home(at, HomeInput::Tick)
+        self.forget_published_apps(host);
+        self.schedule_reconcile(host, now + 1_000);
+        self.feed_home(host, HomeInput::Tick)
     }
 
-    fn publish_home_anew(&mut self, at: usize) {
-        if let Some(process) = &mut self.machines[at].process {
+    /// Forgets which applications were published, so that the next step publishes all of them.
+    fn forget_published_apps(&mut self, host: usize) {
+        if let Some(process) = &mut self.machines[host].process {
             process.apps.clear();
         }
     }

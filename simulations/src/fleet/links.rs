@@ -24,78 +24,79 @@ const DIAL_PAUSE: (u64, u64) = (100_000, 5_000_000);
 pub(super) const RECONCILE_DELAY: u64 = 50_000;
 
 impl World {
-    pub(crate) fn tick_ring(&mut self, at: usize) -> Result<(), Violation> {
-        self.feed_ring(at, MembershipInput::Tick)?;
-        let now = self.read_clock(at);
-        let machine = &self.machines[at];
+    /// Ticks the membership core (the ring) and schedules its next tick.
+    pub(crate) fn tick_ring(&mut self, host: usize) -> Result<(), Violation> {
+        self.feed_ring(host, MembershipInput::Tick)?;
+        let now = self.read_clock(host);
+        let machine = &self.machines[host];
         let Some(process) = &machine.process else { return Ok(()) };
-        let (when, life) = (self.true_time_of(at, process.ring.next_tick(now)), machine.life);
-        self.queue.push(when.max(self.now + 1), Event::Ring { at, life });
+        let (when, life) = (self.true_time_of(host, process.ring.next_tick(now)), machine.life);
+        self.queue.push(when.max(self.now + 1), Event::Ring { host, life });
         Ok(())
     }
 
-    pub(crate) fn feed_ring(&mut self, at: usize, input: MembershipInput) -> Result<(), Violation> {
-        let now = self.read_clock(at);
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
+    pub(crate) fn feed_ring(&mut self, host: usize, input: MembershipInput) -> Result<(), Violation> {
+        let now = self.read_clock(host);
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let mut out = Vec::new();
         process.ring.handle(now, input, &mut out);
         for output in out {
-            self.execute_ring_output(at, output)?;
+            self.execute_ring_output(host, output)?;
         }
         Ok(())
     }
 
-    fn execute_ring_output(&mut self, at: usize, output: MembershipOutput) -> Result<(), Violation> {
+    fn execute_ring_output(&mut self, host: usize, output: MembershipOutput) -> Result<(), Violation> {
         match output {
-            MembershipOutput::Send { to, probe } => self.send_probe(at, machine_of(to), probe),
+            MembershipOutput::Send { to, probe } => self.send_probe(host, machine_of(to), probe),
             MembershipOutput::SendRumor { to, rumor } => {
                 let peer = machine_of(to);
-                let now = self.read_clock(at);
-                let Some(process) = &mut self.machines[at].process else { return Ok(()) };
+                let now = self.read_clock(host);
+                let Some(process) = &mut self.machines[host].process else { return Ok(()) };
                 if let Some(link) = process.links.get_mut(&peer) {
                     link.sender.handle(now, Outgoing::Rumor(rumor), &process.knowledge);
-                    self.schedule_gossip(at, peer);
+                    self.schedule_gossip(host, peer);
                 }
             }
-            MembershipOutput::Dial(member) => self.dial(at, machine_of(member.id)),
+            MembershipOutput::Dial(member) => self.dial(host, machine_of(member.id)),
             MembershipOutput::Drop(member) => {
                 let peer = machine_of(member);
-                if !self.is_pinned(at, peer) {
-                    self.close(at, peer, DisconnectReason::Unneeded)?;
+                if !self.is_pinned(host, peer) {
+                    self.close(host, peer, DisconnectReason::Unneeded)?;
                 }
             }
             MembershipOutput::CloseStale(member) => {
-                self.close(at, machine_of(member), DisconnectReason::Unneeded)?;
+                self.close(host, machine_of(member), DisconnectReason::Unneeded)?;
             }
             MembershipOutput::Changed { liveness, .. } => {
                 self.counts.deaths += u64::from(liveness == Liveness::Dead);
-                self.mark_views_changed(at);
+                self.mark_views_changed(host);
             }
             MembershipOutput::CutOff(cut_off) => {
                 self.counts.cut_offs += u64::from(cut_off);
-                if let Some(process) = &mut self.machines[at].process {
+                if let Some(process) = &mut self.machines[host].process {
                     process.cut_off = cut_off;
                     process.fact.cut_off = cut_off;
                 }
-                self.publish_member(at);
+                self.publish_member(host);
             }
         }
         Ok(())
     }
 
-    fn send_probe(&mut self, at: usize, peer: usize, probe: Probe) {
-        self.traffic.probe(&mut self.sent[at], probe);
-        let Some(process) = &self.machines[at].process else { return };
+    fn send_probe(&mut self, host: usize, peer: usize, probe: Probe) {
+        self.traffic.probe(&mut self.sent[host], probe);
+        let Some(process) = &self.machines[host].process else { return };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return };
-        if self.net.passes(at, peer) && !self.net.loses(&mut self.rng) {
-            let span = self.net.delay(at, peer, &mut self.rng);
-            self.after(span, Event::Probe { to: peer, from: at, link, probe });
+        if self.net.passes(host, peer) && !self.net.loses(&mut self.rng) {
+            let delay = self.net.delay(host, peer, &mut self.rng);
+            self.after(delay, Event::Probe { to: peer, from: host, link, probe });
         }
     }
 
-    pub(super) fn has_link(&self, at: usize, peer: usize, link: u64) -> bool {
-        let process = self.machines[at].process.as_ref();
-        process.and_then(|process| process.links.get(&peer)).is_some_and(|known| known.id == link)
+    pub(super) fn has_link(&self, host: usize, peer: usize, link: u64) -> bool {
+        let process = self.machines[host].process.as_ref();
+        process.and_then(|process| process.links.get(&peer)).is_some_and(|current| current.id == link)
     }
 
     pub(crate) fn receive_probe(
@@ -114,16 +115,17 @@ impl World {
 
     /// Returns `true` if a connection stays open regardless of the membership protocol, as those to hubs,
     /// leads and voters do.
-    pub(crate) fn is_pinned(&self, at: usize, peer: usize) -> bool {
-        let machine = &self.machines[at];
+    pub(crate) fn is_pinned(&self, host: usize, peer: usize) -> bool {
+        let machine = &self.machines[host];
         let Some(process) = &machine.process else { return false };
         let other = &self.machines[peer].identity;
         if machine.node.is_none() || other.is_hub() || other.cluster() != machine.identity.cluster() {
             return true;
         }
-        let leads = process.lead == Some(machine.id());
-        let votes = process.elector.as_ref().is_some_and(|elector| elector.peers().any(|id| id == other.id));
-        leads || votes || process.lead == Some(other.id)
+        let is_lead = process.lead == Some(machine.id());
+        let is_election_peer =
+            process.elector.as_ref().is_some_and(|elector| elector.peers().any(|id| id == other.id));
+        is_lead || is_election_peer || process.lead == Some(other.id)
     }
 
     pub(crate) fn dial(&mut self, from: usize, to: usize) {
@@ -136,132 +138,137 @@ impl World {
         if process.links.contains_key(&to) {
             return;
         }
-        let patience = process.dials.entry(to).or_default();
-        if std::mem::replace(&mut patience.dialling, true) {
+        let dial = process.dials.entry(to).or_default();
+        if std::mem::replace(&mut dial.dialling, true) {
             return;
         }
-        patience.next = now;
+        // While a dial is in progress, `next` holds the time at which it began.
+        dial.next = now;
         // The handshake takes one round trip plus its last flight.
-        let span = 3 * self.net.delay(from, to, &mut self.rng);
-        self.after(span, Event::Connect { from, to, life });
+        let delay = 3 * self.net.delay(from, to, &mut self.rng);
+        self.after(delay, Event::Connect { from, to, life });
     }
 
+    /// Completes a dial, or retries or fails it if the peer cannot be reached.
     pub(crate) fn connect(&mut self, from: usize, to: usize, life: u64) -> Result<(), Violation> {
         if !self.is_alive(from, life) {
             return Ok(());
         }
-        let open =
+        let is_reachable =
             self.machines[to].process.is_some() && self.net.passes(from, to) && self.net.passes(to, from);
-        if !open {
-            let begun = self.machines[from].process.as_ref().and_then(|process| process.dials.get(&to));
-            let tried = self.now - begun.map_or(self.now, |patience| patience.next);
+        if !is_reachable {
+            let dial = self.machines[from].process.as_ref().and_then(|process| process.dials.get(&to));
+            let elapsed = self.now - dial.map_or(self.now, |dial| dial.next);
             if self.machines[to].process.is_none() && self.net.passes(from, to) {
                 // No process listens there, so the machine refuses the connection.
-                let span = self.rng.u64(20_000..1_000_000);
-                self.after(span, Event::DialFailed { at: from, to, life });
-            } else if 2 * tried + FIRST_RETRY < DIAL_TIMEOUT {
+                let delay = self.rng.u64(20_000..1_000_000);
+                self.after(delay, Event::DialFailed { host: from, to, life });
+            } else if 2 * elapsed + FIRST_RETRY < DIAL_TIMEOUT {
                 // An unanswered packet is resent after a second, and the delay doubles each time (RFC 9002,
                 // 6.2).
-                self.after(tried + FIRST_RETRY, Event::Connect { from, to, life });
+                self.after(elapsed + FIRST_RETRY, Event::Connect { from, to, life });
             } else {
-                self.after(DIAL_TIMEOUT.saturating_sub(tried), Event::DialFailed { at: from, to, life });
+                self.after(DIAL_TIMEOUT.saturating_sub(elapsed), Event::DialFailed { host: from, to, life });
             }
             return Ok(());
         }
         self.next_link += 1;
         let link = self.next_link;
-        let (there, back) =
+        let (delay_out, delay_back) =
             (self.net.delay(from, to, &mut self.rng), self.net.delay(to, from, &mut self.rng));
         self.counts.connections += 1;
-        for (at, peer) in [(from, to), (to, from)] {
-            self.traffic.handshake(&mut self.sent[at]);
+        for (host, peer) in [(from, to), (to, from)] {
+            self.traffic.handshake(&mut self.sent[host]);
             let identity = self.machines[peer].identity.clone();
-            let now = self.read_clock(at);
-            let same = |a: &Identity, b: &Identity| a.cluster().is_some() && a.cluster() == b.cluster();
-            let passes = same(&identity, &self.machines[at].identity);
-            let session_at = self.now + there + back;
-            let Some(process) = &mut self.machines[at].process else { continue };
+            let now = self.read_clock(host);
+            let in_same_cluster =
+                |a: &Identity, b: &Identity| a.cluster().is_some() && a.cluster() == b.cluster();
+            let same_cluster = in_same_cluster(&identity, &self.machines[host].identity);
+            let session_at = self.now + delay_out + delay_back;
+            let Some(process) = &mut self.machines[host].process else { continue };
             process.dials.remove(&peer);
             process.links.insert(
                 peer,
                 Link {
                     id: link,
                     identity: identity.clone(),
-                    sender: GossipSender::new(identity.clone(), passes, now),
+                    sender: GossipSender::new(identity.clone(), same_cluster, now),
                     send_alarm: Alarm::default(),
                     session_at,
-                    round_trip: Micros(there + back),
+                    round_trip: Micros(delay_out + delay_back),
                     last_arrival: 0,
                     blocked_until: 0,
                     resend: 0,
                 },
             );
-            self.schedule_gossip(at, peer);
-            self.mark_views_changed(at);
-            self.measure_soon(at);
-            self.feed_ring(at, MembershipInput::Connected(identity))?;
+            self.schedule_gossip(host, peer);
+            self.mark_views_changed(host);
+            self.measure_soon(host);
+            self.feed_ring(host, MembershipInput::Connected(identity))?;
         }
+        // Acts only if its defect is planted.
         self.drop_unlisted(from, to)
     }
 
-    pub(crate) fn dial_failed(&mut self, at: usize, to: usize) -> Result<(), Violation> {
+    pub(crate) fn dial_failed(&mut self, host: usize, to: usize) -> Result<(), Violation> {
         let now = self.now;
         let id = self.machines[to].id();
-        if let Some(process) = &mut self.machines[at].process {
-            let patience = process.dials.entry(to).or_default();
-            patience.dialling = false;
-            patience.failures += 1;
-            let pause = (DIAL_PAUSE.0 << patience.failures.min(10)).min(DIAL_PAUSE.1);
-            patience.next = now + pause / 2 + self.rng.u64(0..pause / 2 + 1);
-            let next = patience.next;
-            self.schedule_reconcile(at, next);
+        if let Some(process) = &mut self.machines[host].process {
+            let dial = process.dials.entry(to).or_default();
+            dial.dialling = false;
+            dial.failures += 1;
+            // Exponential back-off; the second half of the pause is random.
+            let pause = (DIAL_PAUSE.0 << dial.failures.min(10)).min(DIAL_PAUSE.1);
+            dial.next = now + pause / 2 + self.rng.u64(0..pause / 2 + 1);
+            let next = dial.next;
+            self.schedule_reconcile(host, next);
         }
-        self.feed_ring(at, MembershipInput::DialFailed(id))
+        self.feed_ring(host, MembershipInput::DialFailed(id))
     }
 
     /// Closes a connection from one side and notifies the other.
     pub(crate) fn close(
         &mut self,
-        at: usize,
+        host: usize,
         peer: usize,
-        parting: DisconnectReason,
+        reason: DisconnectReason,
     ) -> Result<(), Violation> {
-        let Some(process) = &self.machines[at].process else { return Ok(()) };
+        let Some(process) = &self.machines[host].process else { return Ok(()) };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return Ok(()) };
-        if self.net.passes(at, peer) {
-            let span = self.net.delay(at, peer, &mut self.rng);
-            self.after(span, Event::Lost { at: peer, peer: at, link, parting });
+        if self.net.passes(host, peer) {
+            let delay = self.net.delay(host, peer, &mut self.rng);
+            self.after(delay, Event::Lost { host: peer, peer: host, link, reason });
         } else {
-            self.after(IDLE, Event::Lost { at: peer, peer: at, link, parting: DisconnectReason::Lost });
+            self.after(IDLE, Event::Lost { host: peer, peer: host, link, reason: DisconnectReason::Lost });
         }
-        self.lose_link(at, peer, link, parting)
+        self.lose_link(host, peer, link, reason)
     }
 
     pub(crate) fn lose_link(
         &mut self,
-        at: usize,
+        host: usize,
         peer: usize,
         link: u64,
-        parting: DisconnectReason,
+        reason: DisconnectReason,
     ) -> Result<(), Violation> {
-        if !self.has_link(at, peer, link) {
+        if !self.has_link(host, peer, link) {
             return Ok(());
         }
         let member = self.machines[peer].id();
-        if let Some(process) = &mut self.machines[at].process {
+        if let Some(process) = &mut self.machines[host].process {
             process.links.remove(&peer);
         }
-        self.mark_views_changed(at);
-        self.measure_soon(at);
-        self.feed_ring(at, MembershipInput::Disconnected { member, reason: parting })
+        self.mark_views_changed(host);
+        self.measure_soon(host);
+        self.feed_ring(host, MembershipInput::Disconnected { member, reason })
     }
 
     /// Schedules the idle timeout at the peers of a process that has died.
-    pub(crate) fn orphan_links(&mut self, at: usize) {
-        let Some(process) = &self.machines[at].process else { return };
+    pub(crate) fn orphan_links(&mut self, host: usize) {
+        let Some(process) = &self.machines[host].process else { return };
         let links: Vec<(usize, u64)> = process.links.iter().map(|(peer, link)| (*peer, link.id)).collect();
         for (peer, link) in links {
-            self.after(IDLE, Event::Lost { at: peer, peer: at, link, parting: DisconnectReason::Lost });
+            self.after(IDLE, Event::Lost { host: peer, peer: host, link, reason: DisconnectReason::Lost });
         }
     }
 
@@ -290,19 +297,19 @@ impl World {
     }
 
     /// Records that the process's knowledge of other members changed, and schedules a reconciliation.
-    pub(crate) fn mark_views_changed(&mut self, at: usize) {
-        if let Some(process) = &mut self.machines[at].process {
+    pub(crate) fn mark_views_changed(&mut self, host: usize) {
+        if let Some(process) = &mut self.machines[host].process {
             process.knowledge.change_count += 1;
         }
-        self.schedule_reconcile(at, self.now + RECONCILE_DELAY);
+        self.schedule_reconcile(host, self.now + RECONCILE_DELAY);
     }
 
-    pub(crate) fn schedule_reconcile(&mut self, at: usize, when: u64) {
-        let life = self.machines[at].life;
-        let Some(process) = &mut self.machines[at].process else { return };
-        if process.ticks.reconcile.is_none_or(|known| when < known) {
+    pub(crate) fn schedule_reconcile(&mut self, host: usize, when: u64) {
+        let life = self.machines[host].life;
+        let Some(process) = &mut self.machines[host].process else { return };
+        if process.ticks.reconcile.is_none_or(|scheduled| when < scheduled) {
             process.ticks.reconcile = Some(when);
-            self.queue.push(when, Event::Reconcile { at, life });
+            self.queue.push(when, Event::Reconcile { host, life });
         }
     }
 }

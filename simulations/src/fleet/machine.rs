@@ -51,7 +51,8 @@ impl<R> Journal<R> {
         self.sync();
     }
 
-    /// Replaces a long, fully synced journal by a snapshot, if its core is running to make one.
+    /// Replaces a long, fully synced journal by a snapshot, and returns `true` if it did. `snapshot` is
+    /// `None` while the core is down.
     pub(crate) fn compact(&mut self, snapshot: Option<impl FnOnce() -> Vec<R>>) -> bool {
         if self.records.len() < self.compact_at || self.synced < self.records.len() {
             return false;
@@ -92,6 +93,7 @@ pub(crate) struct NodePart {
     /// The cluster labels that the node publishes when it leads.
     pub(crate) cluster_labels: Vec<(String, String)>,
     pub(crate) capacity: Resources,
+    // Resources used by foreign pods.
     pub(crate) foreign: Resources,
     /// True if the node reports more capacity than it has.
     pub(crate) inflates_capacity: bool,
@@ -121,6 +123,7 @@ pub(crate) struct Machine {
     pub(crate) identity: Identity,
     pub(crate) name: String,
     pub(crate) clock: Clock,
+    // Number of reboots. Events of earlier boots are ignored.
     pub(crate) boot: u64,
     /// Sequence number of the process. Events of earlier processes are ignored.
     pub(crate) life: u64,
@@ -157,8 +160,8 @@ impl Machine {
 }
 
 /// Returns the member id of a machine, chosen to be readable in the log.
-pub(crate) fn member(at: usize) -> MemberId {
-    MemberId((at as u128 + 1) << 96)
+pub(crate) fn member_id(host: usize) -> MemberId {
+    MemberId((host as u128 + 1) << 96)
 }
 
 /// Returns the index of a member's machine.

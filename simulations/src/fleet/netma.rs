@@ -47,7 +47,7 @@ impl SimNetworkMonitor {
     /// get through.
     fn path(
         &mut self,
-        at: usize,
+        host: usize,
         peer: usize,
         link: &Link,
         net: &Net,
@@ -67,7 +67,7 @@ impl SimNetworkMonitor {
             *path = fresh;
         }
         path.sent += 1;
-        match net.round_trip(at, peer, rng) {
+        match net.round_trip(host, peer, rng) {
             Some(sample) => {
                 // RFC 9002 §5.3.
                 path.smoothed = (path.smoothed * 7 + Duration::from_micros(sample)) / 8;
@@ -81,58 +81,59 @@ impl SimNetworkMonitor {
 
 impl World {
     /// Samples a process's connections and publishes changed measurements.
-    pub(crate) fn measure(&mut self, at: usize) -> Result<(), Violation> {
-        let clock = self.read_clock(at);
+    pub(crate) fn measure(&mut self, host: usize) -> Result<(), Violation> {
+        let clock = self.read_clock(host);
         let (net, rng) = (&self.net, &mut self.rng);
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let Some(eye) = &mut process.network_monitor else { return Ok(()) };
-        let nothing = PeerSample { path: None, liveness: None, point: None, echo: None };
-        let mut seen: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        let Some(monitor) = &mut process.network_monitor else { return Ok(()) };
+        let empty = PeerSample { path: None, liveness: None, point: None, echo: None };
+        let mut samples: BTreeMap<MemberId, PeerSample> = BTreeMap::new();
         for (identity, liveness) in process.ring.members() {
-            seen.insert(identity.id, PeerSample { liveness: Some(liveness), ..nothing });
+            samples.insert(identity.id, PeerSample { liveness: Some(liveness), ..empty });
         }
-        eye.paths.retain(|peer, _| process.links.contains_key(peer));
+        monitor.paths.retain(|peer, _| process.links.contains_key(peer));
         for (peer, link) in &process.links {
-            let path = eye.path(at, *peer, link, net, rng);
-            seen.entry(link.identity.id).or_insert(nothing).path = Some(path);
+            let path = monitor.path(host, *peer, link, net, rng);
+            samples.entry(link.identity.id).or_insert(empty).path = Some(path);
         }
-        for (member, seen) in &mut seen {
-            seen.point = eye.points.get(member).copied();
-            seen.echo = eye.echoes.remove(member);
+        for (member, sample) in &mut samples {
+            sample.point = monitor.points.get(member).copied();
+            sample.echo = monitor.echoes.remove(member);
         }
-        let told = eye.core.update(clock, &seen);
-        eye.sampled_at = self.now;
-        for member in told.probe {
-            if let Some(round_trip) = net.round_trip(at, machine_of(member), rng) {
-                eye.echoes.insert(member, Micros(round_trip));
+        let update = monitor.core.update(clock, &samples);
+        monitor.sampled_at = self.now;
+        for member in update.probe {
+            if let Some(round_trip) = net.round_trip(host, machine_of(member), rng) {
+                monitor.echoes.insert(member, Micros(round_trip));
             }
         }
-        if let Some(point) = told.coordinate {
+        if let Some(point) = update.coordinate {
             process.knowledge.point = Some(point);
-            self.wake_gossip(at);
-            self.feed_ledger(at, LedgerInput::Coordinate(point))?;
+            self.wake_gossip(host);
+            self.feed_ledger(host, LedgerInput::Coordinate(point))?;
         }
-        if let Some(round_trips) = told.round_trips {
-            self.feed_ledger(at, LedgerInput::RoundTrips(round_trips))?;
+        if let Some(round_trips) = update.round_trips {
+            self.feed_ledger(host, LedgerInput::RoundTrips(round_trips))?;
         }
-        self.measure_at(at, self.now + SAMPLE_INTERVALS.1);
+        self.measure_at(host, self.now + SAMPLE_INTERVALS.1);
         Ok(())
     }
 
     /// Schedules an early sample after a connection has opened or closed.
-    pub(crate) fn measure_soon(&mut self, at: usize) {
-        let eye = self.machines[at].process.as_ref().and_then(|process| process.network_monitor.as_ref());
-        if let Some(when) = eye.map(|eye| eye.sampled_at + SAMPLE_INTERVALS.0) {
-            self.measure_at(at, when.max(self.now));
+    pub(crate) fn measure_soon(&mut self, host: usize) {
+        let monitor =
+            self.machines[host].process.as_ref().and_then(|process| process.network_monitor.as_ref());
+        if let Some(when) = monitor.map(|monitor| monitor.sampled_at + SAMPLE_INTERVALS.0) {
+            self.measure_at(host, when.max(self.now));
         }
     }
 
-    fn measure_at(&mut self, at: usize, when: u64) {
-        let life = self.machines[at].life;
-        let Some(process) = &mut self.machines[at].process else { return };
-        if process.ticks.measure.is_none_or(|known| when < known) {
+    fn measure_at(&mut self, host: usize, when: u64) {
+        let life = self.machines[host].life;
+        let Some(process) = &mut self.machines[host].process else { return };
+        if process.ticks.measure.is_none_or(|scheduled| when < scheduled) {
             process.ticks.measure = Some(when);
-            self.queue.push(when, Event::Measure { at, life });
+            self.queue.push(when, Event::Measure { host, life });
         }
     }
 }

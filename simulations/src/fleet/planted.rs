@@ -51,11 +51,11 @@ impl PlantedDefect {
 impl World {
     /// Plants `LeadSkipsTheWait`: feeds a new lead forged messages from each node, saying that its copies
     /// have stopped and it holds nothing.
-    pub(crate) fn skip_the_wait(&mut self, at: usize, term: Term) -> Result<(), Violation> {
+    pub(crate) fn skip_the_wait(&mut self, host: usize, term: Term) -> Result<(), Violation> {
         if self.planted != Some(PlantedDefect::LeadSkipsTheWait) {
             return Ok(());
         }
-        let Some(elector) = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref())
+        let Some(elector) = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref())
         else {
             return Ok(());
         };
@@ -70,35 +70,35 @@ impl World {
             .mandates()
             .filter_map(|(replica, m)| Some((replica.clone(), m.stage.placement()?)));
         let copies: Vec<_> = copies.collect();
-        for (from, facts, told) in members {
+        for (from, facts, order) in members {
             for (replica, p) in copies.iter().filter(|(_, p)| p.node == from) {
                 let (replica, free) = (replica.clone(), facts.free.clone());
                 let message =
                     ControlMessage::Closed { replica, token: p.token, reason: ClosedReason::Stopped, free };
-                self.feed_elector(at, ElectorInput::Message { from, message })?;
+                self.feed_elector(host, ElectorInput::Message { from, message })?;
             }
-            let message = ControlMessage::Report { term, facts, held: Vec::new(), order: told };
-            self.feed_elector(at, ElectorInput::Message { from, message })?;
+            let message = ControlMessage::Report { term, facts, held: Vec::new(), order };
+            self.feed_elector(host, ElectorInput::Message { from, message })?;
         }
         Ok(())
     }
 
     /// Plants `ClosedIsForgotten`: the ledger forgets a closed attempt after a reservation's lifetime, and
     /// treats a later order as new.
-    pub(crate) fn forget_closed(&mut self, at: usize, order: &ControlMessage) {
+    pub(crate) fn forget_closed(&mut self, host: usize, order: &ControlMessage) {
         let ControlMessage::Reserve { replica, token, ttl, .. } = order else { return };
         if self.planted != Some(PlantedDefect::ClosedIsForgotten) {
             return;
         }
-        let now = self.read_clock(at);
-        let machine = &mut self.machines[at];
+        let now = self.read_clock(host);
+        let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &mut machine.node) else { return };
         let (Some(ledger), false) = (&mut process.ledger, process.syncing.ledger.is_syncing()) else {
             return;
         };
         let slot = ledger.entries().find(|(id, _)| *id == replica).map(|(_, entry)| entry.slot);
         let Some(closed) = slot.filter(|slot| slot.held.is_none() && slot.is_closed(*token)) else { return };
-        let since = closed.closed.and_then(|closed| self.oracles.closed.closed_at(at, replica, closed));
+        let since = closed.closed.and_then(|closed| self.oracles.closed.closed_at(host, replica, closed));
         if since.is_none_or(|since| self.now < since + ttl.0) {
             return;
         }
@@ -107,7 +107,7 @@ impl World {
         let mut records = ledger.snapshot();
         records.retain(|record| !matches!(record, LedgerRecord::Closed { replica: id, .. } if id == replica));
         let config = LedgerConfig { first_nonce: self.rng.u64(..), ..node.ledger.clone() };
-        let (term, left) = (ledger.term(), ledger.lease_until().since(now));
+        let (term, lease_left) = (ledger.term(), ledger.lease_until().since(now));
         let (mut forgetful, mut out) = Ledger::recover(config, &records, ledger.incarnation());
         let (capacity, foreign) = (node.capacity.clone(), node.foreign.clone());
         let running = node.runtime.processes().map(|process| process.workload.clone()).collect();
@@ -120,14 +120,15 @@ impl World {
         }
         if let Some(from) = process.lead {
             forgetful.handle(now, LedgerInput::LeadIs(from), &mut out);
-            let asked = out.iter().find_map(|output| match output {
+            let request_nonce = out.iter().find_map(|output| match output {
                 LedgerOutput::Send { message: ControlMessage::LeaseRequest { nonce, .. }, .. } => {
                     Some(*nonce)
                 }
                 _ => None,
             });
-            if let Some(nonce) = asked {
-                let message = ControlMessage::LeaseGrant { nonce, term, duration: left, revoke: Vec::new() };
+            if let Some(nonce) = request_nonce {
+                let message =
+                    ControlMessage::LeaseGrant { nonce, term, duration: lease_left, revoke: Vec::new() };
                 forgetful.handle(now, LedgerInput::Message { from, message }, &mut out);
             }
         }
@@ -136,23 +137,23 @@ impl World {
     }
 
     /// Plants `LeaseFromReceipt`: extends the guard's lease to a full duration from now.
-    pub(crate) fn lease_from_receipt(&mut self, at: usize, duration: Micros) {
+    pub(crate) fn lease_from_receipt(&mut self, host: usize, duration: Micros) {
         if self.planted == Some(PlantedDefect::LeaseFromReceipt) {
-            let until = self.read_clock(at) + duration;
-            self.extend_lease(at, until);
+            let until = self.read_clock(host) + duration;
+            self.extend_lease(host, until);
         }
     }
 
     /// Plants `ReconnectDropsUnlisted`: a lead that reconnects to a hub gives up the mandates of applications
     /// that the hub does not list.
-    pub(crate) fn drop_unlisted(&mut self, at: usize, hub: usize) -> Result<(), Violation> {
+    pub(crate) fn drop_unlisted(&mut self, host: usize, hub: usize) -> Result<(), Violation> {
         if self.planted != Some(PlantedDefect::ReconnectDropsUnlisted) || self.machines[hub].node.is_some() {
             return Ok(());
         }
         let listed = self.machines[hub].process.as_ref().and_then(|process| process.home.as_ref());
         let listed: Vec<_> =
             listed.into_iter().flat_map(codeco_placement::home::Home::apps).map(|(uid, _)| uid).collect();
-        let Some(elector) = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref())
+        let Some(elector) = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref())
         else {
             return Ok(());
         };
@@ -166,30 +167,30 @@ impl World {
             })
             .collect();
         for (from, message) in recalls {
-            self.feed_elector(at, ElectorInput::Message { from, message })?;
+            self.feed_elector(host, ElectorInput::Message { from, message })?;
         }
         Ok(())
     }
 
     /// Plants `BrakeIsOff`: releases a brake as soon as it engages.
-    pub(crate) fn take_the_brake_off(&mut self, at: usize) {
+    pub(crate) fn take_the_brake_off(&mut self, host: usize) {
         if self.planted == Some(PlantedDefect::BrakeIsOff) {
-            let life = self.machines[at].life;
-            self.after(1, Event::Unbrake { at, life });
+            let life = self.machines[host].life;
+            self.after(1, Event::ReleaseBrake { host, life });
         }
     }
 
-    pub(crate) fn unbrake(&mut self, at: usize) -> Result<(), Violation> {
-        let now = self.read_clock(at);
-        let Some(elector) = self.machines[at].process.as_mut().and_then(|process| process.elector.as_mut())
+    pub(crate) fn release_brake(&mut self, host: usize) -> Result<(), Violation> {
+        let now = self.read_clock(host);
+        let Some(elector) = self.machines[host].process.as_mut().and_then(|process| process.elector.as_mut())
         else {
             return Ok(());
         };
         let mut out = Vec::new();
         // An elector that no longer leads has no brake, so the error is ignored.
         let _ = elector.command(now, &mut out, codeco_placement::lead::Lead::release_brake);
-        self.execute_elector_outputs(at, out, false)?;
-        self.feed_elector(at, ElectorInput::Tick)
+        self.execute_elector_outputs(host, out, false)?;
+        self.feed_elector(host, ElectorInput::Tick)
     }
 }
 
@@ -204,7 +205,7 @@ impl SimGossipState {
         };
         if sealed.delta.from == 0 && sealed.delta.to > known.version {
             self.views.forget(owner);
-            self.size -= 1;
+            self.member_count -= 1;
         } else {
             sealed.delta.incarnation = known.incarnation;
         }

@@ -24,7 +24,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 
 use super::alarm::Alarm;
 use super::disks::SyncQueues;
-use super::machine::{machine_of, member};
+use super::machine::{machine_of, member_id};
 use super::netma::SimNetworkMonitor;
 use super::roster::Roster;
 
@@ -40,8 +40,9 @@ pub(crate) struct Link {
     pub(crate) round_trip: Micros,
     /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
     pub(crate) last_arrival: u64,
-    /// The time until which data that hit a cut is not resent, and the current resend delay.
+    /// The time until which data that hit a cut is not resent.
     pub(crate) blocked_until: u64,
+    // The current resend delay.
     pub(crate) resend: u64,
 }
 
@@ -49,6 +50,7 @@ pub(crate) struct Link {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct DialBackoff {
     pub(crate) failures: u32,
+    // The earliest time of the next dial; while `dialling`, the time at which the dial began.
     pub(crate) next: u64,
     pub(crate) dialling: bool,
 }
@@ -60,8 +62,8 @@ pub(crate) struct SimGossipState {
     state: RefCell<OwnState>,
     pub(crate) views: Views,
     /// Number of members whose facts are known.
-    pub(crate) size: usize,
-    asking: MapRequests,
+    pub(crate) member_count: usize,
+    requests: MapRequests,
     /// The version up to which the process's own facts are released to peers.
     flushed_version: u64,
     /// Changes to the state maps of members of the same cluster.
@@ -70,8 +72,9 @@ pub(crate) struct SimGossipState {
     pub(crate) roster: Roster,
     /// A counter that grows whenever the knowledge of other members changes.
     pub(crate) change_count: u64,
-    hurried: Pacing,
-    paced: Pacing,
+    // Rate limits for urgent and for regular flushes.
+    urgent_pacing: Pacing,
+    regular_pacing: Pacing,
     /// The time of the next flush of published facts.
     pub(crate) flush_at: Option<u64>,
     /// This member's network coordinate.
@@ -85,8 +88,9 @@ const FOREIGN_MAX: usize = 4;
 /// Maximum hints sent to one peer.
 const HINTS_MAX: usize = 512;
 
-fn address(at: usize) -> SocketAddr {
-    let low = u32::try_from(at).unwrap_or(0);
+/// Returns a made-up address in 10.0.0.0/8 for a machine.
+fn address(host: usize) -> SocketAddr {
+    let low = u32::try_from(host).unwrap_or(0);
     SocketAddr::new(IpAddr::V4(Ipv4Addr::from(0x0a00_0000 | low)), 7_400)
 }
 
@@ -99,30 +103,31 @@ impl SimGossipState {
             own,
             state: RefCell::new(OwnState::signed(incarnation, signer)),
             views: Views::default(),
-            size: 0,
-            asking: MapRequests::default(),
+            member_count: 0,
+            requests: MapRequests::default(),
             flushed_version: 0,
             relayed: MapChangeLog::default(),
             roster: Roster::default(),
             change_count: 1,
-            hurried: Pacing::default(),
-            paced: Pacing::default(),
+            urgent_pacing: Pacing::default(),
+            regular_pacing: Pacing::default(),
             flush_at: None,
             point: None,
             foreign: BTreeMap::new(),
         }
     }
 
-    /// Changes the process's own facts. They are flushed at a rate that depends on the cluster's size.
+    /// Changes the process's own facts, and returns `true` if anything changed. Changes are flushed at a rate
+    /// that depends on the cluster's size.
     pub(crate) fn publish(&mut self, now: BootTime, change: impl FnOnce(&mut OwnState)) -> bool {
         let state = self.state.get_mut();
         let before = state.version();
         change(state);
-        let news = state.version() != before;
-        if news && self.flush_at.is_none() {
-            self.flush_at = Some(self.paced.due(now, self.size).0);
+        let changed = state.version() != before;
+        if changed && self.flush_at.is_none() {
+            self.flush_at = Some(self.regular_pacing.due(now, self.member_count).0);
         }
-        news
+        changed
     }
 
     pub(crate) fn publish_fact(&mut self, now: BootTime, key: &FactKey, fact: Fact) -> bool {
@@ -140,7 +145,7 @@ impl SimGossipState {
 
     /// Flushes now, unless urgent flushes have been too frequent.
     pub(crate) fn try_flush_urgently(&mut self, now: BootTime) -> bool {
-        self.hurried.may_hurry(now, self.size) && self.flush_facts()
+        self.urgent_pacing.try_send_urgent(now, self.member_count) && self.flush_facts()
     }
 
     pub(crate) fn own_fact(&self, key: &FactKey) -> Option<Fact> {
@@ -152,7 +157,7 @@ impl SimGossipState {
     }
 
     pub(crate) fn own_mark(&self) -> MapVersion {
-        self.state.borrow().mark()
+        self.state.borrow().map_version()
     }
 
     /// Applies a delta of a member's facts, received directly or relayed.
@@ -163,15 +168,16 @@ impl SimGossipState {
         is_direct: bool,
     ) -> Result<(), StateError> {
         let owner = sealed.owner.clone();
-        let news = !sealed.delta.facts.is_empty() && self.views.is_newer(owner.id, &sealed.delta);
-        if !news && !is_direct {
+        let has_new_facts = !sealed.delta.facts.is_empty() && self.views.is_newer(owner.id, &sealed.delta);
+        if !has_new_facts && !is_direct {
             return Ok(());
         }
-        let for_all = news && concerns_all(&sealed.delta);
-        let fresh = self.views.get(owner.id).is_none();
-        if news {
+        let concerns_all_members = has_new_facts && concerns_all(&sealed.delta);
+        let is_new_member = self.views.get(owner.id).is_none();
+        if has_new_facts {
             self.views.apply_sealed(now, sealed, is_direct)?;
         } else {
+            // A direct delta without news is applied as an empty one, which does not advance the version.
             let Delta { incarnation, from, to, .. } = sealed.delta;
             self.views.apply(
                 now,
@@ -179,15 +185,15 @@ impl SimGossipState {
                 Delta { incarnation, from, to: to.min(from), facts: Vec::new() },
             )?;
         }
-        if news && for_all {
+        if has_new_facts && concerns_all_members {
             self.change_count += 1;
         }
-        if news && owner.cluster().is_some() && owner.cluster() == self.own.cluster() {
+        if has_new_facts && owner.cluster().is_some() && owner.cluster() == self.own.cluster() {
             self.relayed.record(owner.id, self.mark(owner.id).unwrap_or_default());
         }
-        self.size += usize::from(fresh);
-        if fresh || for_all {
-            self.roster.note(&owner);
+        self.member_count += usize::from(is_new_member);
+        if is_new_member || concerns_all_members {
+            self.roster.record_change(&owner);
         }
         Ok(())
     }
@@ -198,7 +204,7 @@ impl SimGossipState {
         let theirs = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
         match self.apply_delta(now, sealed, false) {
             Ok(()) => {
-                self.asking.on_delivered(owner);
+                self.requests.on_delivered(owner);
                 Outgoing::PeerHas(vec![(owner, theirs)])
             }
             Err(_) => Outgoing::Ask(owner, self.mark(owner).unwrap_or_default()),
@@ -212,35 +218,37 @@ impl SimGossipState {
             if Some(cluster) == self.own.cluster() {
                 continue;
             }
-            let known = self.foreign.entry(cluster.clone()).or_default();
-            if known.last() == Some(&hint.identity.id) {
+            // Keep the members most recently hinted at, newest last.
+            let members = self.foreign.entry(cluster.clone()).or_default();
+            if members.last() == Some(&hint.identity.id) {
                 continue;
             }
-            let is_news = !known.contains(&hint.identity.id);
-            known.retain(|id| *id != hint.identity.id);
-            known.push(hint.identity.id);
-            if known.len() > FOREIGN_MAX {
-                known.remove(0);
+            let is_new = !members.contains(&hint.identity.id);
+            members.retain(|id| *id != hint.identity.id);
+            members.push(hint.identity.id);
+            if members.len() > FOREIGN_MAX {
+                members.remove(0);
             }
-            self.roster.note(&hint.identity);
-            self.change_count += u64::from(is_news);
+            self.roster.record_change(&hint.identity);
+            self.change_count += u64::from(is_new);
         }
     }
 
+    /// Returns hints for `peer` about the leads of other clusters that changed after `since`.
     fn foreign_hints(&self, peer: &Identity, since: u64) -> Vec<Hint> {
-        let other =
+        let is_foreign =
             |identity: &Identity| identity.cluster().is_some() && identity.cluster() != peer.cluster();
         let mut hints: BTreeMap<MemberId, Hint> = self
             .views
             .cluster_publishers()
             .filter(|view| self.roster.has_changed_since(since, view.identity.id))
-            .filter(|view| other(&view.identity) && view.cluster().is_some())
+            .filter(|view| is_foreign(&view.identity) && view.cluster().is_some())
             .map(|view| (view.identity.id, hint(&view.identity)))
             .collect();
         if peer.cluster() == self.own.cluster() {
             for (cluster, members) in &self.foreign {
-                let news = |id: &&MemberId| self.roster.has_changed_since(since, **id);
-                if let Some(id) = members.last().filter(news) {
+                let has_changed = |id: &&MemberId| self.roster.has_changed_since(since, **id);
+                if let Some(id) = members.last().filter(has_changed) {
                     let identity = Identity { role: Role::Node(cluster.clone()), id: *id };
                     hints.entry(*id).or_insert_with(|| hint(&identity));
                 }
@@ -276,28 +284,28 @@ impl GossipSource for SimGossipState {
         self.state.get_mut().sealed(from, &[])
     }
 
-    fn marks(&self) -> Vec<(MemberId, MapVersion)> {
-        maps::marks((self.own.id, self.own_mark()), self.own.cluster(), &self.views)
+    fn map_versions(&self) -> Vec<(MemberId, MapVersion)> {
+        maps::versions((self.own.id, self.own_mark()), self.own.cluster(), &self.views)
     }
 
-    fn ahead(
+    fn newer_than_peer(
         &self,
         since: u64,
         peer: MemberId,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<(MemberId, MapVersion)> {
-        self.relayed.ahead(since, peer, known)
+        self.relayed.newer_than_peer(since, peer, known)
     }
 
-    fn lacking(
+    fn requested_deltas(
         &self,
         wants: &BTreeSet<MemberId>,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<SealedDelta> {
-        maps::lacking(self.own.cluster(), &self.views, wants, known)
+        maps::requested_deltas(self.own.cluster(), &self.views, wants, known)
     }
 
-    fn mark(&self, owner: MemberId) -> Option<MapVersion> {
+    fn map_version(&self, owner: MemberId) -> Option<MapVersion> {
         SimGossipState::mark(self, owner)
     }
 
@@ -306,23 +314,24 @@ impl GossipSource for SimGossipState {
     }
 
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        self.asking.try_request(now, owner, peer)
+        self.requests.try_request(now, owner, peer)
     }
 
     fn hints_for(&self, peer: &Identity, since: u64) -> Vec<Hint> {
+        // Undo the offset of `address_changes`.
         let since = since.saturating_sub(1);
         let Some(cluster) = peer.cluster() else { return Vec::new() };
         let mut hints = self.foreign_hints(peer, since);
-        let ours = self.roster.changed_since(since, cluster).filter(|id| *id != peer.id);
-        let ours = ours.map(|id| hint(&Identity { role: peer.role.clone(), id }));
-        hints.extend(ours.take(HINTS_MAX));
+        let same_cluster = self.roster.changed_since(since, cluster).filter(|id| *id != peer.id);
+        let same_cluster = same_cluster.map(|id| hint(&Identity { role: peer.role.clone(), id }));
+        hints.extend(same_cluster.take(HINTS_MAX));
         hints
     }
 }
 
 impl SimGossipState {
     pub(crate) fn mark(&self, owner: MemberId) -> Option<MapVersion> {
-        self.views.get(owner).map(View::mark)
+        self.views.get(owner).map(View::map_version)
     }
 }
 
@@ -345,7 +354,9 @@ pub(crate) struct Process {
     /// The value of `change_count` at the last reconciliation.
     pub(crate) reconciled_count: u64,
     pub(crate) fact: MemberFact,
+    // The digest of the cluster facts last published as lead, and the time of that.
     pub(crate) lead_digest: Option<(BootTime, LeadDigest)>,
+    // The digests of the applications last published as home.
     pub(crate) apps: BTreeMap<AppUid, AppDigest>,
     pub(crate) copies: PublishedCopies,
     pub(crate) cut_off: bool,
@@ -447,7 +458,7 @@ impl PeerConnectivity for SimConnectivity<'_> {
 }
 
 /// Identity of a machine's member.
-pub(crate) fn identity(at: usize, cluster: Option<&ClusterName>) -> Identity {
+pub(crate) fn identity(host: usize, cluster: Option<&ClusterName>) -> Identity {
     let role = cluster.map_or(Role::Hub, |cluster| Role::Node(cluster.clone()));
-    Identity { role, id: member(at) }
+    Identity { role, id: member_id(host) }
 }

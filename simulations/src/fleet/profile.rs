@@ -22,6 +22,7 @@ pub struct EventCost {
 pub(crate) struct Profiler {
     on: bool,
     seen: u64,
+    // For each kind: the number of events, the number of timed events, and their total time.
     kinds: BTreeMap<&'static str, (u64, u64, Duration)>,
 }
 
@@ -43,20 +44,20 @@ impl Profiler {
 
     pub(crate) fn after(&mut self, begun: Option<(&'static str, Instant)>) {
         let Some((kind, begun)) = begun else { return };
-        let known = self.kinds.entry(kind).or_default();
-        known.1 += 1;
-        known.2 += begun.elapsed();
+        let totals = self.kinds.entry(kind).or_default();
+        totals.1 += 1;
+        totals.2 += begun.elapsed();
     }
 
     /// Returns the cost of each kind, most expensive first.
     #[allow(clippy::cast_precision_loss)]
-    pub(crate) fn shares(&self) -> Vec<(&'static str, EventCost)> {
-        let share = |(kind, (events, measured, took)): (&&'static str, &(u64, u64, Duration))| {
+    pub(crate) fn costs(&self) -> Vec<(&'static str, EventCost)> {
+        let cost = |(kind, (events, measured, took)): (&&'static str, &(u64, u64, Duration))| {
             let each = took.as_secs_f64() / (*measured).max(1) as f64;
             (*kind, EventCost { events: *events, seconds: each * *events as f64 })
         };
-        let mut shares: Vec<_> = self.kinds.iter().map(share).collect();
-        shares.sort_by(|a, b| b.1.seconds.total_cmp(&a.1.seconds));
-        shares
+        let mut costs: Vec<_> = self.kinds.iter().map(cost).collect();
+        costs.sort_by(|a, b| b.1.seconds.total_cmp(&a.1.seconds));
+        costs
     }
 }

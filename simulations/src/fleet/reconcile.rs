@@ -19,12 +19,12 @@ const HOME_RECONCILE_INTERVAL: u64 = 1_000_000;
 const CLUSTERS_MAX: usize = 64;
 
 impl World {
-    pub(crate) fn reconcile(&mut self, at: usize) -> Result<(), Violation> {
-        let clock = self.read_clock(at);
-        let own = self.machines[at].id();
-        let cluster = self.machines[at].identity.cluster().cloned();
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let news = process.reconciled_count != process.knowledge.change_count;
+    pub(crate) fn reconcile(&mut self, host: usize) -> Result<(), Violation> {
+        let clock = self.read_clock(host);
+        let own_id = self.machines[host].id();
+        let cluster = self.machines[host].identity.cluster().cloned();
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        let views_changed = process.reconciled_count != process.knowledge.change_count;
         process.reconciled_count = process.knowledge.change_count;
         // Only homes use the age of a view.
         if process.is_home() && !process.ring.is_cut_off() {
@@ -32,105 +32,112 @@ impl World {
                 process.knowledge.views.refresh_life(clock, member, started);
             }
         }
-        let office = process.leader_term();
+        let leader_term = process.leader_term();
         if let Some(cluster) = &cluster {
-            if news {
+            if views_changed {
                 process.term = process.term.max(gossiped_term(&process.knowledge.views, cluster));
             }
-            process.term = process.term.max(office);
-            let lead = process.term.map(|term| term.owner).filter(|lead| *lead != own || office.is_some());
-            let changed = process.lead != lead;
+            process.term = process.term.max(leader_term);
+            // Follow the owner of the highest known term, but follow itself only while it really leads.
+            let lead =
+                process.term.map(|term| term.owner).filter(|lead| *lead != own_id || leader_term.is_some());
+            let lead_changed = process.lead != lead;
             process.lead = lead;
             process.fact.lead = lead;
-            let voters = gossiped_electorate(&process.knowledge.views, cluster).filter(|_| news);
-            let fresh = voters.as_ref().map(|(term, voters)| (*term, voters.version()));
-            let heard = voters.filter(|_| fresh.is_some() && fresh != process.electorate);
-            if process.elector.is_some() && fresh.is_some() {
-                process.electorate = fresh;
+            // Pass a gossiped electorate to the elector only if its term or version differs from the last one
+            // passed.
+            let voters = gossiped_electorate(&process.knowledge.views, cluster).filter(|_| views_changed);
+            let gossiped_version = voters.as_ref().map(|(term, voters)| (*term, voters.version()));
+            let new_electorate =
+                voters.filter(|_| gossiped_version.is_some() && gossiped_version != process.electorate);
+            if process.elector.is_some() && gossiped_version.is_some() {
+                process.electorate = gossiped_version;
             }
-            if changed {
-                self.publish_member(at);
+            if lead_changed {
+                self.publish_member(host);
                 if let Some(lead) = lead {
-                    self.feed_ledger(at, LedgerInput::LeadIs(lead))?;
+                    self.feed_ledger(host, LedgerInput::LeadIs(lead))?;
                 }
             }
-            if let Some((term, electorate)) = heard {
-                self.feed_elector(at, ElectorInput::GossipedElectorate { term, electorate })?;
+            if let Some((term, electorate)) = new_electorate {
+                self.feed_elector(host, ElectorInput::GossipedElectorate { term, electorate })?;
             }
         }
-        self.dial_required_peers(at);
-        let Some(process) = &self.machines[at].process else { return Ok(()) };
+        self.dial_required_peers(host);
+        let Some(process) = &self.machines[host].process else { return Ok(()) };
         if process.is_home() {
-            self.inform_home(at)?;
-            self.schedule_reconcile(at, self.now + HOME_RECONCILE_INTERVAL);
+            self.inform_home(host)?;
+            self.schedule_reconcile(host, self.now + HOME_RECONCILE_INTERVAL);
         }
         Ok(())
     }
 
     /// Feeds a home the current view of clusters, keepers and other members.
-    pub(crate) fn inform_home(&mut self, at: usize) -> Result<(), Violation> {
-        let clock = self.read_clock(at);
-        let identity = self.machines[at].identity.clone();
-        let Some(process) = &self.machines[at].process else { return Ok(()) };
-        let (links, ring, eye) = (&process.links, &process.ring, process.network_monitor.as_ref());
-        let reach = SimConnectivity { links, ring, network_monitor: eye, now: self.now };
-        let own = process.knowledge.own_view(clock);
-        let clusters = clusters_of(&process.knowledge.views, &own, &reach, clock);
-        let reached = process.links.values().map(|link| &link.identity);
-        let keepers = keepers_of(&identity, reached, &reach);
-        let others = others_of(&identity, &process.knowledge.views, Default::default(), &reach);
-        self.feed_home(at, HomeInput::Clusters(clusters))?;
-        self.feed_home(at, HomeInput::Keepers(keepers))?;
-        self.feed_home(at, HomeInput::Peers(others))
+    pub(crate) fn inform_home(&mut self, host: usize) -> Result<(), Violation> {
+        let clock = self.read_clock(host);
+        let identity = self.machines[host].identity.clone();
+        let Some(process) = &self.machines[host].process else { return Ok(()) };
+        let (links, ring, monitor) = (&process.links, &process.ring, process.network_monitor.as_ref());
+        let connectivity = SimConnectivity { links, ring, network_monitor: monitor, now: self.now };
+        let own_view = process.knowledge.own_view(clock);
+        let clusters = clusters_of(&process.knowledge.views, &own_view, &connectivity, clock);
+        let connected = process.links.values().map(|link| &link.identity);
+        let keepers = keepers_of(&identity, connected, &connectivity);
+        let others = others_of(&identity, &process.knowledge.views, Default::default(), &connectivity);
+        self.feed_home(host, HomeInput::Clusters(clusters))?;
+        self.feed_home(host, HomeInput::Keepers(keepers))?;
+        self.feed_home(host, HomeInput::Peers(others))
     }
 
     /// Dials the members that the process must stay connected to: hubs, the lead, voters and the leads of
     /// other clusters.
-    fn dial_required_peers(&mut self, at: usize) {
+    fn dial_required_peers(&mut self, host: usize) {
         let now = self.now;
         let hubs = self.scenario.fleet.hubs;
-        let own = self.machines[at].id();
-        let Some(process) = &self.machines[at].process else { return };
+        let own_id = self.machines[host].id();
+        let Some(process) = &self.machines[host].process else { return };
         let mut wanted: Vec<usize> = Vec::new();
-        if self.machines[at].node.is_some() {
+        if self.machines[host].node.is_some() {
             wanted.extend(0..hubs);
             wanted.extend(process.lead.map(machine_of));
             if let Some(elector) = &process.elector {
                 wanted.extend(elector.peers().map(machine_of));
             }
-            if process.lead == Some(own) || process.is_home() {
-                let led = |member: &MemberId| {
+            if process.lead == Some(own_id) || process.is_home() {
+                // For each other cluster, dial all hinted members until one connected member is its lead.
+                let is_connected_lead = |member: &MemberId| {
                     let view = process.knowledge.views.get(*member);
                     process.links.contains_key(&machine_of(*member))
                         && view.and_then(|view| view.member()).is_some_and(|fact| fact.lead == Some(*member))
                 };
                 let foreign = process.knowledge.foreign.values().take(CLUSTERS_MAX);
-                for members in foreign.filter(|members| !members.iter().any(led)) {
+                for members in foreign.filter(|members| !members.iter().any(is_connected_lead)) {
                     wanted.extend(members.iter().map(|member| machine_of(*member)));
                 }
             }
         } else {
-            wanted.extend((0..hubs).filter(|hub| *hub > at));
+            // Of two hubs, the one with the lower index dials.
+            wanted.extend((0..hubs).filter(|hub| *hub > host));
         }
-        let mut next: Option<u64> = None;
+        let mut next_retry: Option<u64> = None;
         let mut dials = Vec::new();
         for peer in wanted {
-            if peer == at || process.links.contains_key(&peer) {
+            if peer == host || process.links.contains_key(&peer) {
                 continue;
             }
             match process.dials.get(&peer) {
-                Some(patience) if patience.dialling => {}
-                Some(patience) if patience.next > now => {
-                    next = Some(next.map_or(patience.next, |known| known.min(patience.next)));
+                Some(backoff) if backoff.dialling => {}
+                Some(backoff) if backoff.next > now => {
+                    next_retry = Some(next_retry.map_or(backoff.next, |earliest| earliest.min(backoff.next)));
                 }
                 _ => dials.push(peer),
             }
         }
         for peer in dials {
-            self.dial(at, peer);
+            self.dial(host, peer);
         }
-        if let Some(next) = next {
-            self.schedule_reconcile(at, next);
+        if let Some(next) = next_retry {
+            self.schedule_reconcile(host, next);
         }
     }
 }

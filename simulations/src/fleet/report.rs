@@ -36,20 +36,20 @@ pub fn report(name: &str, seed: u64, scenario: &Scenario, outcome: &Outcome) -> 
         hubs = fleet.hubs,
         clusters = fleet.clusters,
         nodes = fleet.nodes,
-        played = outcome.played_s,
+        played = outcome.simulated_s,
         converged = outcome.settled.all,
     );
     #[allow(clippy::cast_precision_loss)]
     let plots: [(&str, &[Line<'_>]); 6] = [
         (
-            "Members: the share of pairs of one cluster in which one sees the other, of those that are up",
+            "Members: share of live pairs within a cluster in which one sees the other",
             &[("seen", |s| s.seen)],
         ),
         ("Replicas", &[("running and ready", |s| s.ready as f64), ("wanted", |s| s.wanted as f64)]),
         ("Moves to another node, so far", &[("moves", |s| s.moves as f64)]),
-        ("Messages refused or without a way, so far", &[("messages", |s| s.refusals as f64)]),
+        ("Messages refused or undeliverable, so far", &[("messages", |s| s.refusals as f64)]),
         (
-            "What a member sends in a second",
+            "Traffic per member and second",
             &[("bytes", |s| s.bytes), ("messages × 100", |s| s.messages * 100.0)],
         ),
         ("Power of all nodes that are up", &[("watts", |s| s.power_w)]),
@@ -58,17 +58,17 @@ pub fn report(name: &str, seed: u64, scenario: &Scenario, outcome: &Outcome) -> 
         plot(&mut page, title, lines, outcome);
     }
     if !outcome.kpis.is_empty() {
-        let _ = write!(page, "<h2>What it is judged by</h2><table><tr><th>figure<th>value<th>wanted");
+        let _ = write!(page, "<h2>Key performance indicators</h2><table><tr><th>figure<th>value<th>wanted");
         for KpiResult { about, value, unit, bound } in &outcome.kpis {
             let _ = write!(page, "<tr><td>{}<td class=n>{value:.2} {unit}<td>{bound}", escape(about));
         }
         let _ = write!(page, "</table>");
     }
     let _ = write!(page, "<h2>What happened</h2><table><tr><th>at<th>what");
-    for (at, what) in &outcome.timeline {
-        let _ = write!(page, "<tr><td class=n>{at:.1} s<td>{}", escape(what));
+    for (seconds, description) in &outcome.timeline {
+        let _ = write!(page, "<tr><td class=n>{seconds:.1} s<td>{}", escape(description));
     }
-    let _ = write!(page, "</table><h2>What it came to</h2><table>");
+    let _ = write!(page, "</table><h2>Event counts</h2><table>");
     for (label, count) in outcome.counts.lines() {
         let _ = write!(page, "<tr><td class=n>{count}<td>{}", escape(&label));
     }
@@ -84,39 +84,44 @@ pub fn report(name: &str, seed: u64, scenario: &Scenario, outcome: &Outcome) -> 
     page
 }
 
+/// Appends an SVG plot of up to two lines, with a vertical mark for each act.
 fn plot(page: &mut String, title: &str, lines: &[Line<'_>], outcome: &Outcome) {
     let (width, height, left) = SIZE;
-    let end = outcome.played_s.max(1e-9);
-    let most = outcome
+    let end = outcome.simulated_s.max(1e-9);
+    let max = outcome
         .samples
         .iter()
         .flat_map(|sample| lines.iter().map(move |(_, value)| value(sample)))
         .fold(1e-9, f64::max);
-    let x = |at: f64| left + at / end * (width - left - 10.0);
-    let y = |value: f64| height - 20.0 - value / most * (height - 35.0);
+    let x = |seconds: f64| left + seconds / end * (width - left - 10.0);
+    let y = |value: f64| height - 20.0 - value / max * (height - 35.0);
     let _ = write!(page, "<h2>{}</h2><p>", escape(title));
-    for (at, (name, _)) in lines.iter().enumerate() {
-        let _ =
-            write!(page, "<span class=key-{}>━ {}</span> ", if at == 0 { 'a' } else { 'b' }, escape(name));
+    for (line_index, (name, _)) in lines.iter().enumerate() {
+        let _ = write!(
+            page,
+            "<span class=key-{}>━ {}</span> ",
+            if line_index == 0 { 'a' } else { 'b' },
+            escape(name)
+        );
     }
     let _ = write!(page, "</p><svg viewBox=\"0 0 {width} {height}\" width=\"100%\">");
-    for (at, what) in &outcome.timeline {
+    for (seconds, description) in &outcome.timeline {
         let _ = write!(
             page,
             "<line class=fault x1={0:.1} x2={0:.1} y1=5 y2={1:.1}><title>{2:.1} s: {3}</title></line>",
-            x(*at),
+            x(*seconds),
             height - 20.0,
-            at,
-            escape(what)
+            seconds,
+            escape(description)
         );
     }
     let (floor, right) = (height - 20.0, width - 10.0);
     let _ = write!(page, "<line class=axis x1={left} x2={right} y1={floor} y2={floor} />");
-    let _ = write!(page, "<text x=2 y=16>{}</text><text x=2 y={floor}>0</text>", number(most));
+    let _ = write!(page, "<text x=2 y=16>{}</text><text x=2 y={floor}>0</text>", number(max));
     let _ = write!(page, "<text x={left} y={height}>0 s</text>");
     let _ = write!(page, "<text x={right} y={height} text-anchor=end>{end:.0} s</text>");
-    for (at, (_, value)) in lines.iter().enumerate() {
-        let _ = write!(page, "<path class={} d=\"", if at == 0 { 'a' } else { 'b' });
+    for (line_index, (_, value)) in lines.iter().enumerate() {
+        let _ = write!(page, "<path class={} d=\"", if line_index == 0 { 'a' } else { 'b' });
         for (index, sample) in outcome.samples.iter().enumerate() {
             let step = if index == 0 { 'M' } else { 'L' };
             let _ = write!(page, "{step}{:.1} {:.1}", x(sample.at_s), y(value(sample)));

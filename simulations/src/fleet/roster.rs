@@ -8,16 +8,18 @@ use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 /// A log of changes to members, which keeps the latest change of each.
 #[derive(Debug, Default)]
 pub(crate) struct Roster {
+    // Number of the last change.
     last: u64,
-    of: BTreeMap<MemberId, u64>,
+    // The number of each member's latest change.
+    by_member: BTreeMap<MemberId, u64>,
     by_cluster: BTreeMap<ClusterName, BTreeMap<u64, MemberId>>,
 }
 
 impl Roster {
     /// Records a change to a member.
-    pub(crate) fn note(&mut self, member: &Identity) {
+    pub(crate) fn record_change(&mut self, member: &Identity) {
         self.last += 1;
-        let before = self.of.insert(member.id, self.last);
+        let before = self.by_member.insert(member.id, self.last);
         let Some(cluster) = member.cluster() else { return };
         if !self.by_cluster.contains_key(cluster) {
             self.by_cluster.insert(cluster.clone(), BTreeMap::new());
@@ -35,7 +37,7 @@ impl Roster {
 
     /// Returns `true` if the member changed after the change numbered `since`.
     pub(crate) fn has_changed_since(&self, since: u64, member: MemberId) -> bool {
-        self.of.get(&member).is_some_and(|number| *number > since)
+        self.by_member.get(&member).is_some_and(|number| *number > since)
     }
 
     /// Returns the members of a cluster that changed after the change numbered `since`.

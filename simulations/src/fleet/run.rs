@@ -37,10 +37,10 @@ pub struct Outcome {
     /// Virtual time from the end of faults until lasting convergence, in seconds.
     pub settled: Convergence<f64>,
     /// Simulated time, in seconds.
-    pub played_s: f64,
+    pub simulated_s: f64,
     /// Most copies moved by one cluster within a second.
-    pub moves_most: u64,
-    /// Bytes and messages sent, by kind.
+    pub peak_moves_per_second: u64,
+    /// For each kind of message: its name, the bytes sent and the messages sent.
     pub traffic: Vec<(&'static str, u64, u64)>,
     /// The values of the scenario's KPIs.
     pub kpis: Vec<KpiResult>,
@@ -69,33 +69,34 @@ pub struct Failure {
 #[must_use]
 pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
     let mut rng = fastrand::Rng::with_seed(seed ^ 0x5eed_0fac);
-    let (begin, (least, most)) = (scenario.faults.begin_s, scenario.faults.last_s);
-    let end = begin + least + (most - least) * rng.f64();
+    let (begin, (min_duration, max_duration)) = (scenario.faults.begin_s, scenario.faults.last_s);
+    let end = begin + min_duration + (max_duration - min_duration) * rng.f64();
     let mut acts = scenario.acts.clone();
     let mut draw =
         |per_minute: f64, make: &mut dyn FnMut(&mut fastrand::Rng) -> Act, rng: &mut fastrand::Rng| {
             if per_minute <= 0.0 {
                 return;
             }
-            let mut at = begin;
+            let mut time = begin;
             loop {
                 // Poisson arrivals.
-                at += -(1.0 - rng.f64()).ln() * 60.0 / per_minute;
-                if at >= end {
+                time += -(1.0 - rng.f64()).ln() * 60.0 / per_minute;
+                if time >= end {
                     break;
                 }
-                acts.push(TimedAct { at_s: (at * 1e6).round() / 1e6, act: make(rng) });
+                acts.push(TimedAct { at_s: (time * 1e6).round() / 1e6, act: make(rng) });
             }
         };
     let total: u32 = scenario.faults.mix.iter().map(|(_, weight)| weight).sum();
     if total > 0 {
         let mix = &scenario.faults.mix;
         let mut fault = |rng: &mut fastrand::Rng| {
+            // Weighted choice: subtract each weight until the pick falls within one.
             let mut pick = rng.u32(0..total);
             let kind = mix.iter().find(|(_, weight)| {
-                let here = pick < *weight;
+                let is_picked = pick < *weight;
                 pick = pick.saturating_sub(*weight);
-                here
+                is_picked
             });
             let kind = kind.map_or(mix[0].0, |(kind, _)| *kind);
             Act::Fault { kind, lot: rng.u64(0..1 << 48) }
@@ -108,7 +109,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
         acts.extend(scenario.journeys(seed, end));
     }
     acts.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
-    let last = acts.last().map_or(0.0, |at| at.at_s);
+    let last = acts.last().map_or(0.0, |timed| timed.at_s);
     (acts, end.max(last + 0.1))
 }
 
@@ -116,9 +117,9 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
 ///
 /// # Errors
 /// [`Failure`] with the violated invariant and the last events.
-pub fn run(scenario: &Scenario, seed: u64, playing: SimulationOptions) -> Result<Outcome, Box<Failure>> {
+pub fn run(scenario: &Scenario, seed: u64, options: SimulationOptions) -> Result<Outcome, Box<Failure>> {
     let (acts, end_s) = plan(scenario, seed);
-    run_plan(scenario, seed, &acts, end_s, playing)
+    run_plan(scenario, seed, &acts, end_s, options)
 }
 
 /// Runs the given acts, ignoring the scenario's own rates.
@@ -130,20 +131,20 @@ pub fn run_plan(
     seed: u64,
     acts: &[TimedAct],
     end_s: f64,
-    playing: SimulationOptions,
+    options: SimulationOptions,
 ) -> Result<Outcome, Box<Failure>> {
-    let mut world = World::new(scenario, seed, playing.planted, playing.trace);
-    world.series.every = micros(playing.sample_s);
-    let played = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world, acts, end_s)));
-    let violation = match played {
+    let mut world = World::new(scenario, seed, options.planted, options.trace);
+    world.series.every = micros(options.sample_s);
+    let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world, acts, end_s)));
+    let violation = match result {
         Ok(Ok((settled, kpis))) => {
             let digest = digest(&world);
             return Ok(Outcome {
                 digest,
                 counts: world.counts,
                 settled,
-                played_s: seconds(world.now),
-                moves_most: world.oracles.brakes.most,
+                simulated_s: seconds(world.now),
+                peak_moves_per_second: world.oracles.brakes.peak_moves_per_second,
                 traffic: world.traffic.kinds().collect(),
                 kpis,
                 samples: world.series.samples,
@@ -174,69 +175,78 @@ fn run_to_convergence(
     end_s: f64,
 ) -> Result<(Convergence<f64>, Vec<KpiResult>), Violation> {
     begin(world, acts, end_s);
-    let ends = micros(end_s);
-    let (within, rest) = (micros(world.scenario.ends.within_s), micros(world.scenario.ends.rest_s));
-    let look = CHECK_INTERVAL_MIN.max(CHECK_INTERVAL_PER_MACHINE * world.machines.len() as u64);
+    let faults_end = micros(end_s);
+    let (time_limit, stable_for) = (micros(world.scenario.ends.within_s), micros(world.scenario.ends.rest_s));
+    let check_interval = CHECK_INTERVAL_MIN.max(CHECK_INTERVAL_PER_MACHINE * world.machines.len() as u64);
+    // For each kind of convergence, the time since which it has held without a break.
     let mut since = Convergence::<Option<u64>>::default();
-    while let Some((at, event)) = world.queue.pop(u64::MAX) {
-        world.now = at;
-        let inspect = matches!(event, Event::Inspect);
+    while let Some((now, event)) = world.queue.pop(u64::MAX) {
+        world.now = now;
+        let is_inspection = matches!(event, Event::Inspect);
         world.handle(event)?;
-        if !inspect {
+        if !is_inspection {
             continue;
         }
         world.check_queues()?;
-        let holds = |since: Option<u64>, differs: bool| (!differs).then(|| since.unwrap_or(at));
+        let update_since = |since: Option<u64>, differs: bool| (!differs).then(|| since.unwrap_or(now));
         let unsettled = world.find_unconverged();
-        since.members = holds(since.members, world.members_differ().is_some());
-        since.workloads = holds(since.workloads, unsettled.is_some());
+        since.members = update_since(since.members, world.members_differ().is_some());
+        since.workloads = update_since(since.workloads, unsettled.is_some());
         let unsettled = unsettled.or_else(|| world.views_differ());
-        since.all = holds(since.all, unsettled.is_some());
+        since.all = update_since(since.all, unsettled.is_some());
         match unsettled {
             None => {
-                if since.all.is_some_and(|since| at - since >= rest) {
+                if since.all.is_some_and(|since| now - since >= stable_for) {
                     world.compare_snapshots()?;
                     world.check_never()?;
                     world.compare_views()?;
-                    let after = |since: Option<u64>| seconds(since.unwrap_or(at).saturating_sub(ends));
+                    let seconds_after_faults =
+                        |since: Option<u64>| seconds(since.unwrap_or(now).saturating_sub(faults_end));
                     let Convergence { members, workloads, all } = since;
-                    let settled =
-                        Convergence { members: after(members), workloads: after(workloads), all: after(all) };
+                    let settled = Convergence {
+                        members: seconds_after_faults(members),
+                        workloads: seconds_after_faults(workloads),
+                        all: seconds_after_faults(all),
+                    };
                     return Ok((settled, world.evaluate_kpis()?));
                 }
             }
-            Some(what) if at > ends + within => return Err(Violation::of(Invariant::Converges, what)),
-            Some(what) => world.log.remark(at, format_args!("not yet: {what}")),
+            Some(problem) if now > faults_end + time_limit => {
+                return Err(Violation::of(Invariant::Converges, problem));
+            }
+            Some(problem) => world.log.remark(now, format_args!("not yet: {problem}")),
         }
-        world.after(look, Event::Inspect);
+        world.after(check_interval, Event::Inspect);
     }
-    Err(Violation::of(Invariant::Converges, "nothing happens any more"))
+    Err(Violation::of(Invariant::Converges, "the event queue ran empty"))
 }
 
+/// Queues the initial events: process starts, the first applications, all acts, and the end of faults.
 pub(super) fn begin(world: &mut World, acts: &[TimedAct], end_s: f64) {
-    for at in 0..world.machines.len() {
-        let span = world.rng.u64(0..500_000);
-        let life = world.machines[at].life;
-        world.after(span, Event::Start { at, life });
+    for host in 0..world.machines.len() {
+        let delay = world.rng.u64(0..500_000);
+        let life = world.machines[host].life;
+        world.after(delay, Event::Start { host, life });
     }
     let faults = world.scenario.faults.clone();
-    let most = |rng: &mut fastrand::Rng, most: u32| {
+    // The product of two random numbers favours low rates.
+    let draw_rate = |rng: &mut fastrand::Rng, most: u32| {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
         let drawn = (f64::from(most) * rng.f64() * rng.f64()) as u32;
         drawn
     };
-    world.net.loss = world.net.loss.max(most(&mut world.rng, faults.loss_per_million));
-    world.net.repeat = most(&mut world.rng, faults.repeat_per_million);
-    world.net.hold_up = most(&mut world.rng, faults.hold_up_per_million);
+    world.net.loss = world.net.loss.max(draw_rate(&mut world.rng, faults.loss_per_million));
+    world.net.repeat = draw_rate(&mut world.rng, faults.repeat_per_million);
+    world.net.hold_up = draw_rate(&mut world.rng, faults.hold_up_per_million);
     // Delay the first applications until homes are up to accept them.
     let first = micros(faults.begin_s) / 2;
     for _ in 0..world.scenario.users.apps {
-        let lot = world.rng.u64(..);
-        let span = world.rng.u64(first / 2..=first.max(1));
-        world.after(span, Event::Act(Box::new(Act::NewApp { lot })));
+        let seed = world.rng.u64(..);
+        let delay = world.rng.u64(first / 2..=first.max(1));
+        world.after(delay, Event::Act(Box::new(Act::NewApp { lot: seed })));
     }
-    for at in acts {
-        world.after(micros(at.at_s), Event::Act(Box::new(at.act.clone())));
+    for timed in acts {
+        world.after(micros(timed.at_s), Event::Act(Box::new(timed.act.clone())));
     }
     world.faults_end = micros(end_s);
     world.after(micros(end_s), Event::FaultsEnd);

@@ -317,17 +317,17 @@ impl std::fmt::Display for Act {
                 write!(f, "the user of application {}-{} moves to stop {}", app + 1, copy + 1, stop + 1)
             }
             Self::CutClusters { clusters, for_s } => {
-                write!(f, "clusters {clusters:?} reach nobody outside of them for {for_s:.1} s")
+                write!(f, "clusters {clusters:?} are cut off for {for_s:.1} s")
             }
             Self::FailNodes { percent, for_s: Some(span), .. } => {
                 write!(f, "{percent} % of all nodes fail for {span:.0} s")
             }
-            Self::FailNodes { percent, .. } => write!(f, "{percent} % of all nodes fail for good"),
+            Self::FailNodes { percent, .. } => write!(f, "{percent} % of all nodes fail permanently"),
             Self::Crash { machine, for_s } => {
                 write!(f, "the process of machine {machine} dies for {for_s:.1} s")
             }
-            Self::EmptyHub { hub } => write!(f, "hub {hub} loses all it had"),
-            Self::ClusterLost { cluster } => write!(f, "an operator says that cluster {cluster} is lost"),
+            Self::EmptyHub { hub } => write!(f, "hub {hub} loses all its data"),
+            Self::ClusterLost { cluster } => write!(f, "an operator declares cluster {cluster} lost"),
         }
     }
 }
@@ -408,7 +408,7 @@ pub enum Act {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EndShape {
-    /// Time within which everything must have converged once faults have stopped.
+    /// Seconds within which everything must have converged once faults have stopped.
     pub within_s: f64,
     /// Seconds for which the fleet must then stay converged.
     pub rest_s: f64,
@@ -499,11 +499,12 @@ impl Scenario {
         Ok(())
     }
 
+    /// Validates the applications, KPIs and clusters.
     fn check_parts(&self) -> Result<(), String> {
         self.apps.iter().try_for_each(|app| app.check(self.fleet.clusters))?;
         self.kpis.iter().try_for_each(|kpi| kpi.check(self))?;
         for shape in &self.clusters {
-            shape.of_node(1, 1)?;
+            shape.node_options(1, 1)?;
             let Some(town) = &shape.town else { continue };
             let Some(map) = &self.network.map else {
                 return Err(format!("clusters.town: {town} is on no map: expected network.topology"));
@@ -519,9 +520,10 @@ impl Scenario {
     /// Returns a node's declared options; `None` if the scenario describes no clusters. Both indices start at
     /// 0.
     pub(crate) fn declared(&self, cluster: usize, node: usize) -> Option<DeclaredNodeOptions> {
-        self.shape_of(cluster)?.of_node(cluster + 1, node + 1).ok()
+        self.shape_of(cluster)?.node_options(cluster + 1, node + 1).ok()
     }
 
+    /// Returns a cluster's options. The list repeats after its last entry.
     pub(crate) fn shape_of(&self, cluster: usize) -> Option<&ClusterShape> {
         self.clusters.get(cluster.checked_rem(self.clusters.len())?)
     }
@@ -529,7 +531,7 @@ impl Scenario {
     fn check(&self) -> Result<(), String> {
         let FleetShape { hubs, clusters, nodes, cpu, .. } = self.fleet;
         let machines = clusters.saturating_mul(nodes).saturating_add(hubs);
-        let range = |name: &str, low: u64, high: u64| {
+        let check_range = |name: &str, low: u64, high: u64| {
             if low <= high {
                 Ok(())
             } else {
@@ -542,11 +544,11 @@ impl Scenario {
                  machines"
             ));
         }
-        range("fleet.power_w", self.fleet.power_w.0, self.fleet.power_w.1)?;
-        range("fleet.cpu", cpu.0, cpu.1)?;
-        range("network.delay_us", self.network.delay_us.0, self.network.delay_us.1)?;
-        range("users.cpu", self.users.cpu.0, self.users.cpu.1)?;
-        range("users.replicas", self.users.replicas.0.into(), self.users.replicas.1.into())?;
+        check_range("fleet.power_w", self.fleet.power_w.0, self.fleet.power_w.1)?;
+        check_range("fleet.cpu", cpu.0, cpu.1)?;
+        check_range("network.delay_us", self.network.delay_us.0, self.network.delay_us.1)?;
+        check_range("users.cpu", self.users.cpu.0, self.users.cpu.1)?;
+        check_range("users.replicas", self.users.replicas.0.into(), self.users.replicas.1.into())?;
         for (field, names) in [("happens", &self.ends.happens), ("never", &self.ends.never)] {
             if let Some(name) = names.iter().find(|name| !Counts::NAMES.contains(&name.as_str())) {
                 return Err(format!(
@@ -558,6 +560,7 @@ impl Scenario {
         let times = [
             ("faults.begin_s", self.faults.begin_s),
             ("faults.last_s", self.faults.last_s.0),
+            // A negative difference means that the minimum exceeds the maximum.
             ("faults.last_s", self.faults.last_s.1 - self.faults.last_s.0),
             ("faults.per_minute", self.faults.per_minute),
             ("users.requests_per_minute", self.users.requests_per_minute),

@@ -35,11 +35,13 @@ pub struct Sample {
 /// Samples of a run.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Series {
+    // Time between samples, in microseconds; 0 disables sampling.
     pub(crate) every: u64,
     pub(crate) samples: Vec<Sample>,
     /// The acts so far: time in seconds, and description.
     pub(crate) timeline: Vec<(f64, String)>,
-    last: (u64, u64),
+    // Total bytes and messages sent at the previous sample.
+    last_totals: (u64, u64),
 }
 
 #[allow(clippy::cast_precision_loss)]
@@ -63,12 +65,13 @@ impl World {
         for observer in (self.scenario.fleet.hubs..self.machines.len()).step_by(step) {
             let machine = &self.machines[observer];
             let (Some(process), Some(cluster)) = (&machine.process, machine.cluster()) else { continue };
-            for about in self.nodes_of(cluster) {
-                if about == observer || self.machines[about].process.is_none() {
+            for subject in self.nodes_of(cluster) {
+                if subject == observer || self.machines[subject].process.is_none() {
                     continue;
                 }
                 pairs += 1;
-                seen += u64::from(process.ring.liveness(self.machines[about].id()) == Some(Liveness::Alive));
+                seen +=
+                    u64::from(process.ring.liveness(self.machines[subject].id()) == Some(Liveness::Alive));
             }
         }
         let apps = self.apps();
@@ -80,8 +83,8 @@ impl World {
             .filter(|process| process.state == State::Ready)
             .count();
         let (bytes, messages) = self.sent.iter().fold((0, 0), |sum, sent| (sum.0 + sent.0, sum.1 + sent.1));
-        let last = std::mem::replace(&mut self.series.last, (bytes, messages));
-        let each = (up.max(1)) as f64 * seconds(self.series.every);
+        let previous = std::mem::replace(&mut self.series.last_totals, (bytes, messages));
+        let member_seconds = (up.max(1)) as f64 * seconds(self.series.every);
         let (idle, full) = self.scenario.fleet.power_w;
         let power = |(_, machine, node): (usize, &super::machine::Machine, &super::machine::NodePart)| {
             let ledger = machine.process.as_ref()?.ledger.as_ref()?;
@@ -98,8 +101,8 @@ impl World {
             ready: ready as u64,
             moves: self.counts.moves,
             refusals: self.counts.undelivered + self.counts.refused,
-            bytes: (bytes - last.0) as f64 / each,
-            messages: (messages - last.1) as f64 / each,
+            bytes: (bytes - previous.0) as f64 / member_seconds,
+            messages: (messages - previous.1) as f64 / member_seconds,
         });
     }
 }

@@ -7,7 +7,7 @@ use super::scenario::{Scenario, TimedAct};
 use crate::engine::invariant::Invariant;
 
 /// Maximum number of runs to try.
-const TRIES: u32 = 400;
+const TRIES_MAX: u32 = 400;
 
 /// The result of shrinking.
 #[derive(Debug, Clone)]
@@ -22,22 +22,24 @@ pub struct ShrinkResult {
 
 struct Search {
     seed: u64,
-    playing: SimulationOptions,
-    broken: Invariant,
+    options: SimulationOptions,
+    invariant: Invariant,
     tries: u32,
 }
 
 impl Search {
     /// Runs a scenario and returns its failure if it violates the same invariant.
     fn fails(&mut self, scenario: &Scenario) -> Option<Failure> {
-        if self.tries >= TRIES {
+        if self.tries >= TRIES_MAX {
             return None;
         }
         self.tries += 1;
-        let failure = run(scenario, self.seed, self.playing).err()?;
-        (failure.violation.invariant == self.broken).then_some(*failure)
+        let failure = run(scenario, self.seed, self.options).err()?;
+        (failure.violation.invariant == self.invariant).then_some(*failure)
     }
 
+    /// Applies `change` to `best`, and keeps the result if it still fails in the same way. Returns `true` if
+    /// so.
     fn try_change(
         &mut self,
         best: &mut Scenario,
@@ -49,26 +51,26 @@ impl Search {
         if smaller == *best {
             return false;
         }
-        let Some(fails) = self.fails(&smaller) else { return false };
-        (*best, *failure) = (smaller, fails);
+        let Some(new_failure) = self.fails(&smaller) else { return false };
+        (*best, *failure) = (smaller, new_failure);
         true
     }
 
     /// Removes acts in chunks: halves at first, then ever smaller chunks.
     fn drop_acts(&mut self, best: &mut Scenario, failure: &mut Failure) {
-        let mut part = best.acts.len().div_ceil(2);
-        while part > 0 {
-            let mut at = 0;
-            while at < best.acts.len() {
-                let end = (at + part).min(best.acts.len());
-                let left_out = self.try_change(best, failure, |scenario| {
-                    scenario.acts.drain(at..end);
+        let mut chunk_len = best.acts.len().div_ceil(2);
+        while chunk_len > 0 {
+            let mut start = 0;
+            while start < best.acts.len() {
+                let end = (start + chunk_len).min(best.acts.len());
+                let removed = self.try_change(best, failure, |scenario| {
+                    scenario.acts.drain(start..end);
                 });
-                if !left_out {
-                    at = end;
+                if !removed {
+                    start = end;
                 }
             }
-            part = if part == 1 { 0 } else { part.div_ceil(2) };
+            chunk_len = if chunk_len == 1 { 0 } else { chunk_len.div_ceil(2) };
         }
     }
 }
@@ -82,29 +84,29 @@ pub fn with_explicit_acts(scenario: &Scenario, seed: u64) -> Scenario {
     explicit.acts_only = true;
     explicit.faults.per_minute = 0.0;
     explicit.users.requests_per_minute = 0.0;
-    let last = end_s - explicit.faults.begin_s;
-    explicit.faults.last_s = (last, last);
+    let duration = end_s - explicit.faults.begin_s;
+    explicit.faults.last_s = (duration, duration);
     explicit
 }
 
 /// Searches for a smaller scenario that fails like `failure`. Returns `None` if even the same run with
 /// explicit acts does not fail in the same way.
 #[must_use]
-pub fn shrink(scenario: &Scenario, failure: &Failure, playing: SimulationOptions) -> Option<ShrinkResult> {
-    let mut search = Search { seed: failure.seed, playing, broken: failure.violation.invariant, tries: 0 };
+pub fn shrink(scenario: &Scenario, failure: &Failure, options: SimulationOptions) -> Option<ShrinkResult> {
+    let mut search = Search { seed: failure.seed, options, invariant: failure.violation.invariant, tries: 0 };
     let mut best = with_explicit_acts(scenario, failure.seed);
     let mut failure = search.fails(&best)?;
     // Acts after the failure cannot have caused it, unless it is a failure to converge.
     let at_s = failure.at_s;
-    if search.broken != Invariant::Converges {
+    if search.invariant != Invariant::Converges {
         search.try_change(&mut best, &mut failure, |scenario| {
             scenario.acts.retain(|TimedAct { at_s: when, .. }| *when <= at_s);
         });
     }
     search.drop_acts(&mut best, &mut failure);
-    let last = best.acts.last().map_or(0.0, |at| at.at_s);
+    let last_act_s = best.acts.last().map_or(0.0, |timed| timed.at_s);
     search.try_change(&mut best, &mut failure, |scenario| {
-        let span = (last - scenario.faults.begin_s).max(0.0) + 0.5;
+        let span = (last_act_s - scenario.faults.begin_s).max(0.0) + 0.5;
         scenario.faults.last_s = (span, span);
     });
     for step in [
@@ -126,11 +128,11 @@ pub fn shrink(scenario: &Scenario, failure: &Failure, playing: SimulationOptions
             |s: &mut Scenario| s.users.apps /= 2,
             |s: &mut Scenario| s.users.apps = s.users.apps.saturating_sub(1),
         ];
-        let mut smaller = false;
+        let mut has_shrunk = false;
         for step in fewer {
-            smaller |= search.try_change(&mut best, &mut failure, step);
+            has_shrunk |= search.try_change(&mut best, &mut failure, step);
         }
-        if !smaller {
+        if !has_shrunk {
             break;
         }
     }

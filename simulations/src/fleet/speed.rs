@@ -14,7 +14,7 @@ use crate::engine::invariant::Violation;
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Span {
     /// Virtual time, in seconds.
-    pub played_s: f64,
+    pub simulated_s: f64,
     /// Real time, in seconds.
     pub took_s: f64,
 }
@@ -31,7 +31,7 @@ pub struct SpeedReport {
     /// Copies placed in the whole run.
     pub placements: u64,
     /// Time spent on each kind of event in the churn phase, most expensive first.
-    pub shares: Vec<(&'static str, EventCost)>,
+    pub costs: Vec<(&'static str, EventCost)>,
 }
 
 /// Runs `scenario` on this thread until its faults end, with all invariants checked.
@@ -42,8 +42,8 @@ pub fn measure_speed(scenario: &Scenario, seed: u64) -> Result<SpeedReport, Box<
     let (acts, end_s) = plan(scenario, seed);
     let mut world = World::new(scenario, seed, None, false);
     begin(&mut world, &acts, end_s);
-    let begins = micros(scenario.faults.begin_s);
-    let spans = run_until(&mut world, begins).and_then(|start| {
+    let faults_begin = micros(scenario.faults.begin_s);
+    let spans = run_until(&mut world, faults_begin).and_then(|start| {
         let before = world.counts.events;
         world.profiler.turn_on();
         let churn = run_until(&mut world, micros(end_s).saturating_sub(1))?;
@@ -52,7 +52,7 @@ pub fn measure_speed(scenario: &Scenario, seed: u64) -> Result<SpeedReport, Box<
     match spans {
         Ok((start, churn, events)) => {
             let placements = world.counts.placements;
-            Ok(SpeedReport { start, churn, events, placements, shares: world.profiler.shares() })
+            Ok(SpeedReport { start, churn, events, placements, costs: world.profiler.costs() })
         }
         Err(violation) => {
             let at_s = seconds(world.now);
@@ -63,10 +63,10 @@ pub fn measure_speed(scenario: &Scenario, seed: u64) -> Result<SpeedReport, Box<
 
 fn run_until(world: &mut World, end: u64) -> Result<Span, Violation> {
     let (from, began) = (world.now, Instant::now());
-    while let Some((at, event)) = world.queue.pop(end) {
-        world.now = at;
+    while let Some((now, event)) = world.queue.pop(end) {
+        world.now = now;
         world.handle_measured(event)?;
     }
     world.now = end;
-    Ok(Span { played_s: seconds(end - from), took_s: began.elapsed().as_secs_f64() })
+    Ok(Span { simulated_s: seconds(end - from), took_s: began.elapsed().as_secs_f64() })
 }

@@ -63,39 +63,43 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn error_at(&self, at: Node<'_, '_>, found: impl Into<String>, expected: &str) -> TopologyError {
-        let line = self.document.text_pos_at(at.range().start).row;
+    fn error_at(&self, node: Node<'_, '_>, found: impl Into<String>, expected: &str) -> TopologyError {
+        let line = self.document.text_pos_at(node.range().start).row;
         TopologyError { file: self.file.into(), line, found: found.into(), expected: expected.into() }
     }
 
-    fn attribute(&self, of: Node<'a, '_>, name: &str) -> Result<&'a str, TopologyError> {
-        let found = || format!("<{}> without it", of.tag_name().name());
-        of.attribute(name).ok_or_else(|| self.error_at(of, found(), &format!("an attribute {name:?}")))
+    fn attribute(&self, element: Node<'a, '_>, name: &str) -> Result<&'a str, TopologyError> {
+        let found = || format!("<{}> without it", element.tag_name().name());
+        element
+            .attribute(name)
+            .ok_or_else(|| self.error_at(element, found(), &format!("an attribute {name:?}")))
     }
 
-    fn data(&self, of: Node<'a, 'a>, name: &str) -> Option<(Node<'a, 'a>, &'a str)> {
-        let is_it = |node: &Node<'a, 'a>| {
-            node.has_tag_name_of("data")
+    /// Returns the `<data>` child that holds the attribute `name`, and its text.
+    fn data(&self, element: Node<'a, 'a>, name: &str) -> Option<(Node<'a, 'a>, &'a str)> {
+        let is_match = |node: &Node<'a, 'a>| {
+            node.has_local_name("data")
                 && node.attribute("key").is_some_and(|key| self.keys.get(key) == Some(&name))
         };
-        of.children().find(is_it).and_then(|node| Some((node, node.text()?.trim())))
+        element.children().find(is_match).and_then(|node| Some((node, node.text()?.trim())))
     }
 
-    fn degrees(&self, of: Node<'a, 'a>, name: &str, most: f64) -> Result<Option<f64>, TopologyError> {
-        let Some((node, text)) = self.data(of, name) else { return Ok(None) };
-        let degrees = text.parse::<f64>().ok().filter(|degrees| degrees.abs() <= most);
-        let expected = || format!("{name} in degrees, -{most} to {most}");
+    /// Parses a coordinate whose absolute value is at most `max`; `None` if it is missing.
+    fn degrees(&self, element: Node<'a, 'a>, name: &str, max: f64) -> Result<Option<f64>, TopologyError> {
+        let Some((node, text)) = self.data(element, name) else { return Ok(None) };
+        let degrees = text.parse::<f64>().ok().filter(|degrees| degrees.abs() <= max);
+        let expected = || format!("{name} in degrees, -{max} to {max}");
         degrees.map(Some).ok_or_else(|| self.error_at(node, format!("{text:?}"), &expected()))
     }
 }
 
 trait XmlNodeExt {
     /// Returns `true` if the node is an element with this name, in any namespace.
-    fn has_tag_name_of(&self, name: &str) -> bool;
+    fn has_local_name(&self, name: &str) -> bool;
 }
 
 impl XmlNodeExt for Node<'_, '_> {
-    fn has_tag_name_of(&self, name: &str) -> bool {
+    fn has_local_name(&self, name: &str) -> bool {
         self.is_element() && self.tag_name().name() == name
     }
 }
@@ -115,19 +119,20 @@ impl Topology {
             expected: "XML".into(),
         })?;
         let all = || document.descendants();
-        let keys = all().filter(|node| node.has_tag_name_of("key") && node.attribute("for") == Some("node"));
+        let keys = all().filter(|node| node.has_local_name("key") && node.attribute("for") == Some("node"));
         let keys = keys.filter_map(|key| Some((key.attribute("id")?, key.attribute("attr.name")?))).collect();
         let reader = Reader { file, document: &document, keys };
-        let (mut towns, mut numbers) = (Vec::new(), BTreeMap::new());
-        for node in all().filter(|node| node.has_tag_name_of("node")) {
+        // Maps each node id to its index in `towns`, or to `None` if the node has no coordinates.
+        let (mut towns, mut indices) = (Vec::new(), BTreeMap::new());
+        for node in all().filter(|node| node.has_local_name("node")) {
             let id = reader.attribute(node, "id")?;
             let (latitude, longitude) =
                 (reader.degrees(node, "Latitude", 90.0)?, reader.degrees(node, "Longitude", 180.0)?);
-            let place = latitude.zip(longitude);
-            if numbers.insert(id, place.map(|_| towns.len())).is_some() {
-                return Err(reader.error_at(node, format!("a second node {id:?}"), "ids that differ"));
+            let position = latitude.zip(longitude);
+            if indices.insert(id, position.map(|_| towns.len())).is_some() {
+                return Err(reader.error_at(node, format!("a second node {id:?}"), "unique ids"));
             }
-            if let Some((latitude, longitude)) = place {
+            if let Some((latitude, longitude)) = position {
                 let name = reader.data(node, "label").map_or(id, |(_, label)| label).to_owned();
                 towns.push(Town { name, latitude, longitude });
             }
@@ -137,10 +142,10 @@ impl Topology {
             return Err(reader.error_at(document.root_element(), towns.len().to_string(), &expected));
         }
         let mut edges = Vec::new();
-        for edge in all().filter(|node| node.has_tag_name_of("edge")) {
+        for edge in all().filter(|node| node.has_local_name("edge")) {
             let end = |name: &str| {
                 let id = reader.attribute(edge, name)?;
-                numbers
+                indices
                     .get(id)
                     .copied()
                     .ok_or_else(|| reader.error_at(edge, format!("{name} {id:?}"), "the id of a node"))
@@ -148,8 +153,9 @@ impl Topology {
             edges.extend(end("source")?.zip(end("target")?));
         }
         let topology = Self { towns, edges };
-        if let Some(at) = topology.delays_us()[0].iter().position(|delay| !delay.is_finite()) {
-            let (first, other) = (&topology.towns[0].name, &topology.towns[at].name);
+        // Every site must be reachable from the first.
+        if let Some(unreachable_site) = topology.delays_us()[0].iter().position(|delay| !delay.is_finite()) {
+            let (first, other) = (&topology.towns[0].name, &topology.towns[unreachable_site].name);
             let expected = format!("edges that lead from {first} to {other}");
             return Err(reader.error_at(document.root_element(), "none", &expected));
         }
@@ -168,8 +174,8 @@ impl Topology {
     pub fn delays_us(&self) -> Vec<Vec<f64>> {
         let count = self.towns.len();
         let mut delays = vec![vec![f64::INFINITY; count]; count];
-        for (at, row) in delays.iter_mut().enumerate() {
-            row[at] = 0.0;
+        for (index, row) in delays.iter_mut().enumerate() {
+            row[index] = 0.0;
         }
         for (a, b) in self.edges.iter().copied().filter(|(a, b)| a.max(b) < &count) {
             let delay = great_circle_km(&self.towns[a], &self.towns[b]) * US_PER_KM;
@@ -180,8 +186,8 @@ impl Topology {
             let onwards = delays[through].clone();
             for row in &mut delays {
                 let first = row[through];
-                for (known, then) in row.iter_mut().zip(&onwards) {
-                    *known = known.min(first + then);
+                for (best, onward) in row.iter_mut().zip(&onwards) {
+                    *best = best.min(first + onward);
                 }
             }
         }
@@ -191,9 +197,9 @@ impl Topology {
 
 /// Returns the great-circle distance, by the haversine formula.
 fn great_circle_km(a: &Town, b: &Town) -> f64 {
-    let half = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
-    let across = a.latitude.to_radians().cos() * b.latitude.to_radians().cos();
-    let chord = half(a.latitude, b.latitude) + across * half(a.longitude, b.longitude);
+    let haversine = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
+    let cos_product = a.latitude.to_radians().cos() * b.latitude.to_radians().cos();
+    let chord = haversine(a.latitude, b.latitude) + cos_product * haversine(a.longitude, b.longitude);
     2.0 * EARTH_KM * chord.sqrt().min(1.0).asin()
 }
 
@@ -201,6 +207,7 @@ fn great_circle_km(a: &Town, b: &Town) -> f64 {
 /// Locations that the scenario does not give are random.
 pub(crate) fn site_delays(scenario: &Scenario, rng: &mut fastrand::Rng) -> Vec<Vec<u32>> {
     let (network, sites) = (&scenario.network, 0..=scenario.fleet.clusters);
+    // Site 0 is that of the hubs and has no cluster options.
     let shape = |site: usize| site.checked_sub(1).and_then(|cluster| scenario.shape_of(cluster));
     let access = |site| shape(site).map_or(0.0, |shape| shape.access_ms * 1_000.0);
     let between: Vec<Vec<f64>> = if let Some(map) = &network.map {
@@ -214,19 +221,20 @@ pub(crate) fn site_delays(scenario: &Scenario, rng: &mut fastrand::Rng) -> Vec<V
         let places: Vec<(f64, f64)> = sites.clone().map(|_| (rng.f64() * span, rng.f64() * span)).collect();
         places.iter().map(|a| places.iter().map(|b| network.delay_between(*a, *b)).collect()).collect()
     };
-    let whole = |from: usize, to: usize| {
-        let ends = if from == to { 0.0 } else { access(from) + access(to) };
+    let total_delay = |from: usize, to: usize| {
+        let access_delay = if from == to { 0.0 } else { access(from) + access(to) };
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let micros = (between[from][to] + ends).round() as u32;
+        let micros = (between[from][to] + access_delay).round() as u32;
         micros
     };
-    sites.clone().map(|from| sites.clone().map(|to| whole(from, to)).collect()).collect()
+    sites.clone().map(|from| sites.clone().map(|to| total_delay(from, to)).collect()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Builds a GraphML document. A node is an id, a latitude and a longitude.
     fn graph(nodes: &[(&str, &str, &str)], edges: &[(&str, &str)]) -> String {
         let mut text = "<graphml>\n<key attr.name=\"Latitude\" for=\"node\" id=\"d1\"/>\n\
              <key attr.name=\"Longitude\" for=\"node\" id=\"d2\"/>\n<graph>\n"
@@ -243,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn topology_takes_as_long_as_light_in_glass_along_the_shortest_way() {
+    fn topology_delay_follows_the_shortest_fibre_path() {
         // A quarter of the equator is 10,007.5 km; over the pole and back down it is twice that.
         let nodes = [("a", "0", "0"), ("b", "0", "90"), ("pole", "90", "0"), ("c", "0", "45")];
         let direct = graph(&nodes, &[("a", "b"), ("a", "pole"), ("pole", "b"), ("b", "c")]);
@@ -256,10 +264,10 @@ mod tests {
     }
 
     #[test]
-    fn topology_that_is_wrong_is_refused_with_its_line_and_what_was_expected() {
+    fn invalid_topology_is_refused_with_line_and_expectation() {
         let error = |text: &str| Topology::parse("t.graphml", text).unwrap_err().to_string();
         let both = [("a", "0", "0"), ("b", "0", "1")];
-        for (text, told) in [
+        for (text, expected) in [
             (
                 graph(&[("a", "0", "0"), ("b", "north", "1")], &[]),
                 "line 6: found \"north\", expected Latitude in degrees",
@@ -275,7 +283,7 @@ mod tests {
             ("<graphml>\n<node></graph>".to_owned(), "line 2: "),
         ] {
             let error = error(&text);
-            assert!(error.contains(told), "{told}: {error}");
+            assert!(error.contains(expected), "{expected}: {error}");
         }
     }
 }

@@ -18,23 +18,26 @@ const MEASURED_EVERY: u32 = 64;
 /// Traffic totals by kind, and cached sizes of control messages.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficMeter {
+    // For each kind of control message: its last measured size, and the number sent so far.
     control: Vec<(Discriminant<ControlMessage>, u64, u32)>,
+    // Bytes and messages, by kind of traffic.
     kinds: BTreeMap<&'static str, (u64, u64)>,
 }
 
 impl TrafficMeter {
+    /// Adds one message to the total of its kind and to `sent`, the sender's bytes and messages.
     fn count(&mut self, sent: &mut (u64, u64), kind: &'static str, bytes: u64) {
         sent.0 += bytes;
         sent.1 += 1;
-        let known = self.kinds.entry(kind).or_default();
-        known.0 += bytes;
-        known.1 += 1;
+        let total = self.kinds.entry(kind).or_default();
+        total.0 += bytes;
+        total.1 += 1;
     }
 
     pub(crate) fn probe(&mut self, sent: &mut (u64, u64), probe: Probe) {
         // A pong needs its own acknowledgement packet; a ping's acknowledgement travels with the pong.
-        let acknowledged = if matches!(probe, Probe::Pong { .. }) { PACKET } else { 0 };
-        self.count(sent, "probes", PACKET + 16 + acknowledged);
+        let ack_bytes = if matches!(probe, Probe::Pong { .. }) { PACKET } else { 0 };
+        self.count(sent, "probes", PACKET + 16 + ack_bytes);
     }
 
     pub(crate) fn handshake(&mut self, sent: &mut (u64, u64)) {
@@ -42,6 +45,7 @@ impl TrafficMeter {
     }
 
     pub(crate) fn gossip(&mut self, sent: &mut (u64, u64), message: &GossipMessage) {
+        // Lists are estimated from the typical size of an entry, to save encoding them.
         let payload = match message {
             GossipMessage::Rumors(list) => 60 * list.len() as u64,
             GossipMessage::Have(list) | GossipMessage::Offer(list) => 28 * list.len() as u64,
@@ -49,6 +53,7 @@ impl TrafficMeter {
             other => wire::encode(other).map_or(0, |bytes| bytes.len() as u64),
         };
         let packets = 1 + payload / 1_200;
+        // Each packet is acknowledged by another.
         self.count(sent, "gossip", payload + packets * 2 * PACKET);
     }
 
@@ -60,17 +65,17 @@ impl TrafficMeter {
 
     fn size(&mut self, message: &ControlMessage) -> u64 {
         let kind = discriminant(message);
-        let place = self.control.iter().position(|(known, ..)| *known == kind);
-        let place = place.unwrap_or_else(|| {
+        let index = self.control.iter().position(|(candidate, ..)| *candidate == kind);
+        let index = index.unwrap_or_else(|| {
             self.control.push((kind, 0, 0));
             self.control.len() - 1
         });
-        let (_, size, age) = &mut self.control[place];
-        if age.is_multiple_of(MEASURED_EVERY) {
+        let (_, size, count) = &mut self.control[index];
+        if count.is_multiple_of(MEASURED_EVERY) {
             let batch = codeco_protocol::messages::ControlBatch { messages: vec![message.clone()] };
             *size = wire::encode(&batch).map_or(0, |bytes| bytes.len() as u64);
         }
-        *age = age.wrapping_add(1);
+        *count = count.wrapping_add(1);
         *size
     }
 

@@ -16,20 +16,23 @@ fn namespace() -> Namespace {
     Namespace::new("default").unwrap_or_else(|_| unreachable!("an RFC 1123 label"))
 }
 
-fn percent(rng: &mut fastrand::Rng, of_hundred: u32) -> bool {
-    rng.u32(0..100) < of_hundred
+/// Returns `true` with the given probability in per cent.
+fn chance(rng: &mut fastrand::Rng, percent: u32) -> bool {
+    rng.u32(0..100) < percent
 }
 
 impl World {
     /// Performs one random request of a user or an operator.
     pub(crate) fn user_request(&mut self, rng: &mut fastrand::Rng) -> Result<(), Violation> {
+        // One request in twelve sets a node's maintenance state, and one in twelve drains a cluster or undoes
+        // that.
         match rng.u8(0..12) {
             0 => {
-                let at = rng.usize(self.scenario.fleet.hubs..self.machines.len());
-                let upkeep =
+                let host = rng.usize(self.scenario.fleet.hubs..self.machines.len());
+                let maintenance =
                     [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining][rng.usize(0..3)];
-                self.note(at, format_args!("is set to {upkeep:?} by an operator"));
-                return self.set_maintenance(at, upkeep);
+                self.note(host, format_args!("is set to {maintenance:?} by an operator"));
+                return self.set_maintenance(host, maintenance);
             }
             1 => {
                 let cluster = rng.usize(0..self.clusters.len());
@@ -39,35 +42,37 @@ impl World {
             }
             _ => {}
         }
-        let known: Vec<(usize, AppSpec)> = self
+        let apps: Vec<(usize, AppSpec)> = self
             .apps()
             .values()
             .filter(|(_, app)| !app.deleting)
-            .map(|(at, app)| (*at, app.spec.clone()))
+            .map(|(host, app)| (*host, app.spec.clone()))
             .collect();
-        let kind = rng.u8(0..8);
-        if known.is_empty() || (kind == 0 && known.len() < 2 * self.scenario.users.apps) {
+        // 0 adds an application (up to twice the initial number), 1 deletes one, 2 to 4 scale a service, and
+        // anything else changes a service's spec.
+        let choice = rng.u8(0..8);
+        if apps.is_empty() || (choice == 0 && apps.len() < 2 * self.scenario.users.apps) {
             return self.new_app(rng);
         }
-        let (at, mut spec) = known[rng.usize(0..known.len())].clone();
+        let (host, mut spec) = apps[rng.usize(0..apps.len())].clone();
         let service = rng.usize(0..spec.services.len());
-        match kind {
+        match choice {
             1 => {
-                let now = self.read_clock(at);
-                let Some(home) = self.machines[at].process.as_mut().and_then(|p| p.home.as_mut()) else {
+                let now = self.read_clock(host);
+                let Some(home) = self.machines[host].process.as_mut().and_then(|p| p.home.as_mut()) else {
                     return Ok(());
                 };
                 let mut out = Vec::new();
                 if home.delete(now, &spec.context.namespace, &spec.context.name, &mut out).is_ok() {
                     self.counts.deleted += 1;
                 }
-                self.note(at, format_args!("user deletes {}", spec.context.name));
-                return self.execute_home_outputs(at, out);
+                self.note(host, format_args!("user deletes {}", spec.context.name));
+                return self.execute_home_outputs(host, out);
             }
             2..=4 => {
                 self.counts.scaled += 1;
-                let (least, most) = self.scenario.users.replicas;
-                spec.services[service].replicas = rng.u32(least.saturating_sub(1)..=most);
+                let (min, max) = self.scenario.users.replicas;
+                spec.services[service].replicas = rng.u32(min.saturating_sub(1)..=max);
             }
             _ => {
                 self.counts.changed += 1;
@@ -75,48 +80,49 @@ impl World {
                 spec.services[service].spec.pod_spec_json = format!("{}", rng.u8(..));
             }
         }
-        self.apply(at, spec)
+        self.apply(host, spec)
     }
 
     /// Applies a new random application at a hub or an agent.
     pub(crate) fn new_app(&mut self, rng: &mut fastrand::Rng) -> Result<(), Violation> {
         let hubs = self.scenario.fleet.hubs;
-        let at_agent = hubs == 0 || percent(rng, self.scenario.users.at_agents_percent);
-        let at = if at_agent { rng.usize(hubs..self.machines.len()) } else { rng.usize(0..hubs) };
+        let at_agent = hubs == 0 || chance(rng, self.scenario.users.at_agents_percent);
+        let host = if at_agent { rng.usize(hubs..self.machines.len()) } else { rng.usize(0..hubs) };
         let spec = self.random_app(rng);
         self.counts.applied += 1;
-        self.inform_home(at)?;
-        self.apply(at, spec)
+        self.inform_home(host)?;
+        self.apply(host, spec)
     }
 
-    fn apply(&mut self, at: usize, spec: AppSpec) -> Result<(), Violation> {
-        let (now, wall) = (self.read_clock(at), WallTime(self.now / 1_000));
+    fn apply(&mut self, host: usize, spec: AppSpec) -> Result<(), Violation> {
+        let (now, wall) = (self.read_clock(host), WallTime(self.now / 1_000));
         let name = spec.context.name.clone();
-        let Some(home) = self.machines[at].process.as_mut().and_then(|process| process.home.as_mut()) else {
+        let Some(home) = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut())
+        else {
             return Ok(());
         };
         let mut out = Vec::new();
         let applied = home.apply(now, wall, spec, &mut out);
-        self.note(at, format_args!("user applies {name}: {applied:?}"));
-        self.execute_home_outputs(at, out)
+        self.note(host, format_args!("user applies {name}: {applied:?}"));
+        self.execute_home_outputs(host, out)
     }
 
     fn random_resources(&self, rng: &mut fastrand::Rng) -> Resources {
-        let (least, most) = self.scenario.users.cpu;
-        let size = rng.u64(least..=most);
+        let (min, max) = self.scenario.users.cpu;
+        let size = rng.u64(min..=max);
         Resources::new(MilliCpu(size), Bytes(size))
     }
 
     fn random_app(&mut self, rng: &mut fastrand::Rng) -> AppSpec {
-        self.uids += 1;
+        self.apps_created += 1;
         let users = self.scenario.users.clone();
-        let uid = AppUid(u128::from(0xa000_0000 + self.uids) << 96);
+        let uid = AppUid(u128::from(0xa000_0000 + self.apps_created) << 96);
         // Few names, so that deleted applications come back under another uid.
-        let most = 4 * u32::try_from(users.apps.max(1)).unwrap_or(u32::MAX / 4);
-        let name = AppName::new(format!("app-{}", self.uids % most))
+        let name_count = 4 * u32::try_from(users.apps.max(1)).unwrap_or(u32::MAX / 4);
+        let name = AppName::new(format!("app-{}", self.apps_created % name_count))
             .unwrap_or_else(|_| unreachable!("an RFC 1123 label"));
         let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
-        let fenced = percent(rng, users.fenced_percent);
+        let is_fence = chance(rng, users.fenced_percent);
         let services: Vec<ServiceSpec> = ["s", "t"]
             .iter()
             .take(rng.usize(1..=2))
@@ -131,9 +137,9 @@ impl World {
                     restart: RestartPolicy::Always,
                     stop_grace: Micros::from_secs(1),
                     resources: self.random_resources(rng),
-                    partition: if fenced { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous },
+                    partition: if is_fence { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous },
                     pod_spec_json: String::new(),
-                    lost_after: percent(rng, users.lost_after_percent)
+                    lost_after: chance(rng, users.lost_after_percent)
                         .then(|| Micros::from_secs(users.lost_after_s)),
                 },
                 node_selector: if rng.u8(0..6) == 0 {
@@ -158,7 +164,7 @@ impl World {
             bandwidth: Some(BitsPerSecond(40)),
             delay_max: None,
         });
-        let adopted = !fenced && percent(rng, users.adopt_percent);
+        let is_adoptable = !is_fence && chance(rng, users.adopt_percent);
         AppSpec {
             context: AppContext {
                 uid,
@@ -168,7 +174,7 @@ impl World {
                 channels: channel.into_iter().collect(),
                 demands: Demands {
                     copies: services.iter().map(|s| (s.name.clone(), s.replicas)).collect(),
-                    adopt_after: adopted.then(|| Micros::from_secs(users.adopt_after_s)),
+                    adopt_after: is_adoptable.then(|| Micros::from_secs(users.adopt_after_s)),
                     ..Demands::default()
                 },
             },

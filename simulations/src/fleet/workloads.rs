@@ -11,107 +11,111 @@ use crate::engine::invariant::Violation;
 use crate::engine::runtime::State;
 
 impl World {
-    pub(crate) fn start_workload(&mut self, at: usize, workload: Workload) {
-        let boot = self.machines[at].boot;
-        let Some(node) = &mut self.machines[at].node else { return };
+    pub(crate) fn start_workload(&mut self, host: usize, workload: Workload) {
+        let boot = self.machines[host].boot;
+        let Some(node) = &mut self.machines[host].node else { return };
         if let Some(process) = node.runtime.start(workload) {
-            let span = self.rng.u64(1_000..200_000);
-            self.after(span, Event::ProcessStarts { at, boot, process });
+            let delay = self.rng.u64(1_000..200_000);
+            self.after(delay, Event::ProcessStarts { host, boot, process });
         }
     }
 
     pub(crate) fn stop_workload(
         &mut self,
-        at: usize,
+        host: usize,
         replica: ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
-        self.check_stop(at, &replica, token)?;
-        let boot = self.machines[at].boot;
-        let Some(node) = &mut self.machines[at].node else { return Ok(()) };
+        self.check_stop(host, &replica, token)?;
+        let boot = self.machines[host].boot;
+        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
+        // A running process takes up to a second to stop; one that does not run is reported stopped soon.
         match node.runtime.stop(&replica, token) {
             Some(true) => {
-                let span = self.rng.u64(1_000..1_000_000);
-                self.after(span, Event::ProcessStops { at, boot, copy: Box::new((replica, token)) });
+                let delay = self.rng.u64(1_000..1_000_000);
+                self.after(delay, Event::ProcessStops { host, boot, copy: Box::new((replica, token)) });
             }
             Some(false) => {
-                let span = self.rng.u64(1_000..20_000);
-                self.after(span, Event::ProcessStops { at, boot, copy: Box::new((replica, token)) });
+                let delay = self.rng.u64(1_000..20_000);
+                self.after(delay, Event::ProcessStops { host, boot, copy: Box::new((replica, token)) });
             }
             None => {}
         }
         Ok(())
     }
 
-    pub(crate) fn process_starts(&mut self, at: usize, id: u64) -> Result<(), Violation> {
-        let (now, boot) = (self.read_clock(at), self.machines[at].boot);
-        let Some(node) = &mut self.machines[at].node else { return Ok(()) };
+    /// Starts a pending process. The guard refuses a `fence` copy without a valid lease.
+    pub(crate) fn process_starts(&mut self, host: usize, id: u64) -> Result<(), Violation> {
+        let (now, boot) = (self.read_clock(host), self.machines[host].boot);
+        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         let lease_holds = node.runtime.lease_holds(now);
         let until = node.runtime.lease_until();
         let Some(process) = node.runtime.by_id(id).filter(|process| process.state == State::Pending) else {
             return Ok(());
         };
-        let (replica, token, fenced) =
-            (process.workload.replica.clone(), process.workload.token, process.is_fenced());
-        if fenced && !lease_holds {
+        let (replica, token, needs_lease) =
+            (process.workload.replica.clone(), process.workload.token, process.needs_lease());
+        if needs_lease && !lease_holds {
             node.runtime.remove(&replica, token);
-            return self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
+            return self
+                .feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
         }
         process.state = State::Running;
-        self.note(at, format_args!("runs {replica} {token}"));
-        self.check_started(at, &replica, token, fenced)?;
-        if fenced {
-            let when = self.true_time_of(at, until);
-            self.queue.push(when, Event::GuardFires { at, boot });
+        self.note(host, format_args!("runs {replica} {token}"));
+        self.check_started(host, &replica, token, needs_lease)?;
+        if needs_lease {
+            let when = self.true_time_of(host, until);
+            self.queue.push(when, Event::GuardFires { host, boot });
         }
-        let span = self.rng.u64(1_000..800_000);
-        self.after(span, Event::ProcessReady { at, boot, process: id });
-        self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
+        let delay = self.rng.u64(1_000..800_000);
+        self.after(delay, Event::ProcessReady { host, boot, process: id });
+        self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
     }
 
-    pub(crate) fn process_ready(&mut self, at: usize, id: u64) -> Result<(), Violation> {
-        let Some(node) = &mut self.machines[at].node else { return Ok(()) };
+    pub(crate) fn process_ready(&mut self, host: usize, id: u64) -> Result<(), Violation> {
+        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         let Some(process) = node.runtime.by_id(id).filter(|process| process.runs()) else { return Ok(()) };
         process.state = State::Ready;
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
-        self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
+        self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready })
     }
 
     pub(crate) fn process_stops(
         &mut self,
-        at: usize,
+        host: usize,
         replica: ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
-        let Some(node) = &mut self.machines[at].node else { return Ok(()) };
+        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         node.runtime.remove(&replica, token);
-        self.oracles.single.stopped(at, &replica, token);
-        self.note(at, format_args!("stopped {replica} {token}"));
-        self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Stopped })
+        self.oracles.single.stopped(host, &replica, token);
+        self.note(host, format_args!("stopped {replica} {token}"));
+        self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Stopped })
     }
 
     /// Checks whether the guard's lease has expired. If so, schedules the kill within the margin that leases
     /// allow for.
-    pub(crate) fn guard_fires(&mut self, at: usize) {
-        let (now, boot) = (self.read_clock(at), self.machines[at].boot);
-        let Some(node) = &self.machines[at].node else { return };
+    pub(crate) fn guard_fires(&mut self, host: usize) {
+        let (now, boot) = (self.read_clock(host), self.machines[host].boot);
+        let Some(node) = &self.machines[host].node else { return };
         if !node.runtime.lease_holds(now) {
-            let span = self.rng.u64(0..400_000);
-            self.after(span, Event::GuardKills { at, boot });
+            let delay = self.rng.u64(0..400_000);
+            self.after(delay, Event::GuardKills { host, boot });
         }
     }
 
-    pub(crate) fn guard_kills(&mut self, at: usize) -> Result<(), Violation> {
-        let now: BootTime = self.read_clock(at);
-        let Some(node) = &mut self.machines[at].node else { return Ok(()) };
+    /// Kills all `fence` copies, unless the lease was renewed in the meantime.
+    pub(crate) fn guard_kills(&mut self, host: usize) -> Result<(), Violation> {
+        let now: BootTime = self.read_clock(host);
+        let Some(node) = &mut self.machines[host].node else { return Ok(()) };
         if node.runtime.lease_holds(now) {
             return Ok(());
         }
         for (replica, token) in node.runtime.kill_fenced() {
             self.counts.guard_kills += 1;
-            self.oracles.single.stopped(at, &replica, token);
-            self.note(at, format_args!("guard kills {replica}"));
-            self.feed_ledger(at, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced })?;
+            self.oracles.single.stopped(host, &replica, token);
+            self.note(host, format_args!("guard kills {replica}"));
+            self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced })?;
         }
         Ok(())
     }

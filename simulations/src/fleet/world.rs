@@ -19,7 +19,7 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, M
 
 use super::counts::Counts;
 use super::invariants::Oracles;
-use super::machine::{Disk, Machine, NodePart, machine_of, member};
+use super::machine::{Disk, Machine, NodePart, machine_of, member_id};
 use super::net::Net;
 use super::planted::PlantedDefect;
 use super::process::identity;
@@ -33,43 +33,44 @@ use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::Runtime;
 
-/// An event at one point in true time. Life and link numbers let events for dead processes and closed
-/// connections be ignored.
+/// An event at one point in true time. The fields `life`, `boot` and `link` name the process, boot or
+/// connection that it is for, so that it is ignored if that has ended.
 #[derive(Debug)]
 pub(crate) enum Event {
+    // A tick of the membership core. The next three are ticks of the other cores.
     Ring {
-        at: usize,
+        host: usize,
         life: u64,
     },
     Ledger {
-        at: usize,
+        host: usize,
         life: u64,
     },
     Elector {
-        at: usize,
+        host: usize,
         life: u64,
     },
     Home {
-        at: usize,
+        host: usize,
         life: u64,
     },
     /// A process reconciles with its views of other members.
     Reconcile {
-        at: usize,
+        host: usize,
         life: u64,
     },
     /// A process flushes its published facts to its peers.
     FlushFacts {
-        at: usize,
+        host: usize,
         life: u64,
     },
     /// A process samples the network statistics of its connections.
     Measure {
-        at: usize,
+        host: usize,
         life: u64,
     },
     SendGossip {
-        at: usize,
+        host: usize,
         peer: usize,
         link: u64,
     },
@@ -96,16 +97,16 @@ pub(crate) enum Event {
         life: u64,
     },
     DialFailed {
-        at: usize,
+        host: usize,
         to: usize,
         life: u64,
     },
     /// The peer has closed a connection, or its idle timeout has expired.
     Lost {
-        at: usize,
+        host: usize,
         peer: usize,
         link: u64,
-        parting: DisconnectReason,
+        reason: DisconnectReason,
     },
     /// The idle timeout of a connection across a cut expires. It is closed if the cut persists.
     Idle {
@@ -114,42 +115,43 @@ pub(crate) enum Event {
         link: u64,
     },
     Start {
-        at: usize,
+        host: usize,
         life: u64,
     },
     /// A failed core is restarted.
     RestartCore {
-        at: usize,
+        host: usize,
         life: u64,
         core: Core,
     },
     /// A slow disk finishes syncing a core's records.
     Synced {
-        at: usize,
+        host: usize,
         life: u64,
         core: Core,
     },
     ProcessStarts {
-        at: usize,
+        host: usize,
         boot: u64,
         process: u64,
     },
     ProcessReady {
-        at: usize,
+        host: usize,
         boot: u64,
         process: u64,
     },
     ProcessStops {
-        at: usize,
+        host: usize,
         boot: u64,
         copy: Box<(ReplicaId, Token)>,
     },
+    // The guard checks whether its lease has expired.
     GuardFires {
-        at: usize,
+        host: usize,
         boot: u64,
     },
     GuardKills {
-        at: usize,
+        host: usize,
         boot: u64,
     },
     Act(Box<Act>),
@@ -157,13 +159,14 @@ pub(crate) enum Event {
         cut: u64,
     },
     /// An operator releases the brake of a lead.
-    Unbrake {
-        at: usize,
+    ReleaseBrake {
+        host: usize,
         life: u64,
     },
     FaultsEnd,
     Sample,
     SampleKpis,
+    // Convergence is checked.
     Inspect,
 }
 
@@ -218,7 +221,8 @@ pub(crate) struct World {
     pub(crate) faults_active: bool,
     /// End of the fault phase.
     pub(crate) faults_end: u64,
-    pub(crate) uids: u32,
+    // Number of random applications created so far.
+    pub(crate) apps_created: u32,
     /// Bytes and messages sent by each machine.
     pub(crate) sent: Vec<(u64, u64)>,
     pub(crate) traffic: super::traffic::TrafficMeter,
@@ -229,7 +233,7 @@ impl World {
     pub(crate) fn new(scenario: &Scenario, seed: u64, planted: Option<PlantedDefect>, trace: bool) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let shape = &scenario.fleet;
-        let between = site_delays(scenario, &mut rng);
+        let delays = site_delays(scenario, &mut rng);
         let ring = match shape.profile {
             Profile::Lan => RingConfig::lan(),
             Profile::Metered => RingConfig::metered(),
@@ -238,22 +242,22 @@ impl World {
         let clusters: Vec<ClusterName> = (0..shape.clusters).map(cluster_name).collect();
         for hub in 0..shape.hubs {
             sites.push(0);
-            machines.push(machine(hub, format!("hub-{hub}"), None, &mut rng));
+            machines.push(new_machine(hub, format!("hub-{hub}"), None, &mut rng));
         }
         for (cluster, name) in clusters.iter().enumerate() {
             for index in 0..shape.nodes {
-                let at = machines.len();
+                let host = machines.len();
                 sites.push(u32::try_from(cluster + 1).unwrap_or(0));
-                let mut node = node_part(at, cluster, name, index == 0, scenario, &mut rng);
+                let mut node = node_part(host, cluster, name, index == 0, scenario, &mut rng);
                 if let Some(declared) = scenario.declared(cluster, index) {
                     node.declare(declared, scenario.shape_of(cluster).and_then(|shape| shape.power_w));
                 }
-                machines.push(machine(at, node.ledger.name.to_string(), Some((name, node)), &mut rng));
+                machines.push(new_machine(host, node.ledger.name.to_string(), Some((name, node)), &mut rng));
             }
         }
         let count = machines.len();
         Self {
-            net: Net::new(&scenario.network, sites, between),
+            net: Net::new(&scenario.network, sites, delays),
             scenario: scenario.clone(),
             planted,
             rng,
@@ -271,58 +275,60 @@ impl World {
             kpi_monitor: super::kpis::KpiMonitor::default(),
             faults_active: true,
             faults_end: u64::MAX,
-            uids: 0,
+            apps_created: 0,
             sent: vec![(0, 0); count],
             traffic: super::traffic::TrafficMeter::default(),
             profiler: Profiler::default(),
         }
     }
 
-    pub(crate) fn after(&mut self, span: u64, event: Event) {
-        self.queue.push(self.now + span, event);
+    /// Queues `event` to happen `delay` microseconds from now.
+    pub(crate) fn after(&mut self, delay: u64, event: Event) {
+        self.queue.push(self.now + delay, event);
     }
 
-    pub(crate) fn read_clock(&self, at: usize) -> BootTime {
-        self.machines[at].clock.read(self.now)
+    pub(crate) fn read_clock(&self, host: usize) -> BootTime {
+        self.machines[host].clock.read(self.now)
     }
 
     /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
-    pub(crate) fn true_time_of(&self, at: usize, when: BootTime) -> u64 {
-        self.machines[at].clock.true_time_of(when).max(self.now)
+    pub(crate) fn true_time_of(&self, host: usize, when: BootTime) -> u64 {
+        self.machines[host].clock.true_time_of(when).max(self.now)
     }
 
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (usize, &Machine, &NodePart)> {
         self.machines
             .iter()
             .enumerate()
-            .filter_map(|(at, machine)| Some((at, machine, machine.node.as_ref()?)))
+            .filter_map(|(host, machine)| Some((host, machine, machine.node.as_ref()?)))
     }
 
+    /// Returns the indices of a cluster's machines.
     pub(crate) fn nodes_of(&self, cluster: usize) -> std::ops::Range<usize> {
         let first = self.scenario.fleet.hubs + cluster * self.scenario.fleet.nodes;
         first..first + self.scenario.fleet.nodes
     }
 
     /// Logs a line about a machine.
-    pub(crate) fn note(&mut self, at: usize, text: std::fmt::Arguments<'_>) {
-        self.log.line(self.now, format_args!("{} {text}", self.machines[at].name));
+    pub(crate) fn note(&mut self, host: usize, text: std::fmt::Arguments<'_>) {
+        self.log.line(self.now, format_args!("{} {text}", self.machines[host].name));
     }
 
     /// Returns the machine whose pause delays this event, if any.
     fn target_machine(event: &Event) -> Option<usize> {
         match event {
-            Event::Ring { at, .. }
-            | Event::Ledger { at, .. }
-            | Event::Elector { at, .. }
-            | Event::Home { at, .. }
-            | Event::Reconcile { at, .. }
-            | Event::FlushFacts { at, .. }
-            | Event::Measure { at, .. }
-            | Event::SendGossip { at, .. }
-            | Event::RestartCore { at, .. }
-            | Event::Synced { at, .. }
-            | Event::DialFailed { at, .. }
-            | Event::Lost { at, .. } => Some(*at),
+            Event::Ring { host, .. }
+            | Event::Ledger { host, .. }
+            | Event::Elector { host, .. }
+            | Event::Home { host, .. }
+            | Event::Reconcile { host, .. }
+            | Event::FlushFacts { host, .. }
+            | Event::Measure { host, .. }
+            | Event::SendGossip { host, .. }
+            | Event::RestartCore { host, .. }
+            | Event::Synced { host, .. }
+            | Event::DialFailed { host, .. }
+            | Event::Lost { host, .. } => Some(*host),
             Event::Probe { to, .. }
             | Event::Gossip { to, .. }
             | Event::Control { to, .. }
@@ -341,72 +347,81 @@ impl World {
 
     /// Handles one event.
     pub(crate) fn handle(&mut self, event: Event) -> Result<(), Violation> {
-        if let Some(at) = Self::target_machine(&event) {
-            let held = self.machines[at].paused_until;
-            if held > self.now {
+        if let Some(host) = Self::target_machine(&event) {
+            let paused_until = self.machines[host].paused_until;
+            if paused_until > self.now {
                 // Pauses end with the fault phase.
-                let until = if self.faults_active { held.min(self.faults_end) } else { held };
+                let until = if self.faults_active { paused_until.min(self.faults_end) } else { paused_until };
                 self.queue.push(until.max(self.now) + 1, event);
                 return Ok(());
             }
-            if self.machines[at].slow_until > self.now && self.rng.u8(..) < 24 {
+            // On an overloaded machine, about one event in ten is followed by a pause.
+            if self.machines[host].slow_until > self.now && self.rng.u8(..) < 24 {
                 // Another process gets the CPU for a while.
-                self.machines[at].paused_until = self.now + self.rng.u64(5_000..400_000);
+                self.machines[host].paused_until = self.now + self.rng.u64(5_000..400_000);
             }
         }
         self.counts.events += 1;
         match event {
-            Event::Ring { at, life } if self.is_alive(at, life) => self.tick_ring(at),
-            Event::Ledger { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.ledger) => {
-                self.feed_ledger(at, LedgerInput::Tick)
+            Event::Ring { host, life } if self.is_alive(host, life) => self.tick_ring(host),
+            Event::Ledger { host, life } if self.consume_due_tick(host, life, |ticks| &mut ticks.ledger) => {
+                self.feed_ledger(host, LedgerInput::Tick)
             }
-            Event::Elector { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.elector) => {
-                self.feed_elector(at, ElectorInput::Tick)
-            }
-            Event::Home { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.home) => {
-                self.feed_home(at, HomeInput::Tick)
-            }
-            Event::Reconcile { at, life }
-                if self.consume_due_tick(at, life, |ticks| &mut ticks.reconcile) =>
+            Event::Elector { host, life }
+                if self.consume_due_tick(host, life, |ticks| &mut ticks.elector) =>
             {
-                self.reconcile(at)
+                self.feed_elector(host, ElectorInput::Tick)
             }
-            Event::FlushFacts { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.flush) => {
-                self.flush_facts(at);
+            Event::Home { host, life } if self.consume_due_tick(host, life, |ticks| &mut ticks.home) => {
+                self.feed_home(host, HomeInput::Tick)
+            }
+            Event::Reconcile { host, life }
+                if self.consume_due_tick(host, life, |ticks| &mut ticks.reconcile) =>
+            {
+                self.reconcile(host)
+            }
+            Event::FlushFacts { host, life }
+                if self.consume_due_tick(host, life, |ticks| &mut ticks.flush) =>
+            {
+                self.flush_facts(host);
                 Ok(())
             }
-            Event::Measure { at, life } if self.consume_due_tick(at, life, |ticks| &mut ticks.measure) => {
-                self.measure(at)
+            Event::Measure { host, life }
+                if self.consume_due_tick(host, life, |ticks| &mut ticks.measure) =>
+            {
+                self.measure(host)
             }
-            Event::SendGossip { at, peer, link } => {
-                self.send_gossip(at, peer, link);
+            Event::SendGossip { host, peer, link } => {
+                self.send_gossip(host, peer, link);
                 Ok(())
             }
             Event::Probe { to, from, link, probe } => self.receive_probe(to, from, link, probe),
             Event::Gossip { to, from, link, message } => self.receive_gossip(to, from, link, *message),
             Event::Control { to, from, messages } => self.deliver(to, from, messages),
             Event::Connect { from, to, life } => self.connect(from, to, life),
-            Event::DialFailed { at, to, life } if self.is_alive(at, life) => self.dial_failed(at, to),
-            Event::Lost { at, peer, link, parting } => self.lose_link(at, peer, link, parting),
+            Event::DialFailed { host, to, life } if self.is_alive(host, life) => self.dial_failed(host, to),
+            Event::Lost { host, peer, link, reason: parting } => self.lose_link(host, peer, link, parting),
             Event::Idle { a, b, link } => self.check_idle(a, b, link),
-            Event::Start { at, life } if self.machines[at].life == life => self.start(at),
-            Event::RestartCore { at, life, core } if self.is_alive(at, life) => self.start_core(at, core),
-            Event::Synced { at, life, core } if self.is_alive(at, life) => self.on_synced(at, core),
-            Event::ProcessStarts { at, boot, process } if self.machines[at].boot == boot => {
-                self.process_starts(at, process)
+            Event::Start { host, life } if self.machines[host].life == life => self.start(host),
+            Event::RestartCore { host, life, core } if self.is_alive(host, life) => {
+                self.start_core(host, core)
             }
-            Event::ProcessReady { at, boot, process } if self.machines[at].boot == boot => {
-                self.process_ready(at, process)
+            Event::Synced { host, life, core } if self.is_alive(host, life) => self.on_synced(host, core),
+            Event::ProcessStarts { host, boot, process } if self.machines[host].boot == boot => {
+                self.process_starts(host, process)
             }
-            Event::ProcessStops { at, boot, copy } if self.machines[at].boot == boot => {
+            Event::ProcessReady { host, boot, process } if self.machines[host].boot == boot => {
+                self.process_ready(host, process)
+            }
+            Event::ProcessStops { host, boot, copy } if self.machines[host].boot == boot => {
                 let (replica, token) = *copy;
-                self.process_stops(at, replica, token)
+                self.process_stops(host, replica, token)
             }
-            Event::GuardFires { at, boot } if self.machines[at].boot == boot => {
-                self.guard_fires(at);
+            Event::GuardFires { host, boot } if self.machines[host].boot == boot => {
+                self.guard_fires(host);
                 Ok(())
             }
-            Event::GuardKills { at, boot } if self.machines[at].boot == boot => self.guard_kills(at),
+            Event::GuardKills { host, boot } if self.machines[host].boot == boot => self.guard_kills(host),
             Event::Act(act) => self.execute_act(&act),
             Event::Heal { cut } => {
                 if self.net.heal(cut) {
@@ -414,7 +429,7 @@ impl World {
                 }
                 Ok(())
             }
-            Event::Unbrake { at, life } if self.is_alive(at, life) => self.unbrake(at),
+            Event::ReleaseBrake { host, life } if self.is_alive(host, life) => self.release_brake(host),
             Event::FaultsEnd => self.end_faults(),
             Event::Sample => {
                 self.sample();
@@ -430,33 +445,35 @@ impl World {
         }
     }
 
-    pub(crate) fn is_alive(&self, at: usize, life: u64) -> bool {
-        self.machines[at].life == life && self.machines[at].process.is_some()
+    pub(crate) fn is_alive(&self, host: usize, life: u64) -> bool {
+        self.machines[host].life == life && self.machines[host].process.is_some()
     }
 
+    /// Returns `true` and clears the timer that `tick` selects if it is due. A superseded tick event finds it
+    /// not due.
     fn consume_due_tick(
         &mut self,
-        at: usize,
+        host: usize,
         life: u64,
         tick: impl Fn(&mut super::process::Ticks) -> &mut Option<u64>,
     ) -> bool {
         let now = self.now;
-        if !self.is_alive(at, life) {
+        if !self.is_alive(host, life) {
             return false;
         }
-        let Some(process) = &mut self.machines[at].process else { return false };
-        let tick = tick(&mut process.ticks);
+        let Some(process) = &mut self.machines[host].process else { return false };
+        let timer = tick(&mut process.ticks);
         // The tick may be overdue if the process was paused.
-        let due = tick.is_some_and(|known| known <= now);
+        let due = timer.is_some_and(|scheduled| scheduled <= now);
         if due {
-            *tick = None;
+            *timer = None;
         }
         due
     }
 
     /// Returns the machine of a member.
     pub(crate) fn machine(&self, member: MemberId) -> Option<usize> {
-        Some(machine_of(member)).filter(|at| *at < self.machines.len())
+        Some(machine_of(member)).filter(|host| *host < self.machines.len())
     }
 }
 
@@ -464,8 +481,8 @@ fn cluster_name(number: usize) -> ClusterName {
     ClusterName::new(format!("c{number}")).unwrap_or_else(|_| unreachable!("an RFC 1123 label"))
 }
 
-fn machine(
-    at: usize,
+fn new_machine(
+    host: usize,
     name: String,
     node: Option<(&ClusterName, NodePart)>,
     rng: &mut fastrand::Rng,
@@ -473,12 +490,13 @@ fn machine(
     let mut disk = Disk::default();
     let cluster = node.as_ref().map(|(name, _)| (*name).clone());
     let node = node.map(|(_, node)| node);
+    // The founder (see `node_part`) starts with a journal that makes it the only voter.
     if let Some(founder) = node.as_ref().filter(|node| node.elector.first_nonce == 1) {
         let voter = Voter { member: founder.ledger.id, incarnation: Incarnation(1) };
         disk.election.replace(founding_journal(voter, Vec::new()));
     }
     Machine {
-        identity: identity(at, cluster.as_ref()),
+        identity: identity(host, cluster.as_ref()),
         name,
         clock: Clock::boot(0, rng),
         boot: 0,
@@ -495,7 +513,7 @@ fn machine(
 }
 
 fn node_part(
-    at: usize,
+    host: usize,
     cluster: usize,
     name: &ClusterName,
     founds: bool,
@@ -503,10 +521,10 @@ fn node_part(
     rng: &mut fastrand::Rng,
 ) -> NodePart {
     let lease = LeaseConfig::default();
-    let (least, most) = scenario.fleet.cpu;
-    let cpu = rng.u64(least..=most);
+    let (min, max) = scenario.fleet.cpu;
+    let cpu = rng.u64(min..=max);
     let disk = if rng.bool() { "ssd" } else { "hdd" };
-    let mut lead = LeadConfig::new(member(at), name.clone(), lease);
+    let mut lead = LeadConfig::new(member_id(host), name.clone(), lease);
     lead.uplink = Some(BitsPerSecond(1_000));
     lead.moves_per_second = scenario.fleet.moves_per_second;
     // Until the elector starts, a nonce of 1 marks the founder of the cluster's electorate.
@@ -515,11 +533,11 @@ fn node_part(
         // Some clusters replace a silent voter quickly.
         elector.lost_after = Micros::from_secs(6);
     }
-    let node = at;
+    let node = host;
     NodePart {
         cluster,
         ledger: LedgerConfig {
-            id: member(at),
+            id: member_id(host),
             name: NodeName::new(format!("n{node}")).unwrap_or_else(|_| unreachable!("an RFC 1123 label")),
             labels: vec![("disk".into(), disk.into())],
             power: Some((

@@ -6,23 +6,23 @@ pub(super) struct Links(Vec<(u32, u64)>);
 
 impl Links {
     fn find(&self, other: u32) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&other, |(at, _)| *at)
+        self.0.binary_search_by_key(&other, |(peer, _)| *peer)
     }
 
     pub(super) fn get(&self, other: u32) -> Option<u64> {
-        self.find(other).ok().map(|at| self.0[at].1)
+        self.find(other).ok().map(|index| self.0[index].1)
     }
 
     pub(super) fn put(&mut self, other: u32, link: u64) {
         match self.find(other) {
-            Ok(at) => self.0[at].1 = link,
-            Err(at) => self.0.insert(at, (other, link)),
+            Ok(index) => self.0[index].1 = link,
+            Err(index) => self.0.insert(index, (other, link)),
         }
     }
 
     pub(super) fn remove(&mut self, other: u32) {
-        if let Ok(at) = self.find(other) {
-            self.0.remove(at);
+        if let Ok(index) = self.find(other) {
+            self.0.remove(index);
         }
     }
 

@@ -71,56 +71,58 @@ impl MembershipStats {
 
 /// Runs all phases on a cluster and returns the measurements.
 #[must_use]
-pub fn measure(nodes: usize, config: RingConfig, seed: u64, extent: MeasurementPlan) -> MembershipStats {
-    let mut figures = MembershipStats { nodes, ..MembershipStats::default() };
+pub fn measure(nodes: usize, config: RingConfig, seed: u64, plan: MeasurementPlan) -> MembershipStats {
+    let mut stats = MembershipStats { nodes, ..MembershipStats::default() };
     let mut world = converged_world(nodes, config, seed);
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xf19);
     let before = (world.bytes(), world.probes());
-    world.run_for(Micros::from_secs(extent.rest));
+    world.run_for(Micros::from_secs(plan.rest));
     #[allow(clippy::cast_precision_loss)]
-    let each = |count: u64| count as f64 / (extent.rest.max(1) * nodes as u64) as f64;
-    (figures.bytes, figures.probes) = (each(world.bytes() - before.0), each(world.probes() - before.1));
-    figures.false_deaths += count_false_deaths(&world.take_liveness_changes(), None);
-    for times in spread(&world, extent.updates, seed) {
+    let per_member_second = |count: u64| count as f64 / (plan.rest.max(1) * nodes as u64) as f64;
+    (stats.bytes, stats.probes) =
+        (per_member_second(world.bytes() - before.0), per_member_second(world.probes() - before.1));
+    stats.false_deaths += count_false_deaths(&world.take_liveness_changes(), None);
+    for times in spread(&world, plan.updates, seed) {
+        // A change has spread completely if every member but its publisher received it.
         if times.len() + 1 == nodes {
-            figures.updates.extend(times.last());
+            stats.updates.extend(times.last());
         } else {
-            figures.updates_missed += 1;
+            stats.updates_missed += 1;
         }
-        figures.updates_each.extend(times);
+        stats.updates_each.extend(times);
     }
-    for _ in 0..extent.kills {
+    for _ in 0..plan.kills {
         world.run_for(Micros(rng.u64(0..2_000_000)));
-        figures.false_deaths += count_false_deaths(&world.take_liveness_changes(), None);
+        stats.false_deaths += count_false_deaths(&world.take_liveness_changes(), None);
         let victim = rng.usize(..nodes);
         world.kill(victim);
-        let known = run_until_detected(&mut world, victim, Liveness::Dead, &mut figures);
-        figures.kills.extend(known.last());
-        figures.kills_each.extend(known);
+        let times = run_until_detected(&mut world, victim, Liveness::Dead, &mut stats);
+        stats.kills.extend(times.last());
+        stats.kills_each.extend(times);
         world.run_for(Micros::from_secs(1));
         world.restart(victim);
-        let known = run_until_detected(&mut world, victim, Liveness::Alive, &mut figures);
-        figures.restarts.extend(known.last());
+        let times = run_until_detected(&mut world, victim, Liveness::Alive, &mut stats);
+        stats.restarts.extend(times.last());
         world.run_for(Micros::from_secs(6));
-        figures.false_deaths += count_false_deaths(&world.take_liveness_changes(), Some(victim));
+        stats.false_deaths += count_false_deaths(&world.take_liveness_changes(), Some(victim));
     }
-    let MembershipStats { kills, kills_each, restarts, updates, updates_each, .. } = &mut figures;
+    let MembershipStats { kills, kills_each, restarts, updates, updates_each, .. } = &mut stats;
     for times in [kills, kills_each, restarts, updates, updates_each] {
         times.sort_by(f64::total_cmp);
     }
     world.set_loss(100_000);
-    world.run_for(Micros::from_secs(extent.loss));
+    world.run_for(Micros::from_secs(plan.loss));
     world.set_loss(0);
     world.run_for(SETTLE_TIME);
-    figures.false_deaths_loss = count_false_deaths(&world.take_liveness_changes(), None);
-    for _ in 0..extent.pauses {
-        pause_random(&mut world, &mut rng, extent.paused_per_second);
+    stats.false_deaths_loss = count_false_deaths(&world.take_liveness_changes(), None);
+    for _ in 0..plan.pauses {
+        pause_random(&mut world, &mut rng, plan.paused_per_second);
         world.run_for(Micros::from_secs(1));
-        figures.false_deaths_pauses += count_false_deaths(&world.take_liveness_changes(), None);
+        stats.false_deaths_pauses += count_false_deaths(&world.take_liveness_changes(), None);
     }
     world.run_for(SETTLE_TIME);
-    figures.false_deaths_pauses += count_false_deaths(&world.take_liveness_changes(), None);
-    figures
+    stats.false_deaths_pauses += count_false_deaths(&world.take_liveness_changes(), None);
+    stats
 }
 
 /// Returns the seconds until all members know each other after a simultaneous start. Returns `None` if that
@@ -131,34 +133,37 @@ pub fn join_time(nodes: usize, config: RingConfig, seed: u64) -> Option<f64> {
 }
 
 /// Counts the declared deaths of members other than `victim`.
-fn count_false_deaths(beliefs: &[LivenessChange], victim: Option<usize>) -> usize {
-    beliefs.iter().filter(|b| b.liveness == Liveness::Dead && Some(b.about) != victim).count()
+fn count_false_deaths(changes: &[LivenessChange], victim: Option<usize>) -> usize {
+    changes
+        .iter()
+        .filter(|change| change.liveness == Liveness::Dead && Some(change.subject) != victim)
+        .count()
 }
 
-/// Runs until all other members see `about` in the given state. Returns the time that each took, in ascending
-/// order.
+/// Runs until all other members see `subject` in the given state. Returns the time that each took, in
+/// ascending order.
 fn run_until_detected(
     world: &mut World,
-    about: usize,
+    subject: usize,
     liveness: Liveness,
-    figures: &mut MembershipStats,
+    stats: &mut MembershipStats,
 ) -> Vec<f64> {
     let began = world.now();
-    let mut knows = vec![false; world.len()];
+    let mut has_detected = vec![false; world.len()];
     let mut times = Vec::new();
     while times.len() + 1 < world.len() {
         if world.now().since(began) > TIMEOUT {
-            figures.missed += 1;
+            stats.missed += 1;
             return Vec::new();
         }
         world.run_for(POLL_INTERVAL);
-        let beliefs = world.take_liveness_changes();
-        figures.false_deaths += count_false_deaths(&beliefs, Some(about));
-        for belief in
-            beliefs.iter().filter(|b| b.about == about && b.observer != about && b.liveness == liveness)
+        let changes = world.take_liveness_changes();
+        stats.false_deaths += count_false_deaths(&changes, Some(subject));
+        for change in
+            changes.iter().filter(|b| b.subject == subject && b.observer != subject && b.liveness == liveness)
         {
-            if !std::mem::replace(&mut knows[belief.observer], true) {
-                times.push(seconds(belief.at.since(began)));
+            if !std::mem::replace(&mut has_detected[change.observer], true) {
+                times.push(seconds(change.at.since(began)));
             }
         }
     }
@@ -169,7 +174,7 @@ fn run_until_detected(
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct IdleCost {
     /// Virtual time.
-    pub played: Micros,
+    pub simulated: Micros,
     /// Real time.
     pub took: Duration,
     /// Microseconds of CPU time per member and virtual second. Real time is used if CPU time is unavailable.
@@ -180,14 +185,14 @@ pub struct IdleCost {
 #[must_use]
 pub fn measure_idle_cost(nodes: usize, config: RingConfig, seed: u64, time: Micros) -> IdleCost {
     let mut world = converged_world(nodes, config, seed);
-    let (began, used) = (Instant::now(), thread_cpu_time());
+    let (began, cpu_before) = (Instant::now(), thread_cpu_time());
     world.run_for(time);
     let took = began.elapsed();
     // Prefer CPU time, because other processes may be using the machine.
-    let used = thread_cpu_time().zip(used).map_or(took, |(after, before)| after - before);
+    let cpu_time = thread_cpu_time().zip(cpu_before).map_or(took, |(after, before)| after - before);
     #[allow(clippy::cast_precision_loss)]
-    let micros = used.as_secs_f64() * 1e6 / seconds(time) / nodes as f64;
-    IdleCost { played: time, took, micros }
+    let micros = cpu_time.as_secs_f64() * 1e6 / seconds(time) / nodes as f64;
+    IdleCost { simulated: time, took, micros }
 }
 
 /// Returns the CPU time of this thread.

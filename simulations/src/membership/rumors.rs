@@ -11,7 +11,9 @@ pub(super) struct RumorHandle(u32);
 pub(super) struct Rumors {
     /// Each rumor with its number of pending deliveries.
     all: Vec<(Rumor, u32)>,
+    // Indices of unused entries.
     free: Vec<u32>,
+    // Index of the entry inserted last, while it is in use.
     last: Option<u32>,
 }
 
@@ -24,23 +26,24 @@ impl Rumors {
             self.all[last as usize].1 += 1;
             return RumorHandle(last);
         }
-        let at = self.free.pop().unwrap_or_else(|| u32::try_from(self.all.len()).unwrap_or(u32::MAX));
-        if at as usize == self.all.len() {
+        let index = self.free.pop().unwrap_or_else(|| u32::try_from(self.all.len()).unwrap_or(u32::MAX));
+        if index as usize == self.all.len() {
             self.all.push((rumor, 1));
         } else {
-            self.all[at as usize] = (rumor, 1);
+            self.all[index as usize] = (rumor, 1);
         }
-        self.last = Some(at);
-        RumorHandle(at)
+        self.last = Some(index);
+        RumorHandle(index)
     }
 
     /// Takes the rumor for a delivery.
     pub(super) fn take(&mut self, handle: RumorHandle) -> Rumor {
-        let (rumor, waiting) = &mut self.all[handle.0 as usize];
-        if *waiting > 1 {
-            *waiting -= 1;
+        let (rumor, pending) = &mut self.all[handle.0 as usize];
+        if *pending > 1 {
+            *pending -= 1;
             return rumor.clone();
         }
+        // An empty rumor is the placeholder of a free entry.
         let rumor = std::mem::replace(rumor, Rumor::Dead(Vec::new()));
         self.free(handle);
         rumor
@@ -48,17 +51,17 @@ impl Rumors {
 
     /// Releases a rumor that will never be delivered.
     pub(super) fn drop(&mut self, handle: RumorHandle) {
-        let (rumor, waiting) = &mut self.all[handle.0 as usize];
-        *waiting -= 1;
-        if *waiting == 0 {
+        let (rumor, pending) = &mut self.all[handle.0 as usize];
+        *pending -= 1;
+        if *pending == 0 {
             *rumor = Rumor::Dead(Vec::new());
             self.free(handle);
         }
     }
 
-    fn free(&mut self, RumorHandle(at): RumorHandle) {
-        self.free.push(at);
-        if self.last == Some(at) {
+    fn free(&mut self, RumorHandle(index): RumorHandle) {
+        self.free.push(index);
+        if self.last == Some(index) {
             self.last = None;
         }
     }

@@ -15,7 +15,7 @@ const KILL_LOSS: &str = "kill, 10 % loss";
 /// The churn scenario kills this many times more members than the kill scenario.
 pub const CHURN: usize = 8;
 
-/// One line of the table.
+/// The result of one scenario: a line of the printed table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
     /// The scenario's name.
@@ -44,8 +44,8 @@ impl Row {
 pub(super) fn quantile(sorted: &[f64], share: f64) -> Option<f64> {
     let last = sorted.len().checked_sub(1)?;
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
-    let at = (last as f64 * share).round() as usize;
-    sorted.get(at).copied()
+    let index = (last as f64 * share).round() as usize;
+    sorted.get(index).copied()
 }
 
 /// The length of each scenario.
@@ -86,9 +86,9 @@ pub fn run_each(
         ("one-way cut of a pair", &|| vec![one_way(nodes, config, seed, effort)]),
         ("halves", &|| halves(nodes, config, seed).to_vec()),
     ];
-    for (name, play) in all {
+    for (name, run_scenario) in all {
         if only.is_none_or(|only| name.starts_with(only)) {
-            play().into_iter().for_each(&mut *on_row);
+            run_scenario().into_iter().for_each(&mut *on_row);
         }
     }
 }
@@ -99,11 +99,13 @@ pub(super) fn seconds(time: Micros) -> f64 {
     micros / 1e6
 }
 
+/// Returns `true` if every running member sees all other running members as alive.
 fn all_see_all(world: &World) -> bool {
     let (up, down): (Vec<usize>, Vec<usize>) = (0..world.len()).partition(|at| world.is_up(*at));
     up.iter().all(|a| {
-        let wrongly = down.iter().filter(|b| world.liveness(*a, **b) == Some(Liveness::Alive)).count();
-        world.counts(*a).0 - wrongly == up.len() - 1
+        let stale_alive = down.iter().filter(|b| world.liveness(*a, **b) == Some(Liveness::Alive)).count();
+        // `counts` returns the numbers of alive, suspected and dead members in `a`'s view.
+        world.counts(*a).0 - stale_alive == up.len() - 1
     })
 }
 
@@ -131,9 +133,10 @@ pub(super) fn converged_world(nodes: usize, config: RingConfig, seed: u64) -> Wo
     world
 }
 
+/// Counts the deaths declared since the last call for members that are running.
 fn false_deaths(world: &mut World) -> usize {
-    let beliefs = world.take_liveness_changes();
-    beliefs.iter().filter(|b| b.liveness == Liveness::Dead && world.is_up(b.about)).count()
+    let changes = world.take_liveness_changes();
+    changes.iter().filter(|b| b.liveness == Liveness::Dead && world.is_up(b.subject)).count()
 }
 
 pub(super) fn join(nodes: usize, config: RingConfig, seed: u64) -> Row {
@@ -152,12 +155,13 @@ fn idle(nodes: usize, config: RingConfig, seed: u64) -> Row {
     let before = world.bytes();
     world.run_for(Micros::from_secs(60));
     #[allow(clippy::cast_precision_loss)]
-    let each = (world.bytes() - before) as f64 / 60.0 / nodes as f64;
-    row.bytes = Some(each);
+    let per_member_second = (world.bytes() - before) as f64 / 60.0 / nodes as f64;
+    row.bytes = Some(per_member_second);
     row.false_deaths = false_deaths(&mut world);
     row
 }
 
+/// Kills and restarts random members, with `loss` packets per million lost.
 fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32) -> Row {
     let mut row = Row::new(if loss == 0 { KILL } else { KILL_LOSS });
     let mut world = converged_world(nodes, config, seed);
@@ -167,17 +171,17 @@ fn kills(nodes: usize, config: RingConfig, seed: u64, effort: Effort, loss: u32)
         world.run_for(Micros(rng.u64(0..2_000_000)));
         let victim = rng.usize(..nodes);
         world.kill(victim);
-        let known = |world: &World| {
+        let all_detected = |world: &World| {
             (0..nodes).filter(|at| *at != victim).all(|at| world.liveness(at, victim) == Some(Liveness::Dead))
         };
-        row.seconds.extend(run_until(&mut world, known).map(seconds));
+        row.seconds.extend(run_until(&mut world, all_detected).map(seconds));
         world.restart(victim);
         run_until(&mut world, all_see_all);
         world.run_for(Micros::from_secs(6));
         // Deaths declared for the victim were correct, even though it is up again now.
-        let wrong = world.take_liveness_changes();
+        let changes = world.take_liveness_changes();
         row.false_deaths +=
-            wrong.iter().filter(|b| b.liveness == Liveness::Dead && b.about != victim).count();
+            changes.iter().filter(|b| b.liveness == Liveness::Dead && b.subject != victim).count();
     }
     row.seconds.sort_by(f64::total_cmp);
     row
@@ -190,13 +194,13 @@ fn churn(nodes: usize, config: RingConfig, seed: u64, effort: Effort) -> Row {
     let mut world = converged_world(nodes, config, seed);
     for victim in (0..nodes).cycle().take(effort.kills * CHURN) {
         world.kill(victim);
-        let known = |world: &World| {
+        let all_detected = |world: &World| {
             (0..nodes).filter(|at| *at != victim).all(|at| world.liveness(at, victim) == Some(Liveness::Dead))
         };
-        row.seconds.extend(run_until(&mut world, known).map(seconds));
-        let wrong = world.take_liveness_changes();
+        row.seconds.extend(run_until(&mut world, all_detected).map(seconds));
+        let changes = world.take_liveness_changes();
         row.false_deaths +=
-            wrong.iter().filter(|b| b.liveness == Liveness::Dead && b.about != victim).count();
+            changes.iter().filter(|b| b.liveness == Liveness::Dead && b.subject != victim).count();
         world.restart(victim);
         if run_until(&mut world, all_see_all).is_none() {
             // The victim is back, but some member never sees it as alive.
@@ -258,32 +262,32 @@ fn halves(nodes: usize, config: RingConfig, seed: u64) -> [Row; 2] {
     let mut world = converged_world(nodes, config, seed);
     let half = nodes / 2;
     world.partition(|at| u8::from(at >= half));
-    let parted = |world: &World| {
-        // Cheap check first: a member with fewer deaths than the other half has members cannot be done yet.
-        let enough = |a| world.counts(a).2 >= if a < half { nodes - half } else { half };
-        let across = |a: usize| if a < half { half..nodes } else { 0..half };
-        (0..nodes).all(enough)
-            && (0..nodes).all(|a| across(a).all(|b| world.liveness(a, b) == Some(Liveness::Dead)))
+    let is_split = |world: &World| {
+        // Cheap check first: each member must count at least as many dead as the other half has members.
+        let has_enough_dead = |a| world.counts(a).2 >= if a < half { nodes - half } else { half };
+        let other_half = |a: usize| if a < half { half..nodes } else { 0..half };
+        (0..nodes).all(has_enough_dead)
+            && (0..nodes).all(|a| other_half(a).all(|b| world.liveness(a, b) == Some(Liveness::Dead)))
     };
     // Count the changes as they come, because there are as many as pairs of members.
-    let mut wrong = 0;
-    let mut count = |world: &mut World| {
-        let beliefs = world.take_liveness_changes();
-        let own_side = |b: &&LivenessChange| (b.observer < half) == (b.about < half);
-        wrong += beliefs.iter().filter(own_side).filter(|b| b.liveness == Liveness::Dead).count();
+    let mut false_deaths = 0;
+    let mut count_false_deaths = |world: &mut World| {
+        let changes = world.take_liveness_changes();
+        let same_half = |b: &&LivenessChange| (b.observer < half) == (b.subject < half);
+        false_deaths += changes.iter().filter(same_half).filter(|b| b.liveness == Liveness::Dead).count();
     };
     let began = world.now();
     while world.now().since(began) <= TIMEOUT {
-        if parted(&world) {
+        if is_split(&world) {
             row.seconds.push(seconds(world.now().since(began)));
             break;
         }
         world.run_for(POLL_INTERVAL);
-        count(&mut world);
+        count_false_deaths(&mut world);
     }
     world.run_for(Micros::from_secs(20));
-    count(&mut world);
-    row.false_deaths = wrong;
+    count_false_deaths(&mut world);
+    row.false_deaths = false_deaths;
     world.heal();
     heal.seconds.extend(run_until(&mut world, all_see_all).map(seconds));
     [row, heal]

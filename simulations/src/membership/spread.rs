@@ -1,8 +1,8 @@
 //! Measures how long one member's change takes to reach all others, over the connections of an idle cluster.
 //!
-//! Each connection runs the production gossip sender ([`GossipSender`]). Members store only the maps of those
-//! that will publish a change. Unchanged maps delay nothing, and all maps of ten thousand members would not
-//! fit in memory.
+//! Each connection runs the production gossip sender ([`GossipSender`]). A member's versioned facts form its
+//! state map. Here, members store only the state maps of the few that will publish a change: unchanged maps
+//! delay nothing, and all maps of ten thousand members would not fit in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,42 +33,56 @@ struct SpreadMember {
     own: Identity,
     state: OwnState,
     views: Views,
-    asking: MapRequests,
+    requests: MapRequests,
     relayed: MapChangeLog,
-    changing: Arc<BTreeSet<MemberId>>,
+    // The members that will publish a change.
+    publishers: Arc<BTreeSet<MemberId>>,
 }
 
 impl SpreadMember {
-    fn has(&self, owner: MemberId) -> Option<MapVersion> {
-        if owner == self.own.id { Some(self.state.mark()) } else { self.views.get(owner).map(View::mark) }
+    /// Returns the version of `owner`'s facts that this member has.
+    fn version_of(&self, owner: MemberId) -> Option<MapVersion> {
+        if owner == self.own.id {
+            Some(self.state.map_version())
+        } else {
+            self.views.get(owner).map(View::map_version)
+        }
     }
 
-    fn learn(&mut self, now: BootTime, sealed: SealedDelta, is_direct: bool) -> Result<(), StateError> {
+    fn apply_if_newer(
+        &mut self,
+        now: BootTime,
+        sealed: SealedDelta,
+        is_direct: bool,
+    ) -> Result<(), StateError> {
         if self.views.is_newer(sealed.owner.id, &sealed.delta) {
             let owner = sealed.owner.id;
             self.views.apply_sealed(now, sealed, is_direct)?;
-            self.relayed.record(owner, self.has(owner).unwrap_or_default());
+            self.relayed.record(owner, self.version_of(owner).unwrap_or_default());
         }
         Ok(())
     }
 
-    /// Handles a message and returns the reply for the same connection, if any.
+    /// Handles a message. Returns the input for this connection's gossip sender, if any: either a request to
+    /// send, or news about the versions that the peer has or wants.
     fn handle_message(&mut self, now: BootTime, from: MemberId, message: GossipMessage) -> Option<Outgoing> {
         match message {
             GossipMessage::Sealed(sealed) => {
                 let owner = sealed.owner.id;
-                if owner == self.own.id || !self.changing.contains(&owner) {
+                if owner == self.own.id || !self.publishers.contains(&owner) {
                     return None;
                 }
                 let theirs = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
-                let learnt = self.learn(now, sealed, owner == from);
+                let applied = self.apply_if_newer(now, sealed, owner == from);
+                // Only a relayed delta needs a follow-up: request the map if the delta did not fit, or else
+                // note that the peer has it.
                 if owner == from {
                     return None;
                 }
-                if learnt.is_err() {
-                    return Some(Outgoing::Ask(owner, self.has(owner).unwrap_or_default()));
+                if applied.is_err() {
+                    return Some(Outgoing::Ask(owner, self.version_of(owner).unwrap_or_default()));
                 }
-                self.asking.on_delivered(owner);
+                self.requests.on_delivered(owner);
                 Some(Outgoing::PeerHas(vec![(owner, theirs)]))
             }
             GossipMessage::Have(marks) => Some(Outgoing::PeerAsks(marks)),
@@ -99,37 +113,37 @@ impl GossipSource for SpreadMember {
         self.state.sealed(from, &[])
     }
 
-    fn marks(&self) -> Vec<(MemberId, MapVersion)> {
-        self.changing.iter().filter_map(|owner| Some((*owner, self.has(*owner)?))).collect()
+    fn map_versions(&self) -> Vec<(MemberId, MapVersion)> {
+        self.publishers.iter().filter_map(|owner| Some((*owner, self.version_of(*owner)?))).collect()
     }
 
-    fn ahead(
+    fn newer_than_peer(
         &self,
         since: u64,
         peer: MemberId,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<(MemberId, MapVersion)> {
-        self.relayed.ahead(since, peer, known)
+        self.relayed.newer_than_peer(since, peer, known)
     }
 
-    fn lacking(
+    fn requested_deltas(
         &self,
         wants: &BTreeSet<MemberId>,
         known: &BTreeMap<MemberId, MapVersion>,
     ) -> Vec<SealedDelta> {
-        maps::lacking(self.own.cluster(), &self.views, wants, known)
+        maps::requested_deltas(self.own.cluster(), &self.views, wants, known)
     }
 
-    fn mark(&self, owner: MemberId) -> Option<MapVersion> {
-        self.has(owner)
+    fn map_version(&self, owner: MemberId) -> Option<MapVersion> {
+        self.version_of(owner)
     }
 
     fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
-        owner != self.own.id && is_behind(self.has(owner).unwrap_or_default(), mark)
+        owner != self.own.id && is_behind(self.version_of(owner).unwrap_or_default(), mark)
     }
 
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        self.asking.try_request(now, owner, peer)
+        self.requests.try_request(now, owner, peer)
     }
 
     fn hints_for(&self, _peer: &Identity, _since: u64) -> Vec<Hint> {
@@ -144,7 +158,7 @@ struct Stream {
     /// The time of the next send.
     due: BootTime,
     /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
-    arrives: BootTime,
+    last_arrival: BootTime,
 }
 
 enum Event {
@@ -154,13 +168,14 @@ enum Event {
 
 struct Spread {
     now: BootTime,
-    readers: Vec<SpreadMember>,
+    members: Vec<SpreadMember>,
     /// The streams of each member, sorted by peer.
     streams: Vec<Vec<Stream>>,
     queue: Queue<Event>,
     rng: fastrand::Rng,
-    /// The awaited change (owner and version), and the times at which members received it.
+    /// The awaited change: its owner and version.
     awaited: (MemberId, u64),
+    // Seconds after `began` at which members received the awaited change.
     reached: Vec<f64>,
     began: BootTime,
 }
@@ -172,22 +187,23 @@ pub(super) fn spread(world: &World, changes: usize, seed: u64) -> Vec<Vec<f64>> 
     let origins: Vec<usize> = (0..changes).map(|_| rng.usize(..world.len())).collect();
     let mut spread = Spread::over(world, &origins, rng);
     spread.run_for(PAUSE, usize::MAX);
-    let mut all = Vec::new();
+    let mut times = Vec::new();
     for origin in origins {
-        all.push(spread.publish_change(origin));
+        times.push(spread.publish_change(origin));
         spread.run_for(PAUSE, usize::MAX);
     }
-    all
+    times
 }
 
 impl Spread {
+    /// Creates the members and a stream for each connection of `world`. Only `origins` will publish.
     fn over(world: &World, origins: &[usize], rng: fastrand::Rng) -> Self {
         let now = world.now();
-        let changing: BTreeSet<MemberId> = origins.iter().map(|at| world.identity(*at).id).collect();
-        let changing = Arc::new(changing);
+        let publishers: BTreeSet<MemberId> = origins.iter().map(|at| world.identity(*at).id).collect();
+        let publishers = Arc::new(publishers);
         let mut spread = Self {
             now,
-            readers: Vec::with_capacity(world.len()),
+            members: Vec::with_capacity(world.len()),
             streams: Vec::with_capacity(world.len()),
             queue: Queue::new(),
             rng,
@@ -201,21 +217,22 @@ impl Spread {
             let sign = Arc::new(|_: &[u8]| Some(vec![1]));
             let signer = Signer { domain: "simulated".into(), owner: own.clone(), sign };
             let mut state = OwnState::signed(1, signer);
-            if changing.contains(&own.id) {
+            if publishers.contains(&own.id) {
                 state.set(FACT, Fact::Dialable(false));
             }
-            let (views, asking, changing) = (Views::default(), MapRequests::default(), Arc::clone(&changing));
-            spread.readers.push(SpreadMember {
+            let (views, requests, publishers) =
+                (Views::default(), MapRequests::default(), Arc::clone(&publishers));
+            spread.members.push(SpreadMember {
                 own,
                 state,
                 views,
-                asking,
+                requests,
                 relayed: MapChangeLog::default(),
-                changing,
+                publishers,
             });
             let streams = world.connected(at).map(|to| {
-                let talk = GossipSender::new(world.identity(to), true, now);
-                Stream { to, sender: talk, due: now, arrives: now }
+                let sender = GossipSender::new(world.identity(to), true, now);
+                Stream { to, sender, due: now, last_arrival: now }
             });
             spread.streams.push(streams.collect());
             spread.wake(at);
@@ -223,15 +240,16 @@ impl Spread {
         spread
     }
 
+    /// Toggles the fact at `origin`. Returns the seconds until each other member has it.
     fn publish_change(&mut self, origin: usize) -> Vec<f64> {
-        let state = &mut self.readers[origin].state;
+        let state = &mut self.members[origin].state;
         let before = state.fact(FACT) == Some(&Fact::Dialable(true));
         state.set(FACT, Fact::Dialable(!before));
         let version = state.version();
-        self.awaited = (self.readers[origin].own.id, version);
+        self.awaited = (self.members[origin].own.id, version);
         (self.began, self.reached) = (self.now, Vec::new());
         self.wake(origin);
-        self.run_for(TIMEOUT, self.readers.len() - 1);
+        self.run_for(TIMEOUT, self.members.len() - 1);
         std::mem::take(&mut self.reached)
     }
 
@@ -251,9 +269,9 @@ impl Spread {
     fn run_for(&mut self, time: Micros, enough: usize) {
         let end = self.now + time;
         while self.reached.len() < enough
-            && let Some((at, event)) = self.queue.pop(end.0)
+            && let Some((time, event)) = self.queue.pop(end.0)
         {
-            self.now = self.now.max(BootTime(at));
+            self.now = self.now.max(BootTime(time));
             match event {
                 Event::Send { at, stream } => self.send(at, stream),
                 Event::Receive { to, from, message } => self.receive(to, from, *message),
@@ -265,36 +283,37 @@ impl Spread {
     }
 
     fn send(&mut self, at: usize, stream: usize) {
-        let (now, line) = (self.now, &mut self.streams[at][stream]);
-        if line.due > now {
+        let (now, connection) = (self.now, &mut self.streams[at][stream]);
+        // A later `schedule_send` has superseded this event.
+        if connection.due > now {
             return;
         }
-        for message in line.sender.poll_messages(now, &mut self.readers[at]).unwrap_or_default() {
-            let wait = Micros(self.rng.u64(DELAY.0..=DELAY.1));
-            line.arrives = (now + wait).max(line.arrives + Micros(1));
-            let hear = Event::Receive { to: line.to, from: at, message: Box::new(message) };
-            self.queue.push(line.arrives.0, hear);
+        for message in connection.sender.poll_messages(now, &mut self.members[at]).unwrap_or_default() {
+            let delay = Micros(self.rng.u64(DELAY.0..=DELAY.1));
+            connection.last_arrival = (now + delay).max(connection.last_arrival + Micros(1));
+            let event = Event::Receive { to: connection.to, from: at, message: Box::new(message) };
+            self.queue.push(connection.last_arrival.0, event);
         }
-        let next = line.sender.next_deadline().max(now + SEND_INTERVAL_MIN);
+        let next = connection.sender.next_deadline().max(now + SEND_INTERVAL_MIN);
         self.schedule_send(at, stream, next);
     }
 
     fn receive(&mut self, to: usize, from: usize, message: GossipMessage) {
-        let sender = self.readers[from].own.id;
+        let sender = self.members[from].own.id;
         let (owner, version) = self.awaited;
-        let had = self.readers[to].has(owner).is_some_and(|mark| mark.version >= version);
-        let relayed = self.readers[to].relayed.last();
-        let answer = self.readers[to].handle_message(self.now, sender, message);
-        if !had && self.readers[to].has(owner).is_some_and(|mark| mark.version >= version) {
+        let had_change = self.members[to].version_of(owner).is_some_and(|mark| mark.version >= version);
+        let relayed_before = self.members[to].relayed.last();
+        let answer = self.members[to].handle_message(self.now, sender, message);
+        if !had_change && self.members[to].version_of(owner).is_some_and(|mark| mark.version >= version) {
             self.reached.push(seconds(self.now.since(self.began)));
         }
         if let Some(answer) = answer
             && let Ok(stream) = self.streams[to].binary_search_by_key(&from, |stream| stream.to)
         {
-            self.streams[to][stream].sender.handle(self.now, answer, &self.readers[to]);
+            self.streams[to][stream].sender.handle(self.now, answer, &self.members[to]);
             self.schedule_send(to, stream, self.now);
         }
-        if self.readers[to].relayed.last() != relayed {
+        if self.members[to].relayed.last() != relayed_before {
             self.wake(to);
         }
     }

@@ -22,9 +22,9 @@ const DIAL_TIMEOUT: Micros = Micros::from_secs(5);
 /// Minimum and maximum one-way delay, in microseconds.
 pub(super) const DELAY: (u64, u64) = (200, 1_500);
 /// Delay before a lost reliable message is resent.
-const REPEAT: Micros = Micros::from_millis(60);
+const RESEND_DELAY: Micros = Micros::from_millis(60);
 /// Maximum reliable messages that a blocked connection queues. Further ones are dropped, as by a full outbox.
-const STUCK_MAX: usize = 1_024;
+const BLOCKED_MAX: usize = 1_024;
 /// Overhead of a QUIC packet in bytes, including lower-layer headers. Also the size of an acknowledgement.
 const PACKET: u64 = 58;
 const MILLION: u32 = 1_000_000;
@@ -37,7 +37,7 @@ enum Event {
     Rumor { from: u32, to: u32, link: u64, handle: RumorHandle },
     Connect { from: u32, to: u32 },
     DialFailed { from: u32, to: u32 },
-    Lost { at: u32, other: u32, link: u64, parting: DisconnectReason },
+    Lost { at: u32, other: u32, link: u64, reason: DisconnectReason },
     Idle { a: u32, b: u32, link: u64 },
 }
 
@@ -66,7 +66,7 @@ pub struct LivenessChange {
     /// The member whose view changed.
     pub observer: usize,
     /// The member that the view is about.
-    pub about: usize,
+    pub subject: usize,
     /// The new liveness.
     pub liveness: Liveness,
 }
@@ -82,7 +82,7 @@ pub struct World {
     queue: Queue<Event>,
     rumors: Rumors,
     /// Blocked rumors, by sender and receiver.
-    stuck: BTreeMap<(u32, u32), Vec<BlockedRumor>>,
+    blocked: BTreeMap<(u32, u32), Vec<BlockedRumor>>,
     next_link: u64,
     rng: fastrand::Rng,
     /// The partition side of each host. Packets pass only within a side.
@@ -92,12 +92,12 @@ pub struct World {
     loss: u32,
     bytes: u64,
     probes: u64,
-    beliefs: Vec<LivenessChange>,
+    liveness_changes: Vec<LivenessChange>,
     /// A reusable buffer for the outputs of a step.
     out: Vec<Out>,
 }
 
-fn member(at: u32) -> MemberId {
+fn member_id(at: u32) -> MemberId {
     MemberId(u128::from(at) + 1)
 }
 
@@ -105,7 +105,8 @@ fn index(member: MemberId) -> u32 {
     u32::try_from(member.0).unwrap_or(1) - 1
 }
 
-fn number(at: usize) -> u32 {
+/// Narrows a member's index to the `u32` that events store.
+fn narrow(at: usize) -> u32 {
     u32::try_from(at).unwrap_or(u32::MAX)
 }
 
@@ -123,17 +124,17 @@ impl World {
         Self::start(nodes, config, seed, true)
     }
 
-    fn start(nodes: usize, config: RingConfig, seed: u64, met: bool) -> Self {
+    fn start(nodes: usize, config: RingConfig, seed: u64, already_joined: bool) -> Self {
         let now = BootTime(1_000_000);
         let mut world = Self {
             config,
             now,
             hosts: Vec::with_capacity(nodes),
             name: ClusterName::new("c").unwrap_or_else(|_| unreachable!("a valid name")),
-            shared: Arc::new(SharedTopology::new((0..number(nodes)).map(member))),
+            shared: Arc::new(SharedTopology::new((0..narrow(nodes)).map(member_id))),
             queue: Queue::new(),
             rumors: Rumors::default(),
-            stuck: BTreeMap::new(),
+            blocked: BTreeMap::new(),
             next_link: 0,
             rng: fastrand::Rng::with_seed(seed),
             sides: vec![0; nodes],
@@ -141,32 +142,32 @@ impl World {
             loss: 0,
             bytes: 0,
             probes: 0,
-            beliefs: Vec::new(),
+            liveness_changes: Vec::new(),
             out: Vec::new(),
         };
-        for at in 0..number(nodes) {
-            let mut ring = world.ring(at, 1);
-            if met {
+        for at in 0..narrow(nodes) {
+            let mut ring = world.new_ring(at, 1);
+            if already_joined {
                 ring.assume_all_alive(Life { started: 1, refutations: 0 });
             }
             world.hosts.push(Host { ring, up: true, paused_until: now, links: Links::default() });
         }
-        for at in 0..number(nodes) {
-            let first = Micros(world.rng.u64(0..100_000));
-            world.after(first, Event::Tick(at));
+        for at in 0..narrow(nodes) {
+            let delay = Micros(world.rng.u64(0..100_000));
+            world.after(delay, Event::Tick(at));
         }
         world
     }
 
     /// Creates the membership core of a member that knows of all others.
-    fn ring(&mut self, at: u32, started: u64) -> Ring {
+    fn new_ring(&mut self, at: u32, started: u64) -> Ring {
         let (identity, seed) = (self.identity_of(at), self.rng.u64(..));
-        Ring::sharing(self.config, identity, started, seed, self.now, &self.shared)
-            .unwrap_or_else(|| unreachable!("all are in there"))
+        Ring::with_shared_topology(self.config, identity, started, seed, self.now, &self.shared)
+            .unwrap_or_else(|| unreachable!("the topology has every member"))
     }
 
     fn identity_of(&self, at: u32) -> Identity {
-        Identity { role: Role::Node(self.name.clone()), id: member(at) }
+        Identity { role: Role::Node(self.name.clone()), id: member_id(at) }
     }
 
     fn host(&mut self, at: u32) -> &mut Host {
@@ -201,7 +202,7 @@ impl World {
 
     /// Takes the liveness changes since the last call.
     pub fn take_liveness_changes(&mut self) -> Vec<LivenessChange> {
-        std::mem::take(&mut self.beliefs)
+        std::mem::take(&mut self.liveness_changes)
     }
 
     /// Returns the number of members.
@@ -219,7 +220,7 @@ impl World {
     /// Returns a member's identity.
     #[must_use]
     pub fn identity(&self, at: usize) -> Identity {
-        self.identity_of(number(at))
+        self.identity_of(narrow(at))
     }
 
     /// Returns the peers that a member considers connected, in order.
@@ -235,8 +236,8 @@ impl World {
 
     /// Returns the liveness of `about` as seen by `observer`.
     #[must_use]
-    pub fn liveness(&self, observer: usize, about: usize) -> Option<Liveness> {
-        self.hosts[observer].ring.liveness(member(number(about)))
+    pub fn liveness(&self, observer: usize, subject: usize) -> Option<Liveness> {
+        self.hosts[observer].ring.liveness(member_id(narrow(subject)))
     }
 
     /// Returns the numbers of other members that `observer` sees as alive, suspect and dead.
@@ -253,11 +254,12 @@ impl World {
     /// Partitions the members. Packets pass only within a side.
     pub fn partition(&mut self, side_of: impl Fn(usize) -> u8) {
         self.sides = (0..self.hosts.len()).map(side_of).collect();
-        let of = |(a, host): (usize, &Host)| {
-            let a = number(a);
+        let links_of = |(a, host): (usize, &Host)| {
+            let a = narrow(a);
             host.links.iter().map(move |(b, link)| (a, b, link)).collect::<Vec<_>>()
         };
-        let mut links: Vec<(u32, u32, u64)> = self.hosts.iter().enumerate().flat_map(of).collect();
+        let mut links: Vec<(u32, u32, u64)> = self.hosts.iter().enumerate().flat_map(links_of).collect();
+        // Connections across the partition time out.
         links.retain(|(a, b, _)| a < b && self.sides[*a as usize] != self.sides[*b as usize]);
         for (a, b, link) in links {
             self.after(IDLE, Event::Idle { a, b, link });
@@ -268,28 +270,29 @@ impl World {
     pub fn heal(&mut self) {
         self.sides.fill(0);
         self.one_way_cuts.clear();
-        for ((from, to), stuck) in std::mem::take(&mut self.stuck) {
-            for BlockedRumor { link, due, handle: said } in stuck {
-                let repeats = self.now.since(due).0.div_ceil(REPEAT.0);
-                let wait = (due + Micros(repeats * REPEAT.0)).since(self.now);
-                self.after(wait, Event::Rumor { from, to, link, handle: said });
+        for ((from, to), blocked) in std::mem::take(&mut self.blocked) {
+            for BlockedRumor { link, due, handle } in blocked {
+                // Deliver the rumor at its next resend.
+                let resends = self.now.since(due).0.div_ceil(RESEND_DELAY.0);
+                let wait = (due + Micros(resends * RESEND_DELAY.0)).since(self.now);
+                self.after(wait, Event::Rumor { from, to, link, handle });
             }
         }
     }
 
     /// Keeps a blocked rumor until the cut heals, because QUIC resends it until the connection is given up.
-    fn hold_stuck(&mut self, (from, to): (u32, u32), stuck: BlockedRumor) {
-        let all = self.stuck.entry((from, to)).or_default();
-        if all.len() < STUCK_MAX {
-            all.push(stuck);
+    fn hold_blocked(&mut self, (from, to): (u32, u32), rumor: BlockedRumor) {
+        let queue = self.blocked.entry((from, to)).or_default();
+        if queue.len() < BLOCKED_MAX {
+            queue.push(rumor);
         } else {
-            self.rumors.drop(stuck.handle);
+            self.rumors.drop(rumor.handle);
         }
     }
 
-    fn forget_stuck(&mut self, from: u32, to: u32) {
-        for BlockedRumor { handle: said, .. } in self.stuck.remove(&(from, to)).unwrap_or_default() {
-            self.rumors.drop(said);
+    fn drop_blocked(&mut self, from: u32, to: u32) {
+        for BlockedRumor { handle, .. } in self.blocked.remove(&(from, to)).unwrap_or_default() {
+            self.rumors.drop(handle);
         }
     }
 
@@ -303,20 +306,20 @@ impl World {
         self.hosts[at].up = false;
         let links = std::mem::take(&mut self.hosts[at].links);
         for (other, link) in links.iter() {
-            self.forget_stuck(number(at), other);
-            let lost = Event::Lost { at: other, other: number(at), link, parting: DisconnectReason::Lost };
+            self.drop_blocked(narrow(at), other);
+            let lost = Event::Lost { at: other, other: narrow(at), link, reason: DisconnectReason::Lost };
             self.after(IDLE, lost);
         }
     }
 
     /// Restarts a process with a new life.
     pub fn restart(&mut self, at: usize) {
-        let ring = self.ring(number(at), self.now.0);
+        let ring = self.new_ring(narrow(at), self.now.0);
         let host = &mut self.hosts[at];
         host.ring = ring;
         host.up = true;
         host.paused_until = self.now;
-        self.after(Micros(1), Event::Tick(number(at)));
+        self.after(Micros(1), Event::Tick(narrow(at)));
     }
 
     /// Pauses a process: it does nothing for `time`, then handles everything at once.
@@ -362,9 +365,9 @@ impl World {
             Event::DialFailed { from, .. } => from,
             Event::Idle { a, .. } => a,
         };
-        let held = self.host(host).paused_until;
-        if held > self.now && !matches!(event, Event::Idle { .. }) {
-            self.after(Micros(held.since(self.now).0 + 1), event);
+        let paused_until = self.host(host).paused_until;
+        if paused_until > self.now && !matches!(event, Event::Idle { .. }) {
+            self.after(Micros(paused_until.since(self.now).0 + 1), event);
             return;
         }
         match event {
@@ -378,25 +381,25 @@ impl World {
             }
             Event::Probe { from, to, link, probe } => {
                 if self.link(to, from) == Some(link) {
-                    self.feed(to, In::Probe { from: member(from), probe });
+                    self.feed(to, In::Probe { from: member_id(from), probe });
                 }
             }
-            Event::Rumor { from, to, link, handle: said } => {
-                let arrives = self.passes(from, to);
-                if !arrives && self.link(from, to) == Some(link) {
-                    self.hold_stuck((from, to), BlockedRumor { link, due: self.now, handle: said });
+            Event::Rumor { from, to, link, handle } => {
+                let is_reachable = self.passes(from, to);
+                if !is_reachable && self.link(from, to) == Some(link) {
+                    self.hold_blocked((from, to), BlockedRumor { link, due: self.now, handle });
                     return;
                 }
-                if arrives && self.host(to).up && self.link(to, from) == Some(link) {
-                    let rumor = self.rumors.take(said);
-                    self.feed(to, In::Rumor { from: member(from), rumor });
+                if is_reachable && self.host(to).up && self.link(to, from) == Some(link) {
+                    let rumor = self.rumors.take(handle);
+                    self.feed(to, In::Rumor { from: member_id(from), rumor });
                 } else {
-                    self.rumors.drop(said);
+                    self.rumors.drop(handle);
                 }
             }
             Event::Connect { from, to } => self.connect(from, to),
-            Event::DialFailed { from, to } => self.feed(from, In::DialFailed(member(to))),
-            Event::Lost { at, other, link, parting } => self.lose_link(at, other, link, parting),
+            Event::DialFailed { from, to } => self.feed(from, In::DialFailed(member_id(to))),
+            Event::Lost { at, other, link, reason } => self.lose_link(at, other, link, reason),
             Event::Idle { a, b, link } => {
                 if !self.passes(a, b) || !self.passes(b, a) {
                     self.lose_link(a, b, link, DisconnectReason::Lost);
@@ -406,11 +409,11 @@ impl World {
         }
     }
 
-    fn lose_link(&mut self, at: u32, other: u32, link: u64, parting: DisconnectReason) {
+    fn lose_link(&mut self, at: u32, other: u32, link: u64, reason: DisconnectReason) {
         if self.link(at, other) == Some(link) {
             self.host(at).links.remove(other);
-            self.forget_stuck(at, other);
-            self.feed(at, In::Disconnected { member: member(other), reason: parting });
+            self.drop_blocked(at, other);
+            self.feed(at, In::Disconnected { member: member_id(other), reason });
         }
     }
 
@@ -422,6 +425,7 @@ impl World {
         }
         self.next_link += 1;
         let link = self.next_link;
+        // The handshake, in both directions.
         self.bytes += 6_000;
         for (at, other) in [(from, to), (to, from)] {
             self.host(at).links.put(other, link);
@@ -472,11 +476,11 @@ impl World {
                 self.bytes += 2 * PACKET + size;
                 let mut wait = self.delay();
                 while self.rng.u32(0..MILLION) < self.loss {
-                    wait.0 += REPEAT.0;
+                    wait.0 += RESEND_DELAY.0;
                 }
                 if let Some(link) = self.link(from, to) {
-                    let said = self.rumors.insert(rumor);
-                    self.after(wait, Event::Rumor { from, to, link, handle: said });
+                    let handle = self.rumors.insert(rumor);
+                    self.after(wait, Event::Rumor { from, to, link, handle });
                 }
             }
             Out::Dial(member) => {
@@ -486,15 +490,15 @@ impl World {
             Out::Drop(member) | Out::CloseStale(member) => {
                 let to = index(member);
                 if let Some(link) = self.link(from, to) {
-                    let parting = DisconnectReason::Unneeded;
-                    self.after(Micros(1), Event::Lost { at: from, other: to, link, parting });
+                    let reason = DisconnectReason::Unneeded;
+                    self.after(Micros(1), Event::Lost { at: from, other: to, link, reason });
                     let wait = self.delay();
-                    self.after(wait, Event::Lost { at: to, other: from, link, parting });
+                    self.after(wait, Event::Lost { at: to, other: from, link, reason });
                 }
             }
             Out::Changed { member, liveness } => {
-                let (observer, about) = (from as usize, index(member.id) as usize);
-                self.beliefs.push(LivenessChange { at: self.now, observer, about, liveness });
+                let (observer, subject) = (from as usize, index(member.id) as usize);
+                self.liveness_changes.push(LivenessChange { at: self.now, observer, subject, liveness });
             }
             Out::CutOff(_) => {}
         }

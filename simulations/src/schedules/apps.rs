@@ -19,17 +19,19 @@ const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "epsilon"];
 
 #[derive(Debug, Default)]
 pub(crate) struct Users {
-    uids: u32,
+    // Number of applications created so far.
+    apps_created: u32,
 }
 
 impl World {
     /// Performs one user request and schedules the next.
     pub(crate) fn user_request(&mut self) -> Result<(), Violation> {
+        // Requests end with the faults, so that the fleet can converge.
         if !self.faults_active {
             return Ok(());
         }
-        let span = self.rng.u64(200_000..3_500_000);
-        self.after(span, Event::User);
+        let delay = self.rng.u64(200_000..3_500_000);
+        self.after(delay, Event::User);
         match self.rng.u8(0..9) {
             0 => return self.operate_on_a_node(),
             1 => return self.operate_on_a_cluster(),
@@ -37,19 +39,22 @@ impl World {
             _ => {}
         }
         let now = self.read_clock(self.home_machine());
-        // With fewer names, more requests change a running application.
-        let names = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
-        let name = AppName::new(NAMES[self.rng.usize(0..names)])
+        // A schedule with a special operator action (see `Chore`) uses fewer names, so that more requests
+        // change a running application.
+        let name_count = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
+        let name = AppName::new(NAMES[self.rng.usize(0..name_count)])
             .unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
         let namespace =
             Namespace::new("default").unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
         let wall = self.wall();
-        let kind = self.rng.u8(0..8);
+        let choice = self.rng.u8(0..8);
         let fresh = self.new_app(&namespace, &name);
         let Some(home) = &mut self.home.home else { return Ok(()) };
         let mut out = Vec::new();
-        let known = home.find(&namespace, &name).map(|(_, app)| app.spec.clone());
-        let spec = match (known, kind) {
+        let existing = home.find(&namespace, &name).map(|(_, app)| app.spec.clone());
+        // An unknown name is applied. Otherwise `choice` selects: 0 and 1 delete, 2 to 4 scale, 5 to 7 change
+        // the spec. With `ChangedPolicy`, 3 to 7 switch the partition policy instead.
+        let spec = match (existing, choice) {
             (None, _) => {
                 self.counts.applied += 1;
                 fresh
@@ -73,15 +78,15 @@ impl World {
             }
             (Some(mut spec), 2..=4) => {
                 self.counts.scaled += 1;
-                let at = self.rng.usize(0..spec.services.len());
-                spec.services[at].replicas = self.rng.u32(0..=4);
+                let index = self.rng.usize(0..spec.services.len());
+                spec.services[index].replicas = self.rng.u32(0..=4);
                 spec
             }
             (Some(mut spec), _) => {
                 self.counts.changed += 1;
-                let at = self.rng.usize(0..spec.services.len());
-                spec.services[at].spec.resources = random_resources(&mut self.rng);
-                spec.services[at].spec.pod_spec_json = format!("{}", self.rng.u8(..));
+                let index = self.rng.usize(0..spec.services.len());
+                spec.services[index].spec.resources = random_resources(&mut self.rng);
+                spec.services[index].spec.pod_spec_json = format!("{}", self.rng.u8(..));
                 spec
             }
         };
@@ -93,18 +98,22 @@ impl World {
     /// An operator cordons, drains or uncordons a random node.
     fn operate_on_a_node(&mut self) -> Result<(), Violation> {
         let node = self.rng.usize(0..self.nodes.len());
-        let upkeep = [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining][self.rng.usize(0..3)];
-        self.set_maintenance(node, upkeep)
+        let maintenance =
+            [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining][self.rng.usize(0..3)];
+        self.set_maintenance(node, maintenance)
     }
 
-    pub(crate) fn set_maintenance(&mut self, node: usize, upkeep: Maintenance) -> Result<(), Violation> {
+    pub(crate) fn set_maintenance(&mut self, node: usize, maintenance: Maintenance) -> Result<(), Violation> {
         if self.nodes[node].ledger.is_none() {
             return Ok(());
         }
-        self.counts.drains += u64::from(upkeep != Maintenance::Open);
-        self.nodes[node].drained |= upkeep == Maintenance::Draining;
-        self.log.line(self.now, format_args!("operator sets {:?} to {upkeep:?}", self.nodes[node].config.id));
-        self.feed_ledger(node, LedgerInput::Maintenance(upkeep))
+        self.counts.drains += u64::from(maintenance != Maintenance::Open);
+        self.nodes[node].drained |= maintenance == Maintenance::Draining;
+        self.log.line(
+            self.now,
+            format_args!("operator sets {:?} to {maintenance:?}", self.nodes[node].config.id),
+        );
+        self.feed_ledger(node, LedgerInput::Maintenance(maintenance))
     }
 
     /// Uncordons all nodes. Nodes that are down are uncordoned when they restart.
@@ -131,9 +140,10 @@ impl World {
         self.execute_home_outputs_or_crash(out)
     }
 
+    /// Builds a random application with a new uid.
     fn new_app(&mut self, namespace: &Namespace, name: &AppName) -> AppSpec {
-        self.users.uids += 1;
-        let uid = AppUid(u128::from(0xa000_0000 + self.users.uids) << 96);
+        self.users.apps_created += 1;
+        let uid = AppUid(u128::from(0xa000_0000 + self.users.apps_created) << 96);
         let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
         let partition =
             if self.rng.u8(0..3) < 2 { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous };
@@ -167,8 +177,8 @@ impl World {
         let profile = profiles[self.rng.usize(0..profiles.len())];
         // Half of the applications with two services have a channel between them. Not every link has room for
         // it.
-        let talks = services.len() == 2 && matches!(profile, Profile::Resilience | Profile::Cost);
-        let channels = talks.then(|| channel(&services)).into_iter().collect();
+        let has_channel = services.len() == 2 && matches!(profile, Profile::Resilience | Profile::Cost);
+        let channels = has_channel.then(|| channel(&services)).into_iter().collect();
         AppSpec {
             context: AppContext {
                 uid,

@@ -48,18 +48,18 @@ impl World {
             return self.crash_agent(node);
         }
         self.execute_ledger_outputs(node, out)?;
-        self.tick_ledger(node);
+        self.schedule_ledger_tick(node);
         Ok(())
     }
 
-    fn tick_ledger(&mut self, node: usize) {
+    fn schedule_ledger_tick(&mut self, node: usize) {
         let host = &self.nodes[node];
         let Some(ledger) = &host.ledger else { return };
-        let at = self.clocks[node].true_time_of(ledger.next_tick()).max(self.now + 1_000);
-        if host.tick_at.is_none_or(|known| at < known) {
+        let when = self.clocks[node].true_time_of(ledger.next_tick()).max(self.now + 1_000);
+        if host.tick_at.is_none_or(|scheduled| when < scheduled) {
             let life = host.life;
-            self.nodes[node].tick_at = Some(at);
-            self.queue.push(at, Box::new(Event::LedgerTick { node, life }));
+            self.nodes[node].tick_at = Some(when);
+            self.queue.push(when, Box::new(Event::LedgerTick { node, life }));
         }
     }
 
@@ -90,23 +90,24 @@ impl World {
                         ),
                     );
                     if let Some(process) = self.nodes[node].runtime.start(workload) {
-                        let span = self.rng.u64(1_000..300_000);
-                        self.after(span, Event::ProcessStarts { node, process });
+                        let delay = self.rng.u64(1_000..300_000);
+                        self.after(delay, Event::ProcessStarts { node, process });
                     }
                 }
                 LedgerOutput::Stop { replica, token } => {
                     self.check_stop(node, &replica, token)?;
-                    let span = match self.nodes[node].runtime.stop(&replica, token) {
+                    // `None`: already stopping. `Some(true)`: a running process takes time to stop.
+                    let delay = match self.nodes[node].runtime.stop(&replica, token) {
                         None => continue,
                         Some(true) => self.rng.u64(1_000..1_500_000),
                         Some(false) => 100,
                     };
-                    self.after(span, Event::ProcessStops { node, replica, token });
+                    self.after(delay, Event::ProcessStops { node, replica, token });
                 }
                 LedgerOutput::LeaseUntil(until) => {
-                    self.nodes[node].runtime.lease(until);
-                    let (at, boot) = (self.clocks[node].true_time_of(until), self.nodes[node].boot);
-                    self.queue.push(at, Box::new(Event::GuardFires { node, boot }));
+                    self.nodes[node].runtime.extend_lease(until);
+                    let (when, boot) = (self.clocks[node].true_time_of(until), self.nodes[node].boot);
+                    self.queue.push(when, Box::new(Event::GuardFires { node, boot }));
                 }
                 LedgerOutput::Note(note) => {
                     self.log.line(self.now, format_args!("{:?} notes {note:?}", self.nodes[node].config.id));
@@ -118,8 +119,8 @@ impl World {
 
     fn note_ledger_record(&mut self, node: usize, record: &LedgerRecord) {
         if let LedgerRecord::Closed { replica, token } = record {
-            let promised = self.nodes[node].reported_commits.remove(&(replica.clone(), *token));
-            self.counts.reservations_closed += u64::from(!promised);
+            let was_committed = self.nodes[node].reported_commits.remove(&(replica.clone(), *token));
+            self.counts.reservations_closed += u64::from(!was_committed);
         }
         let id = self.nodes[node].config.id;
         match record {
@@ -142,7 +143,7 @@ impl World {
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
         let mut out = Vec::new();
         let was_ready = elector.lead().is_ready();
-        let before =
+        let clone_before =
             replayed.as_ref().and_then(|input| crate::engine::replay::clone_before_step(elector, now, input));
         elector.handle(now, input, &mut out);
         let lead = elector.lead();
@@ -152,17 +153,18 @@ impl World {
             let (links, uplinks) = (lead.link_reservations(), lead.traits().uplink_reserved.0);
             self.counts.links_reserved += u64::from(!links.is_empty());
             self.counts.uplinks_reserved += u64::from(uplinks > 0);
+            // A channel needs 40 bit/s; beyond these levels, no further one fits.
             self.counts.links_full += u64::from(links.values().any(|used| used.0 > 60) || uplinks > 20);
         }
-        // An input that arrives just before a takeover completes gets no answer. Only its repeat takes
-        // effect, so it is not replayed.
         if let Some(lead) = elector.elected_lead() {
             self.oracle.on_lead_step(lead);
             self.counts.brake_held += u64::from(lead.brake().is_some_and(|brake| brake.held > 0));
         }
+        // Skip the replay if the lead became ready in this step: it ignored the input, so the repeat rightly
+        // takes effect.
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
             self.counts.replays += 1;
-            crate::engine::replay::elector_or_after_time(elector, before, now, &input, &out)?;
+            crate::engine::replay::elector_with_retry(elector, clone_before, now, &input, &out)?;
         }
         if let Some(point) = self.crash_point(out.len()) {
             self.counts.crashes_amid_outputs += 1;
@@ -174,11 +176,11 @@ impl World {
         self.check_one_lead(node)?;
         let host = &self.electors[node];
         let Some(elector) = &host.elector else { return Ok(()) };
-        let at = self.clocks[node].true_time_of(elector.next_tick(now)).max(self.now + 1_000);
-        if host.tick_at.is_none_or(|known| at < known) {
+        let when = self.clocks[node].true_time_of(elector.next_tick(now)).max(self.now + 1_000);
+        if host.tick_at.is_none_or(|scheduled| when < scheduled) {
             let life = host.life;
-            self.electors[node].tick_at = Some(at);
-            self.queue.push(at, Box::new(Event::ElectorTick { node, life }));
+            self.electors[node].tick_at = Some(when);
+            self.queue.push(when, Box::new(Event::ElectorTick { node, life }));
         }
         Ok(())
     }
@@ -188,8 +190,8 @@ impl World {
         let now = self.read_clock(node);
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
         let mut out = Vec::new();
-        let told = elector.command(now, &mut out, Lead::release_brake);
-        self.log.line(self.now, format_args!("operator releases the brake of node {node}: {told:?}"));
+        let result = elector.command(now, &mut out, Lead::release_brake);
+        self.log.line(self.now, format_args!("operator releases the brake of node {node}: {result:?}"));
         self.execute_elector_outputs(node, out)?;
         self.feed_elector(node, ElectorInput::Tick)
     }
@@ -197,12 +199,14 @@ impl World {
     fn check_one_lead(&self, node: usize) -> Result<(), Violation> {
         let cluster = self.nodes[node].cluster;
         let acting: Vec<_> = (0..self.nodes.len())
-            .filter(|at| self.nodes[*at].cluster == cluster)
-            .filter(|at| {
-                let elector = self.electors[*at].elector.as_ref();
-                elector.is_some_and(|elector| elector.is_leading(self.read_clock(*at)))
+            .filter(|other| self.nodes[*other].cluster == cluster)
+            .filter(|other| {
+                let elector = self.electors[*other].elector.as_ref();
+                elector.is_some_and(|elector| elector.is_leading(self.read_clock(*other)))
             })
-            .map(|at| (self.nodes[at].config.id, self.electors[at].elector.as_ref().map(|e| e.lead().term())))
+            .map(|other| {
+                (self.nodes[other].config.id, self.electors[other].elector.as_ref().map(|e| e.lead().term()))
+            })
             .collect();
         check(acting.len() <= 1, Invariant::OneLead, || format!("{acting:?}"))
     }
@@ -212,25 +216,25 @@ impl World {
         node: usize,
         out: Vec<ElectorOutput>,
     ) -> Result<(), Violation> {
-        let (own, cluster) = (self.nodes[node].config.id, self.nodes[node].cluster);
+        let (own_id, cluster) = (self.nodes[node].config.id, self.nodes[node].cluster);
         for output in out {
             match output {
                 ElectorOutput::Journal(record) => {
-                    let leads =
+                    let is_lead =
                         self.electors[node].elector.as_ref().is_some_and(|e| e.elected_lead().is_some());
                     if let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = &record
-                        && leads
+                        && is_lead
                     {
                         if let LeadRecord::HandedBack { replica, mandate, .. } = record {
                             self.counts.handed_back += 1;
-                            self.oracle.lead_gave_up(replica, *mandate);
+                            self.oracle.on_handed_back(replica, *mandate);
                             self.clusters[cluster].accepted_mandates.remove(&(replica.clone(), *mandate));
                         }
                         if let LeadRecord::Checkpoint { replica, reference, given_to: next, .. } = record {
                             self.oracle.on_checkpoint_journalled(replica, reference.as_str(), *next);
                         }
                         if !matches!(record, LeadRecord::Mandated { .. }) {
-                            self.log.line(self.now, format_args!("lead {own:?} journals {record:?}"));
+                            self.log.line(self.now, format_args!("lead {own_id:?} journals {record:?}"));
                         }
                     }
                     self.electors[node].disk.push(record);
@@ -245,13 +249,13 @@ impl World {
                         _ => {}
                     }
                     let lead = self.electors[node].elector.as_ref().map(Elector::lead);
-                    let keeps = |replica: &ReplicaId| {
-                        lead.is_some_and(|lead| lead.mandates().any(|(known, _)| known == replica))
+                    let has_mandate = |replica: &ReplicaId| {
+                        lead.is_some_and(|lead| lead.mandates().any(|(id, _)| id == replica))
                     };
                     // The answer may be about a mandate that has been handed back since. It was true when the
                     // lead produced it.
                     if let ControlMessage::Accepted { replica, mandate, .. } = &message
-                        && keeps(replica)
+                        && has_mandate(replica)
                     {
                         self.clusters[cluster].accepted_mandates.insert((replica.clone(), *mandate));
                     }
@@ -259,7 +263,7 @@ impl World {
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
                     self.count_lead_note(node, cluster, &note)?;
-                    self.log.line(self.now, format_args!("lead {own:?} notes {note:?}"));
+                    self.log.line(self.now, format_args!("lead {own_id:?} notes {note:?}"));
                 }
                 ElectorOutput::Lead(_) => {}
                 ElectorOutput::Note(note) => {
@@ -267,7 +271,7 @@ impl World {
                         self.counts.voters_added += u64::from(added.is_some());
                         self.counts.voters_removed += u64::from(removed.is_some());
                     }
-                    self.log.line(self.now, format_args!("elector {own:?} notes {note:?}"));
+                    self.log.line(self.now, format_args!("elector {own_id:?} notes {note:?}"));
                 }
             }
         }
@@ -278,8 +282,8 @@ impl World {
         match note {
             LeadNote::TermStarted(_) => {
                 let elector = self.electors[node].elector.as_ref();
-                let knew = elector.is_some_and(|elector| elector.lead().members().next().is_some());
-                self.counts.takeovers += u64::from(knew);
+                let knows_nodes = elector.is_some_and(|elector| elector.lead().members().next().is_some());
+                self.counts.takeovers += u64::from(knows_nodes);
                 self.check_succession(node)?;
             }
             LeadNote::NodeLost(_) => self.counts.nodes_lost += 1,
@@ -287,8 +291,8 @@ impl World {
             LeadNote::BrakeEngaged(_) => {
                 self.counts.brakes_engaged += 1;
                 if self.faults_active && self.rng.bool() {
-                    let span = self.rng.u64(100_000..6_000_000);
-                    self.after(span, Event::ReleaseBrake { node });
+                    let delay = self.rng.u64(100_000..6_000_000);
+                    self.after(delay, Event::ReleaseBrake { node });
                 }
             }
             LeadNote::BrakeReleased { by_operator: false } => self.counts.brakes_ended += 1,
@@ -296,8 +300,9 @@ impl World {
             LeadNote::Revoked(..) => self.counts.revocations += 1,
             LeadNote::Overlaps(..) => self.counts.overlaps += 1,
             LeadNote::Adopted(replica, _, token) => {
-                self.counts.adoptions += 1;
-                // The stop order for this copy was lost in transit.
+                self.counts.unknown_copies_kept += 1;
+                // The lead keeps a copy that it found running. If that copy still serves, no stop order for
+                // it has arrived.
                 let mut processes = self.nodes.iter().flat_map(|host| host.runtime.processes());
                 if processes.any(|process| process.serves(replica) && process.workload.token == *token) {
                     self.oracle.on_serving(replica);
@@ -342,10 +347,10 @@ impl World {
         self.execute_home_outputs(out)?;
         let now = self.read_clock(self.home_machine());
         let Some(home) = &self.home.home else { return Ok(()) };
-        let at = self.clocks[self.home_machine()].true_time_of(home.next_tick(now)).max(self.now + 1_000);
-        if self.home.tick_at.is_none_or(|known| at < known) {
-            self.home.tick_at = Some(at);
-            self.queue.push(at, Box::new(Event::HomeTick { life: self.home.life }));
+        let when = self.clocks[self.home_machine()].true_time_of(home.next_tick(now)).max(self.now + 1_000);
+        if self.home.tick_at.is_none_or(|scheduled| when < scheduled) {
+            self.home.tick_at = Some(when);
+            self.queue.push(when, Box::new(Event::HomeTick { life: self.home.life }));
         }
         Ok(())
     }
@@ -373,8 +378,9 @@ impl World {
                 }
                 HomeOutput::Send { to, message } => {
                     if let ControlMessage::Offer { replica, mandate, term, .. } = &message {
-                        let told = self.home.offered.entry((replica.clone(), *mandate)).or_insert(*term);
-                        *told = (*told).max(*term);
+                        let highest_term =
+                            self.home.offered.entry((replica.clone(), *mandate)).or_insert(*term);
+                        *highest_term = (*highest_term).max(*term);
                     }
                     self.send(machine, to, &message);
                 }

@@ -13,7 +13,7 @@ use crate::engine::invariant::Violation;
 use crate::schedules::event::Event;
 use crate::schedules::world::World;
 
-/// The node lease before or after [`Chore::ChangedLease`].
+/// The longer of the two leases between which [`Chore::ChangedLease`] switches.
 const LONG_LEASE: Micros = Micros::from_secs(14);
 
 /// A kind of operator action that a schedule includes.
@@ -58,7 +58,7 @@ impl Chore {
     }
 }
 
-/// The chore of a world and its saved state.
+/// The operator action of a schedule, if it has one, and the state that the action keeps.
 #[derive(Debug, Default)]
 pub(crate) struct ChoreState {
     pub(crate) kind: Option<Chore>,
@@ -66,6 +66,7 @@ pub(crate) struct ChoreState {
     pub(crate) originals: Vec<(Workload, u64)>,
     /// Snapshot of the disks of the first cluster's nodes.
     snapshot: Vec<(Vec<LedgerRecord>, Vec<ElectionRecord>)>,
+    // The backup of the home's journal, once it is taken.
     pub(crate) backup: Option<Vec<HomeRecord>>,
     /// The new lease duration, rolled out node by node.
     next_lease: Micros,
@@ -87,10 +88,12 @@ impl ChoreState {
 }
 
 impl World {
+    /// Sets up the chore and schedules its first step.
     pub(crate) fn prepare_chore(&mut self, kind: Option<Chore>) {
         self.chores.kind = kind;
         match kind {
             None | Some(Chore::ChangedPolicy) => return,
+            // One run in three lengthens the lease; the others start with the long lease and shorten it.
             Some(Chore::ChangedLease) if self.rng.u8(..3) == 0 => self.chores.next_lease = LONG_LEASE,
             Some(Chore::ChangedLease) => {
                 (0..self.nodes.len()).for_each(|node| self.set_lease(node, LONG_LEASE));
@@ -98,8 +101,8 @@ impl World {
             Some(Chore::HomeBackup | Chore::HomeBackupAlone | Chore::SecondHome) => self.start_peer(),
             Some(_) => {}
         }
-        let span = self.chores.extra_fault_time() / 3 + self.rng.u64(3_000_000..7_000_000);
-        self.after(span, Event::Chore);
+        let delay = self.chores.extra_fault_time() / 3 + self.rng.u64(3_000_000..7_000_000);
+        self.after(delay, Event::Chore);
     }
 
     /// Performs one step of the chore and schedules the next.
@@ -107,12 +110,12 @@ impl World {
         let Some(kind) = self.chores.kind.filter(|_| self.faults_active) else { return Ok(()) };
         let longest =
             if matches!(kind, Chore::CopiedDisk | Chore::ChangedLease) { 3_000_000 } else { 15_000_000 };
-        let span = self.rng.u64(longest / 6..longest);
-        self.after(span, Event::Chore);
+        let delay = self.rng.u64(longest / 6..longest);
+        self.after(delay, Event::Chore);
         let node = self.node_for_chore();
         self.log.line(self.now, format_args!("chore {kind:?}"));
         match kind {
-            Chore::CopiedDisk => self.copy_disk(node),
+            Chore::CopiedDisk => self.clone_disk(node),
             Chore::ChangedLease if self.now < self.chores.no_restarts_until => Ok(()),
             Chore::ChangedLease => self.change_lease(node),
             Chore::LostSite => self.lose_site(self.nodes[node].cluster),
@@ -129,35 +132,38 @@ impl World {
     fn node_for_chore(&mut self) -> usize {
         let has_copy = |node: &usize| self.nodes[*node].runtime.has_fenced();
         let with_copies: Vec<usize> = (0..self.nodes.len()).filter(has_copy).collect();
-        let aimed = self.rng.choice(with_copies).filter(|_| self.rng.u8(..4) != 0);
-        aimed.unwrap_or_else(|| self.rng.usize(0..self.nodes.len()))
+        let preferred = self.rng.choice(with_copies).filter(|_| self.rng.u8(..4) != 0);
+        preferred.unwrap_or_else(|| self.rng.usize(0..self.nodes.len()))
     }
 
-    /// Restarts a node with the new lease. Leads and nodes with `fence` copies are restarted last. The lead
-    /// may restart while such a node is cut off, so that the next lead's lease differs from that node's.
+    /// Rolls the new lease out, starting from `node`.
+    ///
+    /// A node with a `fence` copy and the old lease is not restarted; its non-leading peers are. Once they
+    /// all have the new lease, the node is cut off and the lead usually restarts, so that the next lead's
+    /// lease differs from the node's.
     fn change_lease(&mut self, node: usize) -> Result<(), Violation> {
         let cluster = self.nodes[node].cluster;
         let lead = self.lead_of(cluster).map(|(at, _)| at);
-        let (own, next) =
+        let (current, next) =
             (self.nodes[node].config.lease, LeaseConfig::default().at_least(self.chores.next_lease));
-        if !self.nodes[node].runtime.has_fenced() || own == next {
+        if !self.nodes[node].runtime.has_fenced() || current == next {
             return self.restart_with_next_lease(node);
         }
         let mut others = self.nodes_of(cluster);
         others.retain(|other| *other != node);
-        let mut waiting = others.clone();
-        waiting.retain(|other| Some(*other) != lead && self.nodes[*other].config.lease != next);
-        if waiting.is_empty() {
+        let mut to_restart = others.clone();
+        to_restart.retain(|other| Some(*other) != lead && self.nodes[*other].config.lease != next);
+        if to_restart.is_empty() {
             self.log.line(
                 self.now,
-                format_args!("node {node} keeps its lease of {}, and is cut off", own.duration),
+                format_args!("node {node} keeps its lease of {}, and is cut off", current.duration),
             );
             let span = self.rng.u64(LONG_LEASE.0 / 2..LONG_LEASE.0 * 2);
             self.chores.no_restarts_until = self.now + LONG_LEASE.0;
             others.into_iter().for_each(|other| self.cut_both_ways(node, other, span));
-            waiting.extend(lead.filter(|_| self.rng.u8(..4) != 0));
+            to_restart.extend(lead.filter(|_| self.rng.u8(..4) != 0));
         }
-        waiting.into_iter().try_for_each(|other| self.restart_with_next_lease(other))
+        to_restart.into_iter().try_for_each(|other| self.restart_with_next_lease(other))
     }
 
     fn restart_with_next_lease(&mut self, node: usize) -> Result<(), Violation> {
@@ -167,9 +173,9 @@ impl World {
         self.set_lease(node, self.chores.next_lease);
         if self.rng.u8(..4) != 0 {
             // An update has a shorter downtime than a crash may have.
-            let down = self.rng.u64(10_000..500_000);
-            self.after(down, Event::AgentStart { node, life: self.nodes[node].life });
-            self.after(down, Event::ElectorStart { node, life: self.electors[node].life });
+            let downtime = self.rng.u64(10_000..500_000);
+            self.after(downtime, Event::AgentStart { node, life: self.nodes[node].life });
+            self.after(downtime, Event::ElectorStart { node, life: self.electors[node].life });
         }
         Ok(())
     }
@@ -182,12 +188,14 @@ impl World {
         *config = ElectorConfig { lost_after: config.lost_after, ..ElectorConfig::new(lead, 0, config.seed) };
     }
 
-    fn copy_disk(&mut self, node: usize) -> Result<(), Violation> {
+    /// Simulates a cloned disk: the node reboots as the clone, while its `fence` copies count as running
+    /// until their lease ends.
+    fn clone_disk(&mut self, node: usize) -> Result<(), Violation> {
         self.counts.copied_disks += 1;
         let runtime = &self.nodes[node].runtime;
-        let end = self.clocks[node].true_time_of(runtime.lease_until());
-        let running = runtime.processes().filter(|process| process.runs() && process.is_fenced());
-        self.chores.originals.extend(running.map(|process| (process.workload.clone(), end)));
+        let lease_end = self.clocks[node].true_time_of(runtime.lease_until());
+        let running = runtime.processes().filter(|process| process.runs() && process.needs_lease());
+        self.chores.originals.extend(running.map(|process| (process.workload.clone(), lease_end)));
         self.reboot(node)?;
         if self.rng.u8(..4) == 0 {
             self.nodes[node].disk.clear();
@@ -225,6 +233,7 @@ impl World {
         self.execute_home_outputs_or_crash(out)
     }
 
+    /// Takes a snapshot of the first cluster's disks, or restores it if there is one.
     fn snapshot_or_restore(&mut self) -> Result<(), Violation> {
         let (nodes, snapshot) = (self.nodes_of(0), std::mem::take(&mut self.chores.snapshot));
         if snapshot.is_empty() {

@@ -64,7 +64,7 @@ counts! {
     disk_losses: "disk losses",
     /// Leads that lost their journals.
     lead_disk_losses: "disk losses of leads",
-    /// Electors killed.
+    /// Electors killed. An elector is a node's election core, whether or not the node votes.
     elector_crashes: "elector crashes",
     /// Electors killed while they led.
     lead_crashes: "lead crashes",
@@ -102,8 +102,8 @@ counts! {
     migrations: "moves to another cluster",
     /// Terms begun by a lead that already knew of nodes.
     takeovers: "takeovers",
-    /// Copies adopted by a lead that did not know of them.
-    adoptions: "adoptions",
+    /// Running copies that a lead did not know of and kept.
+    unknown_copies_kept: "adoptions",
     /// Nodes waited out.
     nodes_lost: "nodes waited out",
     /// Nodes that came back.
@@ -119,7 +119,7 @@ counts! {
     /// Obsolete copies ordered to stop.
     revocations: "copies revoked",
     /// Serving copies that were stopped before their replacement was ready.
-    taken_away: "copies stopped before the next was ready",
+    stopped_before_replacement: "copies stopped before the next was ready",
     /// Copies that served until their replacement was ready.
     overlaps: "copies replaced by overlap",
     /// Copies that received their predecessor's checkpoint.

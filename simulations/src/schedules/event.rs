@@ -57,6 +57,7 @@ pub(crate) enum Event {
         node: usize,
         boot: u64,
     },
+    // A lead announces its term and electorate, in place of gossip.
     Announce {
         node: usize,
     },
@@ -65,6 +66,7 @@ pub(crate) enum Event {
         term: Term,
         electorate: Electorate,
     },
+    // A lead sends its cluster's facts to the home, in place of gossip.
     Summarize {
         node: usize,
     },
@@ -80,11 +82,13 @@ pub(crate) enum Event {
         node: usize,
     },
     Fault,
+    // The next step of the schedule's operator action.
     Chore,
     Heal {
         from: usize,
         to: usize,
     },
     FaultsEnd,
+    // Convergence is checked.
     Inspect,
 }

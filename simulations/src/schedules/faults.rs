@@ -17,8 +17,8 @@ impl World {
         if !self.faults_active {
             return Ok(());
         }
-        let span = self.rng.u64(100_000..3_000_000);
-        self.after(span, Event::Fault);
+        let delay = self.rng.u64(100_000..3_000_000);
+        self.after(delay, Event::Fault);
         let node = self.rng.usize(0..self.nodes.len());
         match self.rng.u8(0..16) {
             0..=2 => self.crash_agent(node),
@@ -26,9 +26,9 @@ impl World {
             5 => self.lose_disk(node),
             6..=8 => {
                 let cluster = self.rng.usize(0..self.clusters.len());
-                let at = self.lead_of(cluster).map_or(node, |(at, _)| at);
-                let whose = if self.rng.bool() { at } else { node };
-                self.crash_elector(whose)
+                let lead = self.lead_of(cluster).map_or(node, |(at, _)| at);
+                let victim = if self.rng.bool() { lead } else { node };
+                self.crash_elector(victim)
             }
             9 => self.crash_home(),
             10..=12 => {
@@ -36,6 +36,7 @@ impl World {
                 Ok(())
             }
             13..=14 => {
+                // The index after the last node is the home's machine.
                 let machine = self.rng.usize(0..=self.nodes.len());
                 self.isolate(machine);
                 Ok(())
@@ -49,7 +50,7 @@ impl World {
         self.counts.reboots += 1;
         self.log.line(self.now, format_args!("{:?} reboots", self.nodes[node].config.id));
         self.nodes[node].runtime.reboot();
-        self.queue.retain(|event| !matches!(**event, Event::ProcessStops { node: on, .. } if on == node));
+        self.queue.retain(|event| !matches!(**event, Event::ProcessStops { node: stopping_node, .. } if stopping_node == node));
         self.nodes[node].boot += 1;
         self.crash_agent(node)?;
         self.crash_elector(node)?;
@@ -62,8 +63,8 @@ impl World {
         if self.disk_losses_left == 0 || !self.can_spare(node) || self.nodes[node].ledger.is_none() {
             return Ok(());
         }
-        let leads = self.lead_of(self.nodes[node].cluster).is_some_and(|(at, _)| at == node);
-        self.counts.lead_disk_losses += u64::from(leads);
+        let is_lead = self.lead_of(self.nodes[node].cluster).is_some_and(|(lead, _)| lead == node);
+        self.counts.lead_disk_losses += u64::from(is_lead);
         self.disk_losses_left -= 1;
         self.counts.disk_losses += 1;
         self.log.line(self.now, format_args!("{:?} loses its disk", self.nodes[node].config.id));
@@ -75,34 +76,33 @@ impl World {
         Ok(())
     }
 
-    /// Returns `true` if the cluster's records and votes survive the loss of this disk. That holds if the
-    /// node is no voter, or if the voters agree on the electorate, a majority remains without this node, and
-    /// no other voter is lost already.
+    /// Returns `true` if the cluster's records and votes survive the loss of this node's disk. For a voter,
+    /// the electorate must have at least three voters, and all of them must have it in their journals.
     fn can_spare(&self, node: usize) -> bool {
         let cluster = self.nodes[node].cluster;
-        let of_cluster = (0..self.nodes.len()).filter(|at| self.nodes[*at].cluster == cluster);
-        let known: Vec<_> = of_cluster
-            .filter_map(|at| {
-                RecoveredJournal::read(&self.electors[at].disk).ok().map(|written| (at, written))
+        let cluster_nodes = (0..self.nodes.len()).filter(|other| self.nodes[*other].cluster == cluster);
+        let journals: Vec<_> = cluster_nodes
+            .filter_map(|other| {
+                RecoveredJournal::read(&self.electors[other].disk).ok().map(|journal| (other, journal))
             })
             .collect();
-        let voting = known.iter().filter_map(|(at, written)| {
+        let voters = journals.iter().filter_map(|(other, journal)| {
             let voter =
-                Voter { member: self.electors[*at].config.lead.id, incarnation: written.incarnation? };
-            let electorate = written.electorate.as_ref()?;
-            electorate.contains(voter).then_some((*at, electorate))
+                Voter { member: self.electors[*other].config.lead.id, incarnation: journal.incarnation? };
+            let electorate = journal.electorate.as_ref()?;
+            electorate.contains(voter).then_some((*other, electorate))
         });
-        let voting: Vec<_> = voting.collect();
-        let Some((_, newest)) = voting.iter().max_by_key(|(_, electorate)| electorate.version()) else {
+        let voters: Vec<_> = voters.collect();
+        let Some((_, newest)) = voters.iter().max_by_key(|(_, electorate)| electorate.version()) else {
             return false;
         };
         // An electorate of two can spare neither voter, so a node about to become the second voter cannot be
         // spared either.
-        let small = known.len() < 3;
-        if !voting.iter().any(|(at, _)| *at == node) {
-            return small || newest.size() >= 3;
+        let is_small_cluster = journals.len() < 3;
+        if !voters.iter().any(|(other, _)| *other == node) {
+            return is_small_cluster || newest.size() >= 3;
         }
-        let agreed = voting.iter().filter(|(_, electorate)| electorate == newest).count();
+        let agreed = voters.iter().filter(|(_, electorate)| electorate == newest).count();
         newest.size() >= 3 && agreed == newest.size()
     }
 
@@ -122,6 +122,7 @@ impl World {
         self.log.line(self.now, format_args!("link {from} -> {to} is cut"));
     }
 
+    /// Cuts a machine off from all others for a while.
     fn isolate(&mut self, machine: usize) {
         self.counts.isolations += 1;
         self.log.line(self.now, format_args!("machine {machine} is cut off"));

@@ -49,6 +49,7 @@ pub(crate) struct ElectorHost {
 #[derive(Debug)]
 pub(crate) struct ClusterHost {
     pub(crate) name: ClusterName,
+    // Number of summaries sent so far.
     pub(crate) summaries: u64,
     /// Mandates that the cluster's leads have accepted and not handed back.
     pub(crate) accepted_mandates: BTreeSet<(ReplicaId, MandateId)>,
@@ -71,6 +72,6 @@ pub(crate) struct HomeHost {
 }
 
 /// Returns a member id that is readable in the log.
-pub(crate) fn member(number: u32) -> MemberId {
+pub(crate) fn member_id(number: u32) -> MemberId {
     MemberId(u128::from(number) << 96)
 }

@@ -19,19 +19,19 @@ impl World {
         if self.nodes.iter().any(|host| host.ledger.is_none()) {
             return Some("an agent is down".into());
         }
-        for (at, cluster) in self.clusters.iter().enumerate() {
-            match self.lead_of(at) {
+        for (index, cluster) in self.clusters.iter().enumerate() {
+            match self.lead_of(index) {
                 None => return Some(format!("nobody leads {}", cluster.name)),
                 Some((_, lead)) if !lead.is_ready() => {
                     return Some(format!("the lead of {} is not ready", cluster.name));
                 }
                 Some(_) => {}
             }
-            if let Some(what) = self.unconverged_electorate(at) {
-                return Some(what);
+            if let Some(problem) = self.unconverged_electorate(index) {
+                return Some(problem);
             }
         }
-        let mut running = self.running();
+        let mut running = self.running_copies();
         for (uid, app) in home.apps() {
             if app.deleting {
                 return Some(format!("{uid:?} is still being deleted: {:?}", app.replicas));
@@ -40,12 +40,12 @@ impl World {
                 for index in 0..service.replicas {
                     let replica = ReplicaId { app: uid, service: service.name.clone(), index };
                     let copies = running.remove(&replica).unwrap_or_default();
-                    if let Some(what) = self.unconverged_replica(app, service, &replica, &copies)
+                    if let Some(problem) = self.unconverged_replica(app, service, &replica, &copies)
                         && !waits_for_links(app, service, &copies)
                         && !self.waits_for_budget(service, &replica, &copies)
                         && !self.waits_for_room(service, &copies)
                     {
-                        return Some(format!("{replica}: {what}"));
+                        return Some(format!("{replica}: {problem}"));
                     }
                 }
             }
@@ -63,7 +63,8 @@ impl World {
         self.leftovers()
     }
 
-    fn running(&self) -> BTreeMap<ReplicaId, Vec<(usize, Token, u64, State)>> {
+    /// Returns all copies by replica, each as node, token, generation and state.
+    fn running_copies(&self) -> BTreeMap<ReplicaId, Vec<(usize, Token, u64, State)>> {
         let mut running: BTreeMap<ReplicaId, Vec<_>> = BTreeMap::new();
         for (node, host) in self.nodes.iter().enumerate() {
             for process in host.runtime.processes() {
@@ -84,7 +85,7 @@ impl World {
         replica: &ReplicaId,
         copies: &[(usize, Token, u64, State)],
     ) -> bool {
-        let running = self.running();
+        let running = self.running_copies();
         let blocked = (0..service.replicas).filter(|index| *index != replica.index).filter(|index| {
             let other = ReplicaId { index: *index, ..replica.clone() };
             running.get(&other).is_none_or(|copies| match copies.as_slice() {
@@ -101,16 +102,18 @@ impl World {
     /// place.
     fn waits_for_room(&self, service: &ServiceSpec, copies: &[(usize, Token, u64, State)]) -> bool {
         let [(node, token, _, State::Ready)] = copies else { return false };
-        let own = self.nodes[*node].runtime.processes().find(|p| p.workload.token == *token);
-        let own = own.map(|p| p.workload.spec.resources.clone()).unwrap_or_default();
-        !self.nodes.iter().enumerate().any(|(at, host)| {
+        let old_copy = self.nodes[*node].runtime.processes().find(|p| p.workload.token == *token);
+        let old_copy = old_copy.map(|p| p.workload.spec.resources.clone()).unwrap_or_default();
+        !self.nodes.iter().enumerate().any(|(other, host)| {
             let free = host.ledger.as_ref().map(codeco_placement::ledger::Ledger::free).unwrap_or_default();
-            let free = if at == *node { free.plus(&own) } else { free };
+            let free = if other == *node { free.plus(&old_copy) } else { free };
             service.spec.resources.fits_in(&free)
                 && service.node_selector.iter().all(|wanted| host.config.labels.contains(wanted))
         })
     }
 
+    /// Describes why a replica has not converged, if so. It needs exactly one ready copy at the newest
+    /// generation, on which ledger, lead and home agree.
     fn unconverged_replica(
         &self,
         app: &App,
@@ -119,7 +122,7 @@ impl World {
         copies: &[(usize, Token, u64, State)],
     ) -> Option<String> {
         let (node, token) = match copies {
-            [] => return self.fits_somewhere(service),
+            [] => return self.describe_unused_room(service),
             [(node, token, generation, State::Ready)] if *generation == service.spec.generation => {
                 (*node, *token)
             }
@@ -138,10 +141,11 @@ impl World {
         }
         let mandate =
             app.replicas.get(&(replica.service.clone(), replica.index)).and_then(|r| r.mandate.as_ref());
-        let told = mandate.and_then(|m| m.accepted.as_ref());
+        let accepted = mandate.and_then(|m| m.accepted.as_ref());
         let agrees = mandate
             .is_some_and(|m| m.cluster == self.clusters[host.cluster].name && m.id == token.mandate)
-            && told.is_some_and(|(generation, _, t)| *generation == service.spec.generation && *t == token);
+            && accepted
+                .is_some_and(|(generation, _, t)| *generation == service.spec.generation && *t == token);
         (!agrees).then(|| format!("runs under {token}, its home has {mandate:?}"))
     }
 
@@ -156,13 +160,13 @@ impl World {
             return Some(format!("{nodes} nodes, and {voters:?} vote"));
         }
         for (voter, _, stored) in &voters {
-            let at = self.electors.iter().find(|host| host.config.lead.id == voter.member)?;
-            let Some(life) = at.elector.as_ref().map(Elector::incarnation) else {
+            let voter_host = self.electors.iter().find(|host| host.config.lead.id == voter.member)?;
+            let Some(incarnation) = voter_host.elector.as_ref().map(Elector::incarnation) else {
                 return Some(format!("the elector of {:?} is down", voter.member));
             };
-            if life != voter.incarnation || *stored != Some(elector.last().sequence) {
+            if incarnation != voter.incarnation || *stored != Some(elector.last().sequence) {
                 return Some(format!(
-                    "{voter:?} has life {life:?} and stored {stored:?} of {:?}",
+                    "{voter:?} has life {incarnation:?} and stored {stored:?} of {:?}",
                     elector.last()
                 ));
             }
@@ -171,14 +175,14 @@ impl World {
     }
 
     /// For a replica that is not running, names a node that has room for it, if there is one.
-    fn fits_somewhere(&self, service: &ServiceSpec) -> Option<String> {
-        let fits = self.nodes.iter().find(|host| {
+    fn describe_unused_room(&self, service: &ServiceSpec) -> Option<String> {
+        let host_with_room = self.nodes.iter().find(|host| {
             let ledger = host.ledger.as_ref();
             let free = ledger.map(codeco_placement::ledger::Ledger::free).unwrap_or_default();
             service.spec.resources.fits_in(&free)
                 && service.node_selector.iter().all(|wanted| host.config.labels.contains(wanted))
         })?;
-        Some(format!("runs nowhere, {:?} has room", fits.config.id))
+        Some(format!("runs nowhere, {:?} has room", host_with_room.config.id))
     }
 
     /// Describes a leftover commit, unfinished stop or mandate, if there is one.
@@ -202,15 +206,15 @@ impl World {
             }
         }
         let home = self.home.home.as_ref()?;
-        for (at, host) in self.clusters.iter().enumerate() {
-            for (replica, mandate) in self.lead_of(at)?.1.mandates() {
-                let known = home.apps().find(|(uid, _)| *uid == replica.app).and_then(|(_, app)| {
+        for (index, host) in self.clusters.iter().enumerate() {
+            for (replica, mandate) in self.lead_of(index)?.1.mandates() {
+                let at_home = home.apps().find(|(uid, _)| *uid == replica.app).and_then(|(_, app)| {
                     app.replicas.get(&(replica.service.clone(), replica.index))?.mandate.as_ref()
                 });
-                let right = known.is_some_and(|m| m.id == mandate.mandate && m.cluster == host.name);
-                if !right {
+                let agrees = at_home.is_some_and(|m| m.id == mandate.mandate && m.cluster == host.name);
+                if !agrees {
                     return Some(format!(
-                        "lead {:?} has mandate {} of {replica}, its home {known:?}",
+                        "lead {:?} has mandate {} of {replica}, its home {at_home:?}",
                         host.name, mandate.mandate.0
                     ));
                 }
@@ -223,7 +227,7 @@ impl World {
 /// Returns `true` if a missing or outdated copy may be waiting for bandwidth, because its application has
 /// ASSURED channels. The real cause is not verified; invariant I7 is checked instead.
 fn waits_for_links(app: &App, service: &ServiceSpec, copies: &[(usize, Token, u64, State)]) -> bool {
-    let serves =
+    let outdated_copy_serves =
         matches!(copies, [(_, _, generation, State::Ready)] if *generation < service.spec.generation);
-    !app.spec.context.channels.is_empty() && (copies.is_empty() || serves)
+    !app.spec.context.channels.is_empty() && (copies.is_empty() || outdated_copy_serves)
 }

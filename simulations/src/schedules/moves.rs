@@ -20,8 +20,8 @@ impl World {
         if !lead.is_some_and(|elector| elector.lead().needs_drain_plan(now)) {
             return Ok(());
         }
-        self.command(node, |lead, now, _| {
-            let steps = evacuate(&lead.survey(now)).unwrap_or_else(|refused| unreachable!("{refused}"));
+        self.command_lead(node, |lead, now, _| {
+            let steps = evacuate(&lead.survey(now)).unwrap_or_else(|error| unreachable!("{error}"));
             let transfers = steps.iter().map(|step| (step.replica.clone(), step.token, step.to.0));
             let transfers =
                 transfers.map(|(replica, token, to)| Transfer { replica, token, to, gain: None }).collect();
@@ -35,7 +35,7 @@ impl World {
         let Some((node, _)) = self.lead_of(cluster) else { return Ok(()) };
         let mut rng = self.rng.fork();
         let mut preempted = Vec::new();
-        self.command(node, |lead, now, out| {
+        self.command_lead(node, |lead, now, out| {
             let survey = lead.survey(now);
             let mut transfers = Vec::new();
             while !survey.running.is_empty() && transfers.len() < MOVES_MAX {
@@ -51,27 +51,28 @@ impl World {
             if rng.bool() {
                 return lead.transfer(now, transfers);
             }
-            let of = |Transfer { replica, token, .. }| Preemption {
+            let to_preemption = |Transfer { replica, token, .. }| Preemption {
                 replica,
                 token,
                 in_favour_of: String::new(),
                 class: Priority::Gold,
             };
-            preempted.extend(transfers.into_iter().map(of));
+            preempted.extend(transfers.into_iter().map(to_preemption));
             lead.preempt(now, &preempted, out);
-            let is_told = |copy: &Preemption| {
+            let was_preempted = |copy: &Preemption| {
                 out.iter().any(|output| {
                     matches!(output, LeadOutput::Note(LeadNote::Preempted(replica, ..)) if *replica == copy.replica)
                 })
             };
-            preempted.retain(is_told);
+            preempted.retain(was_preempted);
             Ok(())
         })?;
         self.oracle.preempted.extend(preempted.into_iter().map(|copy| (copy.replica, copy.token)));
         Ok(())
     }
 
-    fn command(
+    /// Runs a command on the lead at `node`, and executes its outputs.
+    fn command_lead(
         &mut self,
         node: usize,
         command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> Result<(), TransferError>,
@@ -79,9 +80,9 @@ impl World {
         let now = self.read_clock(node);
         let Some(elector) = &mut self.electors[node].elector else { return Ok(()) };
         let mut out = Vec::new();
-        let told = elector.command(now, &mut out, command);
-        self.counts.plans += u64::from(told == Some(Ok(())));
-        self.log.line(self.now, format_args!("a plan of moves for the lead at node {node}: {told:?}"));
+        let result = elector.command(now, &mut out, command);
+        self.counts.plans += u64::from(result == Some(Ok(())));
+        self.log.line(self.now, format_args!("a plan of moves for the lead at node {node}: {result:?}"));
         self.execute_elector_outputs(node, out)?;
         self.feed_elector(node, ElectorInput::Tick)
     }

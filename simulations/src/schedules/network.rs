@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 struct FaultRates {
     loss: f64,
     repeat: f64,
+    // Probability that a message is delayed by seconds.
     hold_up: f64,
     delay_max: u64,
 }
@@ -28,13 +29,13 @@ pub(crate) struct DeliveryPlan {
 
 impl Network {
     pub(crate) fn new(rng: &mut fastrand::Rng) -> Self {
-        let weather = FaultRates {
+        let rates = FaultRates {
             loss: rng.f64() * rng.f64() * 0.3,
             repeat: rng.f64() * 0.1,
             hold_up: rng.f64() * rng.f64() * 0.05,
             delay_max: rng.u64(1_000..120_000),
         };
-        Self { rates: weather, cuts: BTreeSet::new() }
+        Self { rates, cuts: BTreeSet::new() }
     }
 
     /// Ends the faults: from now on every message arrives once and promptly.
@@ -57,22 +58,22 @@ impl Network {
 
     /// Draws the deliveries of a message between two machines.
     pub(crate) fn plan_delivery(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> DeliveryPlan {
-        let mut fate = DeliveryPlan::default();
+        let mut plan = DeliveryPlan::default();
         if from == to {
-            fate.arrivals.push(rng.u64(10..500));
-            return fate;
+            plan.arrivals.push(rng.u64(10..500));
+            return plan;
         }
         if self.is_cut(from, to) {
-            fate.cut = true;
-            return fate;
+            plan.cut = true;
+            return plan;
         }
         if rng.f64() >= self.rates.loss {
-            fate.arrivals.push(self.delay(rng, &mut fate.held_up));
+            plan.arrivals.push(self.delay(rng, &mut plan.held_up));
         }
-        while fate.arrivals.len() < 3 && rng.f64() < self.rates.repeat {
-            fate.arrivals.push(self.delay(rng, &mut fate.held_up));
+        while plan.arrivals.len() < 3 && rng.f64() < self.rates.repeat {
+            plan.arrivals.push(self.delay(rng, &mut plan.held_up));
         }
-        fate
+        plan
     }
 
     fn delay(&self, rng: &mut fastrand::Rng, held_up: &mut bool) -> u64 {

@@ -29,8 +29,11 @@ pub(crate) struct Oracle {
     returned: BTreeSet<(ReplicaId, MandateId)>,
     /// Mandates of clusters that were declared lost. The checkpoints of their copies are lost too.
     lost: BTreeSet<(ReplicaId, MandateId)>,
+    // The newest mandate of each replica.
     newest: BTreeMap<ReplicaId, MandateId>,
-    given_up: BTreeMap<ReplicaId, MandateId>,
+    // The highest mandate of each replica that a lead has handed back.
+    handed_back_by_lead: BTreeMap<ReplicaId, MandateId>,
+    // The newest generation applied for each service.
     generations: BTreeMap<(AppUid, ServiceName), u64>,
     deleting: BTreeSet<AppUid>,
     removed: BTreeSet<AppUid>,
@@ -47,18 +50,18 @@ pub(crate) struct Oracle {
     /// is sent later.
     closing: BTreeMap<(ReplicaId, Token), bool>,
     /// Replicas that a lead stopped on purpose while they were serving, and that are not serving again yet.
-    taken_away: BTreeSet<ReplicaId>,
+    stopped_while_serving: BTreeSet<ReplicaId>,
     /// Copies that were chosen for preemption.
     pub(crate) preempted: BTreeSet<(ReplicaId, Token)>,
     /// The copy that ran last, for each `fence` replica.
-    ran: BTreeMap<ReplicaId, Token>,
+    last_run: BTreeMap<ReplicaId, Token>,
     /// Checkpoint references that leads have journalled.
     journalled_checkpoints: BTreeSet<(ReplicaId, String)>,
     /// For each replica, the last copy whose checkpoint a lead has acknowledged as permanently stored.
-    taken: BTreeMap<ReplicaId, Token>,
-    /// The value of `taken` when each copy was first committed. Checkpoints acknowledged later are for its
-    /// successors.
-    taken_at_commit: BTreeMap<(ReplicaId, Token), Option<Token>>,
+    acknowledged: BTreeMap<ReplicaId, Token>,
+    /// The value of `acknowledged` when each copy was first committed. Checkpoints acknowledged later are for
+    /// its successors.
+    acknowledged_at_commit: BTreeMap<(ReplicaId, Token), Option<Token>>,
     /// The copy that writes each checkpoint reference.
     checkpoint_authors: BTreeMap<(ReplicaId, String), Token>,
 }
@@ -73,8 +76,9 @@ impl Oracle {
                     self.wanted.insert((*app, service.name.clone()), budget);
                 }
                 // A replica that was scaled away counts as a new one if it is wanted again.
-                let taken_away = std::mem::take(&mut self.taken_away);
-                self.taken_away = taken_away.into_iter().filter(|replica| self.wants(replica)).collect();
+                let stopped = std::mem::take(&mut self.stopped_while_serving);
+                self.stopped_while_serving =
+                    stopped.into_iter().filter(|replica| self.wants(replica)).collect();
                 let scaled_away: Vec<_> =
                     self.recalled.iter().filter(|(replica, _)| !self.wants(replica)).cloned().collect();
                 self.unwanted.extend(scaled_away);
@@ -131,6 +135,8 @@ impl Oracle {
         }
     }
 
+    /// Returns `true` if the replica's index is within its service's size, and its application is not being
+    /// deleted.
     fn wants(&self, replica: &ReplicaId) -> bool {
         let wanted = self.wanted.get(&(replica.app, replica.service.clone()));
         !self.deleting.contains(&replica.app) && wanted.is_some_and(|(replicas, _)| replica.index < *replicas)
@@ -153,17 +159,24 @@ impl Oracle {
 
     /// Records that a copy of a replica is ready.
     pub(crate) fn on_serving(&mut self, replica: &ReplicaId) {
-        self.taken_away.remove(replica);
+        self.stopped_while_serving.remove(replica);
     }
 
-    /// Records that a lead has journalled a copy's checkpoint, whose reference is the copy's token. A late
-    /// reference is not promised to the next copy, even if an earlier lead had it in time but failed before a
-    /// majority stored it.
-    pub(crate) fn on_checkpoint_journalled(&mut self, replica: &ReplicaId, left: &str, next: Option<Token>) {
-        let reference = (replica.clone(), left.to_owned());
-        if next.is_none() {
+    /// Records that a lead has journalled a copy's checkpoint, whose reference `text` is the copy's token.
+    /// `given_to` is the copy that received it, or `None` if it is newly stored.
+    ///
+    /// A reference that came late is not promised to the next copy. That holds even if an earlier lead had it
+    /// in time but failed before a majority stored it.
+    pub(crate) fn on_checkpoint_journalled(
+        &mut self,
+        replica: &ReplicaId,
+        text: &str,
+        given_to: Option<Token>,
+    ) {
+        let reference = (replica.clone(), text.to_owned());
+        if given_to.is_none() {
             self.journalled_checkpoints.insert(reference);
-        } else if next.is_some_and(|next| next.to_string() == left) {
+        } else if given_to.is_some_and(|next| next.to_string() == text) {
             self.journalled_checkpoints.remove(&reference);
         }
     }
@@ -172,43 +185,49 @@ impl Oracle {
     pub(crate) fn on_taken(&mut self, replica: &ReplicaId, token: Token) {
         if self.journalled_checkpoints.contains(&(replica.clone(), token.to_string())) {
             // An older copy may ask again, so keep the maximum.
-            let last = self.taken.entry(replica.clone()).or_insert(token);
+            let last = self.acknowledged.entry(replica.clone()).or_insert(token);
             *last = token.max(*last);
         }
     }
 
     /// Records that a lead sends `Commit` for a copy, with the latest checkpoint that it knows.
     pub(crate) fn on_commit(&mut self, replica: &ReplicaId, token: Token) {
-        let taken =
-            self.taken.get(replica).copied().filter(|by| !self.lost.contains(&(replica.clone(), by.mandate)));
-        self.taken_at_commit.entry((replica.clone(), token)).or_insert(taken);
+        let acknowledged = self
+            .acknowledged
+            .get(replica)
+            .copied()
+            .filter(|author| !self.lost.contains(&(replica.clone(), author.mandate)));
+        self.acknowledged_at_commit.entry((replica.clone(), token)).or_insert(acknowledged);
     }
 
-    /// Checks the checkpoint that a starting `fence` copy received from its predecessors.
+    /// Checks the checkpoint that a starting `fence` copy received. One marked fresh must come from the copy
+    /// that ran last, and none may be older than the last one acknowledged before the commit.
     pub(crate) fn check_checkpoint(
         &mut self,
         replica: &ReplicaId,
         token: Token,
-        told: Option<&Checkpoint>,
+        checkpoint: Option<&Checkpoint>,
     ) -> Result<(), Violation> {
-        let before = self.ran.insert(replica.clone(), token).map(|token| token.to_string());
-        let text = told.map(|told| told.reference.as_str());
-        let is_true = told.is_none_or(|told| !told.fresh || text == before.as_deref());
-        check(is_true, Invariant::HandOver, || {
-            format!("{replica} {token} is told that {text:?} is fresh, but {before:?} ran last")
+        let previous = self.last_run.insert(replica.clone(), token).map(|token| token.to_string());
+        let text = checkpoint.map(|checkpoint| checkpoint.reference.as_str());
+        let is_fresh_flag_correct =
+            checkpoint.is_none_or(|checkpoint| !checkpoint.fresh || text == previous.as_deref());
+        check(is_fresh_flag_correct, Invariant::HandOver, || {
+            format!("{replica} {token} received {text:?} as fresh, but {previous:?} ran last")
         })?;
         self.checkpoint_authors.insert((replica.clone(), token.to_string()), token);
-        let by = text.and_then(|text| self.checkpoint_authors.get(&(replica.clone(), text.to_owned())));
-        let taken = self.taken_at_commit.get(&(replica.clone(), token)).and_then(Option::as_ref);
-        check(by >= taken, Invariant::HandOver, || {
-            format!("{replica} {token} is told {text:?}, but {taken:?} has left something")
+        let author = text.and_then(|text| self.checkpoint_authors.get(&(replica.clone(), text.to_owned())));
+        let acknowledged =
+            self.acknowledged_at_commit.get(&(replica.clone(), token)).and_then(Option::as_ref);
+        check(author >= acknowledged, Invariant::HandOver, || {
+            format!("{replica} {token} received {text:?}, but {acknowledged:?} left a newer checkpoint")
         })
     }
 
     /// Records that a lead hands a mandate back.
-    pub(crate) fn lead_gave_up(&mut self, replica: &ReplicaId, mandate: MandateId) {
-        let known = self.given_up.entry(replica.clone()).or_default();
-        *known = (*known).max(mandate);
+    pub(crate) fn on_handed_back(&mut self, replica: &ReplicaId, mandate: MandateId) {
+        let highest = self.handed_back_by_lead.entry(replica.clone()).or_default();
+        *highest = (*highest).max(mandate);
     }
 
     /// Records a placement. Returns two flags: the node changed, and the cluster changed.
@@ -232,25 +251,31 @@ impl Oracle {
         self.deleting.contains(&replica.app)
             || self.recalled.contains(&(replica.clone(), token.mandate))
             || self.is_returned(replica, token.mandate)
-            || self.given_up.get(replica).is_some_and(|back| *back >= token.mandate)
+            || self.handed_back_by_lead.get(replica).is_some_and(|highest| *highest >= token.mandate)
             || newest.is_none_or(|newest| newest > generation)
     }
 }
 
+/// Returns the tokens of a replica's running `fence` copies on a host.
 fn fenced_copies<'a>(host: &'a NodeHost, replica: &'a ReplicaId) -> impl Iterator<Item = Token> + 'a {
     host.runtime
         .processes()
-        .filter(move |process| process.runs() && process.is_fenced() && process.workload.replica == *replica)
+        .filter(move |process| {
+            process.runs() && process.needs_lease() && process.workload.replica == *replica
+        })
         .map(|process| process.workload.token)
 }
 
-/// Returns `true` if `other` must not run alongside `fenced`. Copies are matched by name. A copy without a
-/// lease counts only if its lead has replaced it by the `fenced` one.
+/// Returns `true` if `other` must not run alongside the `fence` copy `fenced`. Copies are matched by
+/// application name, service and index. An `autonomous` copy conflicts only if `fenced` is a newer generation
+/// under the same mandate, which means that the policy changed to `fence`.
 fn excludes(fenced: &Workload, other: &Workload) -> bool {
-    let name = |run: &Workload| (run.spec.app.clone(), run.replica.service.clone(), run.replica.index);
-    let mandate = |run: &Workload| (run.replica.app, run.token.mandate);
-    let turned = mandate(fenced) == mandate(other) && other.spec.generation < fenced.spec.generation;
-    (turned || other.spec.partition == PartitionPolicy::Fence) && name(fenced) == name(other)
+    let name = |workload: &Workload| {
+        (workload.spec.app.clone(), workload.replica.service.clone(), workload.replica.index)
+    };
+    let mandate = |workload: &Workload| (workload.replica.app, workload.token.mandate);
+    let policy_changed = mandate(fenced) == mandate(other) && other.spec.generation < fenced.spec.generation;
+    (policy_changed || other.spec.partition == PartitionPolicy::Fence) && name(fenced) == name(other)
 }
 
 impl World {
@@ -262,9 +287,11 @@ impl World {
         replica: &ReplicaId,
         token: Token,
     ) -> Result<(), Violation> {
-        let mut here =
-            self.nodes[node].runtime.processes().filter(|process| process.is_fenced()).map(|p| &p.workload);
-        let Some(started) = here.find(|run| run.replica == *replica && run.token == token) else {
+        let mut workloads =
+            self.nodes[node].runtime.processes().filter(|process| process.needs_lease()).map(|p| &p.workload);
+        let Some(started) =
+            workloads.find(|workload| workload.replica == *replica && workload.token == token)
+        else {
             return Ok(());
         };
         let running = self.nodes.iter().flat_map(|host| {
@@ -273,14 +300,19 @@ impl World {
                 .filter(|process| process.runs())
                 .map(|p| (Some(host.config.id), &p.workload))
         });
-        let originals =
-            self.chores.originals.iter().filter(|(_, end)| self.now < *end).map(|(run, _)| (None, run));
-        let copies = running.chain(originals).filter(|(_, run)| excludes(started, run));
+        let originals = self
+            .chores
+            .originals
+            .iter()
+            .filter(|(_, end)| self.now < *end)
+            .map(|(workload, _)| (None, workload));
+        let copies = running.chain(originals).filter(|(_, workload)| excludes(started, workload));
         let copies: Vec<(Option<MemberId>, String)> =
-            copies.map(|(at, run)| (at, run.token.to_string())).collect();
+            copies.map(|(host_id, workload)| (host_id, workload.token.to_string())).collect();
         check(copies.len() == 1, Invariant::Single, || {
             format!("{replica} of {} runs at {copies:?}", started.spec.app)
         })?;
+        // A home restored without a keeper has forgotten its hand-backs and deletions.
         if self.chores.home_is_alone {
             return Ok(());
         }
@@ -292,21 +324,22 @@ impl World {
         })
     }
 
+    /// Checks that a node makes no new commit for a removed application or a mandate that was handed back.
     pub(crate) fn check_ledger_record(
         &mut self,
         node: usize,
         record: &LedgerRecord,
     ) -> Result<(), Violation> {
         let LedgerRecord::Committed { replica, token, spec } = record else { return Ok(()) };
-        let known = self.oracle.promised.insert((replica.clone(), *token), spec.generation);
+        let previous = self.oracle.promised.insert((replica.clone(), *token), spec.generation);
         // A node that lost its journal records its running copies again. Only new commits count.
         // A site that was restored from a snapshot or declared lost runs `autonomous` copies until its home
         // learns of them.
-        let is_unheard = self.chores.kind == Some(Chore::SiteSnapshot)
+        let is_unknown_to_home = self.chores.kind == Some(Chore::SiteSnapshot)
             || self.oracle.written_off.contains(&(replica.clone(), token.mandate));
-        let may_return =
-            self.chores.home_is_alone || (is_unheard && spec.partition == PartitionPolicy::Autonomous);
-        let is_new = known.is_none() && !may_return;
+        let may_return = self.chores.home_is_alone
+            || (is_unknown_to_home && spec.partition == PartitionPolicy::Autonomous);
+        let is_new = previous.is_none() && !may_return;
         check(!is_new || !self.oracle.removed.contains(&replica.app), Invariant::Deleted, || {
             format!("{:?} promises {replica} {token}", self.nodes[node].config.id)
         })?;
@@ -361,9 +394,14 @@ impl World {
                         .any(|p| p.workload.replica == replica && p.workload.token == token)
             });
             let copy = (replica.clone(), token);
-            let again = self.oracle.ordered.contains(&copy) || self.oracle.preempted.contains(&copy);
+            let already_ordered =
+                self.oracle.ordered.contains(&copy) || self.oracle.preempted.contains(&copy);
             check(
-                !runs || again || replaced || drained || self.oracle.has_newer_decision(&replica, token),
+                !runs
+                    || already_ordered
+                    || replaced
+                    || drained
+                    || self.oracle.has_newer_decision(&replica, token),
                 Invariant::Stops,
                 || format!("lead on {node} stops {replica} {token}; its own placement is {placed:?}"),
             )?;
@@ -377,8 +415,8 @@ impl World {
     fn check_budget(&mut self, node: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let lead = self.electors[node].elector.as_ref().map(Elector::lead);
         let mandate = lead.and_then(|lead| lead.mandates().find(|(id, _)| *id == replica)).map(|(_, m)| m);
-        let closes = mandate.is_some_and(|m| matches!(m.stage, Stage::Closing(p) if p.token == token));
-        let by_choice = closes && self.oracle.closing.get(&(replica.clone(), token)) == Some(&true);
+        let is_closing = mandate.is_some_and(|m| matches!(m.stage, Stage::Closing(p) if p.token == token));
+        let by_choice = is_closing && self.oracle.closing.get(&(replica.clone(), token)) == Some(&true);
         let serving: Vec<Token> = self
             .nodes
             .iter()
@@ -390,19 +428,19 @@ impl World {
         if !by_choice || unwanted || !self.oracle.wants(replica) || serving != [token] {
             return Ok(());
         }
-        self.counts.taken_away += 1;
-        self.oracle.taken_away.insert(replica.clone());
+        self.counts.stopped_before_replacement += 1;
+        self.oracle.stopped_while_serving.insert(replica.clone());
         let service = (replica.app, replica.service.clone());
-        let gone: Vec<&ReplicaId> = self
+        let stopped: Vec<&ReplicaId> = self
             .oracle
-            .taken_away
+            .stopped_while_serving
             .iter()
             .filter(|id| (id.app, id.service.clone()) == service && self.oracle.wants(id))
             .collect();
-        let (_, most) = self.oracle.wanted.get(&service).copied().unwrap_or_default();
-        check(u32::try_from(gone.len()).is_ok_and(|gone| gone <= most), Invariant::Budget, || {
+        let (_, budget) = self.oracle.wanted.get(&service).copied().unwrap_or_default();
+        check(u32::try_from(stopped.len()).is_ok_and(|gone| gone <= budget), Invariant::Budget, || {
             format!(
-                "lead on {node} stops {replica} {token}; stopped by choice: {gone:?}, at most {most} may be"
+                "lead on {node} stops {replica} {token}; stopped on purpose: {stopped:?}, budget {budget}"
             )
         })
     }
@@ -414,7 +452,7 @@ impl World {
             host.runtime.processes().any(|p| p.workload.replica == *replica && p.workload.token == token);
         let ordered = self.oracle.ordered.contains(&(replica.clone(), token));
         check(!runs || ordered, Invariant::Stops, || {
-            format!("{:?} stops {replica} {token}, which nobody ordered", host.config.id)
+            format!("{:?} stops {replica} {token}, which no lead ordered", host.config.id)
         })
     }
 }

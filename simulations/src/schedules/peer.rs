@@ -8,13 +8,13 @@ use codeco_protocol::units::WallTime;
 
 use crate::engine::invariant::Violation;
 use crate::schedules::chores::Chore;
-use crate::schedules::hosts::member;
+use crate::schedules::hosts::member_id;
 use crate::schedules::world::World;
 
 /// Time for which the two homes get no gossip about each other after both have the same applications.
 const ISOLATED_FOR: u64 = 5_000_000;
-/// Longest delay of a site after a restore: longer than the home's wait for keepers, shorter than its roll
-/// call.
+/// Longest delay with which a site reconnects after a restore. It is longer than the restored home's wait for
+/// keepers, and shorter than its wait for its clusters to report.
 const LATE_BY_MAX: u64 = 20_000_000;
 
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub(crate) struct PeerHome {
     accepted: Option<Vec<(AppUid, u64)>>,
 }
 
+/// Returns the uid and generation of each application of a home.
 fn accepted_by(home: &Home) -> Vec<(AppUid, u64)> {
     home.apps().map(|(uid, app)| (uid, app.generation)).collect()
 }
@@ -36,8 +37,8 @@ fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
         let (namespace, name) = (app.spec.context.namespace.clone(), app.spec.context.name.clone());
         Claim { namespace, name, uid, epoch: app.epoch, deleting: app.deleting }
     });
-    let keep = home.backups().map(|(uid, copy)| (uid, vec![(id, copy.epoch)])).collect();
-    PeerOverview { alive: [id].into(), holders: keep, claims: claims.collect(), ..PeerOverview::default() }
+    let holders = home.backups().map(|(uid, backup)| (uid, vec![(id, backup.epoch)])).collect();
+    PeerOverview { alive: [id].into(), holders, claims: claims.collect(), ..PeerOverview::default() }
 }
 
 impl World {
@@ -47,7 +48,7 @@ impl World {
     }
 
     pub(crate) fn start_peer(&mut self) {
-        let id = member(2);
+        let id = member_id(2);
         self.machines.insert(id, self.home_machine());
         let home = Home::recover(HomeConfig::new(id, self.rng.u64(..)), &[]);
         self.peer = Some(PeerHome { id, home, isolated_until: 0, accepted: None });
@@ -75,15 +76,15 @@ impl World {
     /// Feeds the clusters' facts to the second home, and each home's state to the other.
     pub(crate) fn gossip_with_peer(&mut self, clusters: &[ClusterFacts]) -> Result<(), Violation> {
         let (Some(peer), Some(home)) = (&self.peer, &self.home.home) else { return Ok(()) };
-        let (mut of_peer, mut of_home) =
+        let (mut peer_view, mut home_view) =
             (gossip_view_of(peer.id, &peer.home), gossip_view_of(self.home.config.id, home));
         if self.now < peer.isolated_until {
-            (of_peer, of_home) = (PeerOverview::default(), PeerOverview::default());
+            (peer_view, home_view) = (PeerOverview::default(), PeerOverview::default());
         }
         self.feed_home(HomeInput::Keepers(vec![peer.id]))?;
         self.feed_peer(HomeInput::Clusters(clusters.to_vec()));
-        self.feed_peer(HomeInput::Peers(of_home));
-        self.feed_home(HomeInput::Peers(of_peer))
+        self.feed_peer(HomeInput::Peers(home_view));
+        self.feed_home(HomeInput::Peers(peer_view))
     }
 
     /// Performs the chore that waits for a converged fleet. Returns `false` if there is none.
@@ -101,6 +102,7 @@ impl World {
             peer.home.handle(now, HomeInput::Peers(PeerOverview::default()), &mut out);
             for (uid, app) in home.apps() {
                 let mut spec = app.spec.clone();
+                // The same application under a different uid.
                 spec.context.uid = AppUid(uid.0 | 1 << 124);
                 self.counts.second_homes += u64::from(peer.home.apply(now, wall, spec, &mut out).is_ok());
             }
@@ -136,11 +138,11 @@ impl World {
     /// Describes a failure to converge, if any. The later home must have given way, and the first must have
     /// exactly the applications it had accepted.
     pub(crate) fn unconverged_homes(&self) -> Option<String> {
-        let (peer, has) = (self.peer.as_ref()?, accepted_by(self.home.home.as_ref()?));
+        let (peer, current) = (self.peer.as_ref()?, accepted_by(self.home.home.as_ref()?));
         if let Some((uid, app)) = peer.home.apps().next() {
             return Some(format!("the second home still has {} as {uid:?}", app.spec.context.name));
         }
-        let accepted = peer.accepted.as_ref().filter(|accepted| **accepted != has)?;
-        Some(format!("the home had accepted {accepted:?}, and has {has:?}"))
+        let accepted = peer.accepted.as_ref().filter(|accepted| **accepted != current)?;
+        Some(format!("the home had accepted {accepted:?}, and has {current:?}"))
     }
 }

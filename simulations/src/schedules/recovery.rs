@@ -27,23 +27,25 @@ impl World {
         host.life += 1;
         host.tick_at = None;
         host.known_term = codeco_protocol::token::Term::default();
-        let (config, fresh) = (host.config.clone(), Incarnation(1));
-        let from_records = Ledger::recover(config.clone(), &host.disk, fresh).0;
+        let (config, fresh_incarnation) = (host.config.clone(), Incarnation(1));
+        let from_records = Ledger::recover(config.clone(), &host.disk, fresh_incarnation).0;
         let snapshot = from_records.snapshot();
-        let from_snapshot = Ledger::recover(config, &snapshot, fresh).0;
+        let from_snapshot = Ledger::recover(config, &snapshot, fresh_incarnation).0;
         self.counts.recoveries += 1;
         check(host.disk.is_empty() || from_records == from_snapshot, Invariant::Journal, || {
             format!("ledger from records {from_records:?}\n  from its snapshot {from_snapshot:?}")
         })?;
+        // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.nodes[node].disk.is_empty() {
             self.counts.compactions += 1;
             self.nodes[node].disk = snapshot;
         }
-        let (span, life) = (self.downtime(), self.nodes[node].life);
-        self.after(span, Event::AgentStart { node, life });
+        let (downtime, life) = (self.downtime(), self.nodes[node].life);
+        self.after(downtime, Event::AgentStart { node, life });
         Ok(())
     }
 
+    /// Draws a downtime: half are under 0.8 s, the others up to 9 s.
     pub(crate) fn downtime(&mut self) -> u64 {
         if self.rng.bool() { self.rng.u64(10_000..800_000) } else { self.rng.u64(800_000..9_000_000) }
     }
@@ -57,12 +59,13 @@ impl World {
         let host = &mut self.nodes[node];
         host.config.first_nonce = first_nonce;
         let (ledger, out) = Ledger::recover(host.config.clone(), &host.disk, fresh);
+        // Every commit that the node has reported must have survived.
         for (replica, token) in &host.reported_commits {
-            let there = ledger.entries().any(|(id, entry)| {
+            let survived = ledger.entries().any(|(id, entry)| {
                 id == replica
                     && matches!(entry.slot.held, Some((held, HeldPhase::Committed | HeldPhase::Stopping)) if held == *token)
             });
-            check(there, Invariant::Durable, || {
+            check(survived, Invariant::Durable, || {
                 format!(
                     "{:?} said Committed of {replica} {token}; after a restart: {ledger:?}",
                     host.config.id
@@ -104,36 +107,39 @@ impl World {
         host.tick_at = None;
         let host = &self.electors[node];
         self.counts.recoveries += 1;
-        let revived = Elector::recover(host.config.clone(), &host.disk, Incarnation(1), BootTime(0));
-        let snapshot = revived.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
+        let recovered = Elector::recover(host.config.clone(), &host.disk, Incarnation(1), BootTime(0));
+        let snapshot = recovered.map(|(revived, _)| revived.snapshot()).unwrap_or_default();
         if !host.disk.is_empty() {
             self.check_elector_snapshot(host, &snapshot, "its snapshot")?;
         }
+        // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 && !self.electors[node].disk.is_empty() {
             self.counts.compactions += 1;
             self.electors[node].disk = snapshot;
         }
-        let (span, life) = (self.downtime(), self.electors[node].life);
-        self.after(span, Event::ElectorStart { node, life });
+        let (downtime, life) = (self.downtime(), self.electors[node].life);
+        self.after(downtime, Event::ElectorStart { node, life });
         Ok(())
     }
 
+    /// Checks that `snapshot` recovers to the same state as the host's journal. `label` names it in the
+    /// message.
     fn check_elector_snapshot(
         &self,
         host: &ElectorHost,
         snapshot: &[ElectionRecord],
-        whose: &str,
+        label: &str,
     ) -> Result<(), Violation> {
         let read = |journal: &[ElectionRecord]| {
-            let written = RecoveredJournal::read(journal);
-            written.map(|w| {
+            let recovered = RecoveredJournal::read(journal);
+            recovered.map(|w| {
                 let lead = Lead::recover(host.config.lead.clone(), &w.records);
                 (w.incarnation, w.promised, w.last, w.electorate, lead)
             })
         };
         let (from_records, from_snapshot) = (read(&host.disk), read(snapshot));
         check(from_records == from_snapshot && from_records.is_ok(), Invariant::Journal, || {
-            format!("elector from records {from_records:?}\n  from {whose} {from_snapshot:?}")
+            format!("elector from records {from_records:?}\n  from {label} {from_snapshot:?}")
         })
     }
 
@@ -163,14 +169,14 @@ impl World {
         let Some(elector) = &self.electors[node].elector else { return Ok(()) };
         let lead = elector.lead();
         for (replica, mandate) in &self.clusters[cluster].accepted_mandates {
-            let there = lead.mandates().any(|(id, m)| id == replica && m.mandate >= *mandate);
-            check(there, Invariant::Durable, || {
+            let is_known = lead.mandates().any(|(id, m)| id == replica && m.mandate >= *mandate);
+            check(is_known, Invariant::Durable, || {
                 format!("a lead said Accepted of {replica} mandate {}; the next one: {lead:?}", mandate.0)
             })?;
         }
-        let own = self.nodes[node].config.id;
-        let before = self.clusters[cluster].last_lead.replace(own);
-        self.counts.successions += u64::from(before.is_some_and(|before| before != own));
+        let lead_id = self.nodes[node].config.id;
+        let previous = self.clusters[cluster].last_lead.replace(lead_id);
+        self.counts.successions += u64::from(previous.is_some_and(|before| before != lead_id));
         Ok(())
     }
 
@@ -190,12 +196,13 @@ impl World {
         check(from_records == from_snapshot, Invariant::Journal, || {
             format!("home from records {from_records:?}\n  from its snapshot {from_snapshot:?}")
         })?;
+        // One crash in four also compacts the journal.
         if self.rng.u8(..) < 64 {
             self.counts.compactions += 1;
             self.home.disk = snapshot;
         }
-        let (span, life) = (self.downtime(), self.home.life);
-        self.after(span, Event::HomeStart { life });
+        let (downtime, life) = (self.downtime(), self.home.life);
+        self.after(downtime, Event::HomeStart { life });
         Ok(())
     }
 
@@ -205,14 +212,15 @@ impl World {
         }
         self.home.config.first_revision = self.now << 16;
         let home = Home::recover(self.home.config.clone(), &self.home.disk);
+        // Every mandate that the home has offered must have survived.
         for ((replica, mandate), term) in &self.home.offered {
-            let there = home.apps().any(|(uid, app)| {
+            let survived = home.apps().any(|(uid, app)| {
                 let key = (replica.service.clone(), replica.index);
                 let mut held =
                     app.replicas.get(&key).into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
-                uid == replica.app && held.any(|m| m.id == *mandate && m.rule.offered_to >= Some(*term))
+                uid == replica.app && held.any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
             });
-            check(there, Invariant::Durable, || {
+            check(survived, Invariant::Durable, || {
                 format!("home offered {replica} mandate {} to {term}; after a restart: {home:?}", mandate.0)
             })?;
         }

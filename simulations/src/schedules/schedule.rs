@@ -59,8 +59,8 @@ pub(crate) fn search(seed: u64) -> Result<Outcome, Box<Failure>> {
 fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
     let mut world = World::new(seed, log);
     world.prepare_chore(Chore::for_seed(seed));
-    let played = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));
-    let violation = match played {
+    let result = catch_unwind(AssertUnwindSafe(|| run_to_convergence(&mut world)));
+    let violation = match result {
         Ok(Ok(converged_after_us)) => {
             let digest = digest(&world);
             return Ok(Outcome { digest, counts: world.counts, converged_after_us });
@@ -71,37 +71,39 @@ fn run_with(seed: u64, log: EventLog) -> Result<Outcome, Box<Failure>> {
     Err(Box::new(Failure { seed, violation, tail: world.log.into_tail() }))
 }
 
+/// Runs until the fleet has converged. Returns the microseconds from the end of faults until then.
 fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
     let mut faults_end = world.rng.u64(8_000_000..30_000_000) + world.chores.extra_fault_time();
     world.begin(faults_end);
-    let mut settled = 0;
-    while let Some((at, event)) = world.queue.pop(u64::MAX) {
-        world.now = at;
-        let inspect = matches!(*event, Event::Inspect);
+    let mut passed_checks = 0;
+    while let Some((now, event)) = world.queue.pop(u64::MAX) {
+        world.now = now;
+        let is_inspection = matches!(*event, Event::Inspect);
         world.handle(*event)?;
-        if !inspect {
+        if !is_inspection {
             continue;
         }
-        if world.chores.home_is_alone && at > faults_end + ALONE_FOR {
+        if world.chores.home_is_alone && now > faults_end + ALONE_FOR {
             return Ok(0);
         }
         match world.find_unconverged().or_else(|| world.unconverged_homes()) {
-            None => settled += 1,
-            Some(what) if at > faults_end + CONVERGES_WITHIN => {
-                return Err(Violation::of(Invariant::Converges, what));
+            None => passed_checks += 1,
+            Some(problem) if now > faults_end + CONVERGES_WITHIN => {
+                return Err(Violation::of(Invariant::Converges, problem));
             }
-            Some(_) => settled = 0,
+            Some(_) => passed_checks = 0,
         }
-        if settled == CHECKS_REQUIRED {
+        if passed_checks == CHECKS_REQUIRED {
             world.compare_snapshots()?;
             if !world.chore_at_rest()? {
-                return Ok(at - faults_end);
+                return Ok(now - faults_end);
             }
-            (faults_end, settled) = (at, 0);
+            // The operator action disturbed the fleet, which must now converge again.
+            (faults_end, passed_checks) = (now, 0);
         }
         world.after(CHECK_INTERVAL, Event::Inspect);
     }
-    Err(Violation::of(Invariant::Converges, "nothing happens any more"))
+    Err(Violation::of(Invariant::Converges, "the event queue ran empty"))
 }
 
 fn digest(world: &World) -> u64 {

@@ -24,7 +24,7 @@ use crate::schedules::apps::Users;
 use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
 use crate::schedules::event::Event;
-use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member};
+use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member_id};
 use crate::schedules::network::Network;
 use crate::schedules::oracle::Oracle;
 use crate::schedules::peer::PeerHome;
@@ -53,6 +53,7 @@ pub(crate) struct World {
     pub(crate) disk_losses_left: u32,
     pub(crate) chores: ChoreState,
     pub(crate) peer: Option<PeerHome>,
+    // The machine of each member.
     pub(crate) machines: BTreeMap<MemberId, usize>,
 }
 
@@ -71,18 +72,18 @@ impl World {
             });
             // Some clusters replace a silent voter quickly.
             let lost_after = if rng.bool() { Micros::from_secs(6) } else { Micros::from_secs(90) };
-            for at in 0..rng.u32(2..=4) {
-                let number = 0x10 * (cluster + 1) + at;
-                machines.insert(member(number), nodes.len());
-                let mut config = LeadConfig::new(member(number), cluster_name(cluster), lease);
+            for index in 0..rng.u32(2..=4) {
+                let number = 0x10 * (cluster + 1) + index;
+                machines.insert(member_id(number), nodes.len());
+                let mut config = LeadConfig::new(member_id(number), cluster_name(cluster), lease);
                 config.uplink = Some(BitsPerSecond(60));
                 config.plan_within = Micros::from_secs(1);
                 let config = ElectorConfig { lost_after, ..ElectorConfig::new(config, 0, rng.u64(..)) };
-                electors.push(elector_host(config, at == 0));
+                electors.push(elector_host(config, index == 0));
                 nodes.push(node_host(number, cluster, lease, &mut rng));
             }
         }
-        let id = member(1);
+        let id = member_id(1);
         machines.insert(id, nodes.len());
         let clocks = (0..=nodes.len()).map(|_| Clock::boot(0, &mut rng)).collect();
         let home = HomeHost {
@@ -119,9 +120,9 @@ impl World {
     /// Queues the initial events.
     pub(crate) fn begin(&mut self, faults_end: u64) {
         for node in 0..self.nodes.len() {
-            let span = self.rng.u64(0..500_000);
-            self.after(span, Event::AgentStart { node, life: 0 });
-            self.after(span / 2, Event::ElectorStart { node, life: 0 });
+            let delay = self.rng.u64(0..500_000);
+            self.after(delay, Event::AgentStart { node, life: 0 });
+            self.after(delay / 2, Event::ElectorStart { node, life: 0 });
             self.after(100_000, Event::Announce { node });
             self.after(100_000, Event::Summarize { node });
         }
@@ -132,8 +133,9 @@ impl World {
         self.after(faults_end, Event::FaultsEnd);
     }
 
-    pub(crate) fn after(&mut self, span: u64, event: Event) {
-        self.queue.push(self.now + span, Box::new(event));
+    /// Queues `event` to happen `delay` microseconds from now.
+    pub(crate) fn after(&mut self, delay: u64, event: Event) {
+        self.queue.push(self.now + delay, Box::new(event));
     }
 
     /// Returns the home's machine, which is the last one.
@@ -150,15 +152,16 @@ impl World {
         self.send_as(self.member_of(from), from, to, message);
     }
 
+    /// Sends a message in the name of `sender`, because the two homes share one machine.
     pub(crate) fn send_as(&mut self, sender: MemberId, from: usize, to: MemberId, message: &ControlMessage) {
         let Some(&machine) = self.machines.get(&to) else { return };
-        let fate = self.network.plan_delivery(from, machine, &mut self.rng);
-        self.counts.cut += u64::from(fate.cut);
-        self.counts.delayed += u64::from(fate.held_up);
-        self.counts.lost += u64::from(fate.arrivals.is_empty() && !fate.cut);
-        self.counts.repeated += fate.arrivals.len().saturating_sub(1) as u64;
-        for span in fate.arrivals {
-            self.after(span, Event::Deliver { from: sender, to, message: message.clone() });
+        let plan = self.network.plan_delivery(from, machine, &mut self.rng);
+        self.counts.cut += u64::from(plan.cut);
+        self.counts.delayed += u64::from(plan.held_up);
+        self.counts.lost += u64::from(plan.arrivals.is_empty() && !plan.cut);
+        self.counts.repeated += plan.arrivals.len().saturating_sub(1) as u64;
+        for delay in plan.arrivals {
+            self.after(delay, Event::Deliver { from: sender, to, message: message.clone() });
         }
     }
 
@@ -172,6 +175,7 @@ impl World {
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, message),
             Event::LedgerTick { node, life } => {
+                // Ignore a tick of an earlier life, or one that was rescheduled.
                 if self.nodes[node].life != life || self.nodes[node].tick_at != Some(self.now) {
                     return Ok(());
                 }
@@ -237,6 +241,7 @@ impl World {
             }
             Addressee::Home if machine == self.home_machine() => {
                 let sender = self.machines.get(&from).and_then(|machine| self.nodes.get(*machine));
+                // A sender that is no node is the other home, whose messages concern backups.
                 let input = match sender.map(|node| self.clusters[node.cluster].name.clone()) {
                     Some(cluster) => HomeInput::Message { from, cluster, message },
                     None => HomeInput::Backup { from, message },
@@ -259,8 +264,9 @@ impl World {
             return Ok(());
         };
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
-        let told = process.is_fenced().then(|| process.workload.spec.checkpoint());
-        if process.is_fenced() && !lease_holds {
+        // `None` unless it is a `fence` copy; the inner option is the checkpoint that it received.
+        let checkpoint = process.needs_lease().then(|| process.workload.spec.checkpoint());
+        if process.needs_lease() && !lease_holds {
             runtime.remove(&replica, token);
             return self
                 .feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
@@ -268,12 +274,13 @@ impl World {
         process.state = State::Running;
         self.log.line(self.now, format_args!("{:?} runs {replica} {token}", self.nodes[node].config.id));
         self.check_started(node, &replica, token)?;
-        if let Some(told) = told.filter(|_| !self.chores.disk_restored) {
-            self.counts.handed_over += u64::from(told.as_ref().is_some_and(|told| told.fresh));
-            self.oracle.check_checkpoint(&replica, token, told.as_ref())?;
+        if let Some(checkpoint) = checkpoint.filter(|_| !self.chores.disk_restored) {
+            self.counts.handed_over +=
+                u64::from(checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.fresh));
+            self.oracle.check_checkpoint(&replica, token, checkpoint.as_ref())?;
         }
-        let span = self.rng.u64(1_000..800_000);
-        self.after(span, Event::ProcessReady { node, process: id });
+        let delay = self.rng.u64(1_000..800_000);
+        self.after(delay, Event::ProcessReady { node, process: id });
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Starting })
     }
 
@@ -288,9 +295,9 @@ impl World {
     }
 
     fn process_stops(&mut self, node: usize, replica: ReplicaId, token: Token) -> Result<(), Violation> {
-        let left = self.nodes[node].runtime.stopped(&replica, token);
+        let checkpoint = self.nodes[node].runtime.stopped(&replica, token);
         self.log.line(self.now, format_args!("{:?} stopped {replica} {token}", self.nodes[node].config.id));
-        let fact = left.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
+        let fact = checkpoint.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
         self.feed_ledger(node, LedgerInput::Runtime { replica, token, fact })
     }
 
@@ -299,8 +306,8 @@ impl World {
     fn guard_fires(&mut self, node: usize, boot: u64) -> Result<(), Violation> {
         let now = self.read_clock(node);
         if self.nodes[node].boot == boot && !self.nodes[node].runtime.lease_holds(now) {
-            let span = self.rng.u64(0..400_000);
-            self.after(span, Event::GuardKills { node, boot });
+            let delay = self.rng.u64(0..400_000);
+            self.after(delay, Event::GuardKills { node, boot });
         }
         Ok(())
     }
@@ -349,16 +356,18 @@ impl World {
             traits: lead.traits(),
         };
         let (number, sent) = (cluster.summaries, self.now);
-        for span in self.network.plan_delivery(node, self.home_machine(), &mut self.rng).arrivals {
-            self.after(span, Event::Summary { number, sent, facts: facts.clone() });
+        for delay in self.network.plan_delivery(node, self.home_machine(), &mut self.rng).arrivals {
+            self.after(delay, Event::Summary { number, sent, facts: facts.clone() });
         }
         Ok(())
     }
 
     fn on_summary(&mut self, number: u64, sent: u64, facts: ClusterFacts) -> Result<(), Violation> {
         let name = facts.name.clone();
-        let newer = |known: &(u64, u64, ClusterFacts)| (known.2.term, known.0) < (facts.term, number);
-        if self.home.view.get(&name).is_none_or(newer) {
+        // Summaries may arrive out of order; keep the one with the highest term and number.
+        let is_newer_than =
+            |stored: &(u64, u64, ClusterFacts)| (stored.2.term, stored.0) < (facts.term, number);
+        if self.home.view.get(&name).is_none_or(is_newer_than) {
             self.home.view.insert(name, (number, sent, facts));
         }
         self.refresh_clusters()
@@ -380,8 +389,8 @@ impl World {
             if self.nodes[to].cluster != cluster {
                 continue;
             }
-            for span in self.network.plan_delivery(node, to, &mut self.rng).arrivals {
-                self.after(span, Event::LeadAnnounced { node: to, term, electorate: electorate.clone() });
+            for delay in self.network.plan_delivery(node, to, &mut self.rng).arrivals {
+                self.after(delay, Event::LeadAnnounced { node: to, term, electorate: electorate.clone() });
             }
         }
         Ok(())
@@ -404,8 +413,8 @@ impl World {
 
     /// Returns the node that currently leads a cluster, and its lead.
     pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
-        let of_cluster = (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster);
-        let leading = of_cluster.filter_map(|node| {
+        let cluster_nodes = (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster);
+        let leading = cluster_nodes.filter_map(|node| {
             let elector = self.electors[node].elector.as_ref()?;
             let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(node)))?;
             Some((node, lead))
@@ -413,6 +422,7 @@ impl World {
         leading.max_by_key(|(_, lead)| lead.term())
     }
 
+    /// Feeds the home the latest summary of each cluster, with its current age.
     fn refresh_clusters(&mut self) -> Result<(), Violation> {
         let now = self.now;
         let list = self.home.view.values().map(|(_, sent, facts)| ClusterFacts {
@@ -443,7 +453,7 @@ fn node_host(number: u32, cluster: u32, lease: LeaseConfig, rng: &mut fastrand::
     let capacity = Resources::new(MilliCpu(rng.u64(8..=20) * 100), Bytes(rng.u64(8..=20) * 100));
     NodeHost {
         config: LedgerConfig {
-            id: member(number),
+            id: member_id(number),
             name,
             labels: vec![("disk".into(), disk.into())],
             power: None,

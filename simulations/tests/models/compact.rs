@@ -21,8 +21,8 @@ impl PackedSlot {
     /// Runs `step` on the real rule.
     pub(crate) fn with<R>(&mut self, step: impl FnOnce(&mut Slot) -> R) -> R {
         let mut slot = Slot {
-            held: self.held.map(|(what, phase)| (what.token(), phase)),
-            closed: self.closed.map(PackedToken::token),
+            held: self.held.map(|(packed, phase)| (packed.unpack(), phase)),
+            closed: self.closed.map(PackedToken::unpack),
         };
         let result = step(&mut slot);
         self.held = slot.held.map(|(token, phase)| (PackedToken::of(token), phase));
@@ -53,6 +53,7 @@ impl PackedStage {
         }
     }
 
+    /// Runs `step` on the real rule.
     pub(crate) fn with<R>(&mut self, step: impl FnOnce(&mut Stage) -> R) -> R {
         let mut stage = self.get();
         let result = step(&mut stage);
@@ -91,8 +92,8 @@ impl PackedTakeover {
 
     pub(crate) fn get(self) -> Takeover {
         let mut takeover = Takeover::of([node_id(0), node_id(1)]);
-        for (node, heard) in (0..).zip(self.0) {
-            match heard {
+        for (node, status) in (0..).zip(self.0) {
+            match status {
                 TakeoverStatus::Silent => {}
                 TakeoverStatus::WaitedOut => takeover.on_waited_out(node_id(node)),
                 TakeoverStatus::Reported => takeover.on_reported(node_id(node)),
@@ -101,11 +102,12 @@ impl PackedTakeover {
         takeover
     }
 
+    /// Runs `step` on the real rule.
     pub(crate) fn with(&mut self, step: impl FnOnce(&mut Takeover)) {
         let mut takeover = self.get();
         step(&mut takeover);
-        for (node, heard) in (0..).zip(&mut self.0) {
-            *heard = if takeover.silent().any(|silent| silent == node_id(node)) {
+        for (node, status) in (0..).zip(&mut self.0) {
+            *status = if takeover.silent().any(|silent| silent == node_id(node)) {
                 TakeoverStatus::Silent
             } else if takeover.has_reported(node_id(node)) {
                 TakeoverStatus::Reported
@@ -132,6 +134,7 @@ impl PackedMandate {
         MandateRule { offered_to: self.offered_to.map(term), returned: self.returned }
     }
 
+    /// Runs `step` on the real rule.
     pub(crate) fn with<R>(&mut self, step: impl FnOnce(&mut MandateRule) -> R) -> R {
         let mut rule = self.get();
         let result = step(&mut rule);

@@ -13,11 +13,13 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 const LIMIT: Micros = Micros(3);
 const LEASE: u64 = 2;
 /// A slow clock misses one tick in four.
-const PATIENCE: ContactMargins = ContactMargins { drift_ppm: 250_000, margin: Micros(1) };
+const MARGINS: ContactMargins = ContactMargins { drift_ppm: 250_000, margin: Micros(1) };
 const TICKS_PER_LAG: u64 = 4;
-/// A node's lease, plus drift, plus one tick until the lead acts.
+/// The extra time that the home waits: a node's lease, plus one tick of drift, plus one tick until the lead
+/// acts.
 const ALLOWANCE: Micros = Micros(LEASE + 1 + 1);
-const ASKS_MAX: u64 = 2;
+/// Maximum number of contact requests that the leads send.
+const REQUESTS_MAX: u64 = 2;
 
 /// Ticks searched in the first test tier: enough for a lead to die, another to follow, and the home to give
 /// the replica away.
@@ -25,7 +27,7 @@ const SHORT: u64 = 11;
 /// Ticks searched in the full tier.
 const LONG: u64 = 13;
 
-/// A deliberately broken rule, applied around the real timers.
+/// A deliberately weakened rule, applied around the real timers. Each must lead to two running copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Weakness {
     /// The cluster counts from the arrival of the answer.
@@ -41,6 +43,7 @@ enum Weakness {
 #[derive(Debug, Clone, Copy)]
 struct Contacts {
     weakness: Option<Weakness>,
+    // Number of ticks to search.
     horizon: u64,
 }
 
@@ -51,14 +54,16 @@ struct State {
     lag: u64,
     since_lag: u64,
     contact: ClusterContact,
+    // Number of leads so far.
     leads: u64,
-    alive: bool,
-    asked: u64,
+    lead_alive: bool,
+    requests_sent: u64,
     /// Answered requests: the nonce, and whether the replica had been given away by then.
     answers: Vec<(u64, bool)>,
-    void: bool,
+    // True once the cluster has learnt that the replica was given away.
+    knows_given_away: bool,
     /// The end of the node's lease, by its own clock.
-    leased: u64,
+    lease_end: u64,
     home: HomeContact,
     given_away: bool,
 }
@@ -66,31 +71,35 @@ struct State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
     Tick { missed: bool },
-    Asks,
-    Answers { nonce: u64 },
+    LeadAsks,
+    HomeAnswers { nonce: u64 },
     AnswerArrives { nonce: u64 },
     LeadDies,
     SuccessorElected,
-    GivesAway,
+    HomeGivesAway,
 }
 
 impl State {
+    /// Returns the cluster's clock. The home's clock is `now`.
     fn clock(&self) -> u64 {
         self.now - self.lag
     }
 
     fn runs(&self) -> bool {
-        self.clock() < self.leased
+        self.clock() < self.lease_end
     }
 
     /// The lead extends the node's lease, or stops the replica.
     fn lead_acts(&mut self) {
-        if !self.alive {
+        if !self.lead_alive {
             return;
         }
         let allowed = self.contact.until(LIMIT).is_some_and(|until| BootTime(self.clock()) < until);
-        self.leased =
-            if allowed && !self.void { self.clock() + LEASE } else { self.leased.min(self.clock()) };
+        self.lease_end = if allowed && !self.knows_given_away {
+            self.clock() + LEASE
+        } else {
+            self.lease_end.min(self.clock())
+        };
     }
 }
 
@@ -105,33 +114,33 @@ impl Model for Contacts {
             since_lag: TICKS_PER_LAG,
             contact: ClusterContact::default(),
             leads: 1,
-            alive: true,
-            asked: 0,
+            lead_alive: true,
+            requests_sent: 0,
             answers: Vec::new(),
-            void: false,
-            leased: 0,
+            knows_given_away: false,
+            lease_end: 0,
             home: HomeContact::assumed(BootTime(1), ALLOWANCE),
             given_away: false,
         }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if state.alive && state.asked < ASKS_MAX {
-            actions.push(Action::Asks);
+        if state.lead_alive && state.requests_sent < REQUESTS_MAX {
+            actions.push(Action::LeadAsks);
         }
-        actions.extend((0..state.asked).map(|nonce| Action::Answers { nonce }));
+        actions.extend((0..state.requests_sent).map(|nonce| Action::HomeAnswers { nonce }));
         actions.extend(state.answers.iter().map(|(nonce, _)| Action::AnswerArrives { nonce: *nonce }));
-        if state.alive {
+        if state.lead_alive {
             actions.push(Action::LeadDies);
         } else if state.leads < 2 {
             actions.push(Action::SuccessorElected);
         }
-        let patience = match self.weakness {
+        let give_away_at = match self.weakness {
             Some(Weakness::AllowanceForgotten) => state.home.silent_at(LIMIT),
-            _ => state.home.ended_at(LIMIT, Micros(0), PATIENCE),
+            _ => state.home.ended_at(LIMIT, Micros(0), MARGINS),
         };
-        if !state.given_away && state.now >= patience.0 {
-            actions.push(Action::GivesAway);
+        if !state.given_away && state.now >= give_away_at.0 {
+            actions.push(Action::HomeGivesAway);
         }
         if state.now < self.horizon {
             actions.push(Action::Tick { missed: false });
@@ -150,20 +159,21 @@ impl Model for Contacts {
                 s.since_lag = if missed { 0 } else { s.since_lag + 1 };
                 s.lead_acts();
             }
-            Action::Asks => {
-                s.contact.try_request(BootTime(s.clock()), s.asked, Micros(0));
-                s.asked += 1;
+            Action::LeadAsks => {
+                s.contact.try_request(BootTime(s.clock()), s.requests_sent, Micros(0));
+                s.requests_sent += 1;
             }
-            Action::Answers { nonce } => {
-                if s.answers.iter().any(|(known, _)| *known == nonce) {
+            Action::HomeAnswers { nonce } => {
+                if s.answers.iter().any(|(answered, _)| *answered == nonce) {
                     return None;
                 }
                 s.home.on_answer_sent(BootTime(s.now), ALLOWANCE);
-                let told = s.given_away && self.weakness != Some(Weakness::LossNotReported);
-                s.answers.push((nonce, told));
+                let reports_loss = s.given_away && self.weakness != Some(Weakness::LossNotReported);
+                s.answers.push((nonce, reports_loss));
             }
             Action::AnswerArrives { nonce } => {
-                let void = s.answers.iter().any(|(known, void)| *known == nonce && *void);
+                let reports_loss =
+                    s.answers.iter().any(|(answered, reports_loss)| *answered == nonce && *reports_loss);
                 if self.weakness == Some(Weakness::CountedFromReceipt) {
                     let now = BootTime(s.clock());
                     let mut counted = ClusterContact::default();
@@ -172,24 +182,25 @@ impl Model for Contacts {
                         counted.on_answer(nonce);
                         s.contact = counted;
                     }
-                    s.void |= void;
+                    s.knows_given_away |= reports_loss;
                 } else if s.contact.on_answer(nonce) {
-                    s.void |= void;
+                    s.knows_given_away |= reports_loss;
                 }
                 s.lead_acts();
             }
-            Action::LeadDies => s.alive = false,
+            Action::LeadDies => s.lead_alive = false,
             Action::SuccessorElected => {
-                s.alive = true;
+                s.lead_alive = true;
                 s.leads += 1;
                 s.contact = ClusterContact::default();
                 if self.weakness == Some(Weakness::SuccessorAssumes) {
+                    // Fake an answered request; 99 is an unused nonce.
                     s.contact.try_request(BootTime(s.clock()), 99, Micros(0));
                     s.contact.on_answer(99);
                 }
                 s.lead_acts();
             }
-            Action::GivesAway => s.given_away = true,
+            Action::HomeGivesAway => s.given_away = true,
         }
         (s != *before).then_some(s)
     }
@@ -198,7 +209,7 @@ impl Model for Contacts {
         vec![
             Property::always("at most one copy runs", |_: &Self, s: &State| !(s.given_away && s.runs())),
             Property::sometimes("runs", |_, s: &State| s.runs()),
-            Property::sometimes("given away after it ran", |_, s: &State| s.given_away && s.leased > 0),
+            Property::sometimes("given away after it ran", |_, s: &State| s.given_away && s.lease_end > 0),
             Property::sometimes("runs under a second lead", |_, s: &State| s.leads == 2 && s.runs()),
         ]
     }
@@ -210,7 +221,7 @@ fn search_exhaustively(horizon: u64) {
         .finish_when(HasDiscoveries::AnyFailures)
         .spawn_bfs()
         .join();
-    println!("true count of silence, {horizon} ticks: {} states", checker.unique_state_count());
+    println!("unweakened silence rules, {horizon} ticks: {} states", checker.unique_state_count());
     if let Some(path) = checker.discovery("at most one copy runs") {
         panic!("two copies run: {:#?}", path.into_actions());
     }
@@ -221,19 +232,19 @@ fn search_exhaustively(horizon: u64) {
 }
 
 #[test]
-fn cluster_truly_counted_has_stopped_a_replica_before_its_home_gives_it_away() {
+fn cluster_stops_a_replica_before_its_home_gives_it_away() {
     search_exhaustively(SHORT);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn cluster_truly_counted_for_longer_has_stopped_a_replica_before_its_home_gives_it_away() {
+fn cluster_stops_a_replica_in_time_over_a_longer_horizon() {
     search_exhaustively(LONG);
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
-fn each_weakened_count_of_silence_gives_two_copies() {
+fn each_weakened_silence_rule_gives_two_copies() {
     for weakness in [
         Weakness::CountedFromReceipt,
         Weakness::AllowanceForgotten,

@@ -29,7 +29,7 @@ pub(crate) struct ElectionBounds {
     pub(crate) disk_loss: bool,
 }
 
-/// A deliberately broken rule, applied around the real ones.
+/// A deliberately weakened rule, applied around the real ones. Each must violate a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ElectionWeakness {
     /// A voter that restarts votes at once.
@@ -54,20 +54,23 @@ pub(crate) struct Elections {
 pub(crate) enum VoterMessage {
     Ask { to: usize, term: Term, nonce: u64, last: Position },
     Granted { from: usize, term: Term, nonce: u64 },
-    Put { to: usize, at: Position, records: u8 },
-    Stored { from: usize, at: Position },
+    Put { to: usize, position: Position, records: u8 },
+    Stored { from: usize, position: Position },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Agent {
-    ballot: VoterState,
+    // The production voter rule.
+    voter_state: VoterState,
     /// One bit for the record of each term.
     records: u8,
-    /// The records in the snapshot of this agent's current leadership.
+    /// The records that this agent installed as a snapshot when it became the lead.
     snapshot: u8,
     leadership: Option<QuorumTracker>,
-    renewed: u8,
-    gone: bool,
+    // Number of lease renewals in the current leadership.
+    renewals: u8,
+    // True if the agent lost its disk, and so is no longer a voter.
+    is_excluded: bool,
 }
 
 /// The global state of the model.
@@ -95,14 +98,15 @@ pub(crate) enum ElectionAction {
     Arrives(VoterMessage),
 }
 
-fn voter(at: usize) -> Voter {
-    Voter { member: MemberId(at as u128 + 1), incarnation: Incarnation(1) }
+fn voter(index: usize) -> Voter {
+    Voter { member: MemberId(index as u128 + 1), incarnation: Incarnation(1) }
 }
 
 fn owner(term: Term) -> usize {
     usize::try_from(term.owner.0 - 1).unwrap_or_else(|_| panic!("members of the model are small"))
 }
 
+/// Returns the bit that stands for the record of `term`.
 fn bit(term: Term) -> u8 {
     // Terms of one number differ by owner.
     1 << ((term.number - 1) * 2 + owner(term) as u64)
@@ -120,41 +124,44 @@ impl ElectionState {
         BootTime(self.now)
     }
 
-    fn leads(&self, at: usize) -> bool {
-        self.agents[at].leadership.as_ref().is_some_and(|office| self.clock() < office.lease_until())
+    /// Returns `true` if the agent holds a lease from a quorum.
+    fn has_lease(&self, index: usize) -> bool {
+        self.agents[index].leadership.as_ref().is_some_and(|quorum| self.clock() < quorum.lease_until())
     }
 
-    fn acts(&self, at: usize) -> bool {
-        self.agents[at].leadership.as_ref().is_some_and(|office| office.may_act(self.clock()))
+    fn may_act(&self, index: usize) -> bool {
+        self.agents[index].leadership.as_ref().is_some_and(|quorum| quorum.may_act(self.clock()))
     }
 
-    fn request_votes(&mut self, at: usize) {
+    /// The agent votes for itself if it can, and asks the other voters.
+    fn request_votes(&mut self, index: usize) {
         let now = self.clock();
-        let agent = &mut self.agents[at];
-        let last = agent.ballot.last();
-        let Some(office) = &mut agent.leadership else { return };
-        let term = office.term();
-        if agent.ballot.grant(now, term, last, &LEASE).is_ok() {
-            let nonce = office.start_request(now, voter(at));
-            office.on_granted(voter(at), nonce, LEASE.duration);
+        let agent = &mut self.agents[index];
+        let last = agent.voter_state.last();
+        let Some(quorum) = &mut agent.leadership else { return };
+        let term = quorum.term();
+        if agent.voter_state.grant(now, term, last, &LEASE).is_ok() {
+            let nonce = quorum.start_request(now, voter(index));
+            quorum.on_granted(voter(index), nonce, LEASE.duration);
         }
-        for to in VOTERS.into_iter().filter(|to| *to != at) {
-            let nonce = office.start_request(now, voter(to));
+        for to in VOTERS.into_iter().filter(|to| *to != index) {
+            let nonce = quorum.start_request(now, voter(to));
             self.messages.insert(VoterMessage::Ask { to, term, nonce, last });
         }
     }
 
-    fn replicate(&mut self, at: usize, position: Position, records: u8) {
-        let agent = &mut self.agents[at];
-        if agent.ballot.accept(position).is_err() {
+    /// The lead stores `records` itself and sends them to the other voters.
+    fn replicate(&mut self, index: usize, position: Position, records: u8) {
+        let agent = &mut self.agents[index];
+        if agent.voter_state.accept(position).is_err() {
             return;
         }
         agent.records = records;
-        if let Some(office) = &mut agent.leadership {
-            office.on_stored(voter(at), position);
+        if let Some(quorum) = &mut agent.leadership {
+            quorum.on_stored(voter(index), position);
         }
-        for to in VOTERS.into_iter().filter(|to| *to != at) {
-            self.messages.insert(VoterMessage::Put { to, at: position, records });
+        for to in VOTERS.into_iter().filter(|to| *to != index) {
+            self.messages.insert(VoterMessage::Put { to, position, records });
         }
     }
 }
@@ -167,7 +174,7 @@ impl Elections {
         let now = state.clock();
         match message {
             VoterMessage::Ask { to, term, nonce, last } => {
-                let ballot = &mut state.agents[to].ballot;
+                let ballot = &mut state.agents[to].voter_state;
                 let last = match self.weakness {
                     Some(ElectionWeakness::RecordsNotCompared) => last.max(ballot.last()),
                     _ => last,
@@ -177,34 +184,35 @@ impl Elections {
                 }
             }
             VoterMessage::Granted { from, term, nonce } => {
-                let Some(office) = &mut state.agents[owner(term)].leadership else { return };
-                if office.term() == term {
+                let Some(quorum) = &mut state.agents[owner(term)].leadership else { return };
+                if quorum.term() == term {
                     let nonce = match self.weakness {
                         // As if the vote had been requested only now.
-                        Some(ElectionWeakness::CountedFromReceipt) => office.start_request(now, voter(from)),
+                        Some(ElectionWeakness::CountedFromReceipt) => quorum.start_request(now, voter(from)),
                         _ => nonce,
                     };
-                    office.on_granted(voter(from), nonce, LEASE.duration);
+                    quorum.on_granted(voter(from), nonce, LEASE.duration);
                 }
             }
-            VoterMessage::Put { to, at, records } => {
+            VoterMessage::Put { to, position, records } => {
                 let agent = &mut state.agents[to];
-                let before = agent.ballot.last();
-                if let Ok(last) = agent.ballot.accept(at) {
+                let before = agent.voter_state.last();
+                if let Ok(last) = agent.voter_state.accept(position) {
                     if last > before {
                         agent.records = records;
                     }
-                    state.messages.insert(VoterMessage::Stored { from: to, at: last });
+                    state.messages.insert(VoterMessage::Stored { from: to, position: last });
                 }
             }
-            VoterMessage::Stored { from, at } => {
-                let agent = &mut state.agents[owner(at.term)];
-                let Some(office) = &mut agent.leadership else { return };
-                office.on_stored(voter(from), at);
-                if office.term() == at.term && office.may_act(now) {
-                    state.committed |= match office.committed() {
+            VoterMessage::Stored { from, position } => {
+                let agent = &mut state.agents[owner(position.term)];
+                let Some(quorum) = &mut agent.leadership else { return };
+                quorum.on_stored(voter(from), position);
+                if quorum.term() == position.term && quorum.may_act(now) {
+                    // Sequence 0 is the snapshot; anything later includes the term's own record.
+                    state.committed |= match quorum.committed() {
                         Some(0) => agent.snapshot,
-                        Some(_) => agent.snapshot | bit(at.term),
+                        Some(_) => agent.snapshot | bit(position.term),
                         None => 0,
                     };
                 }
@@ -217,54 +225,59 @@ impl Elections {
         let now = state.clock();
         match action {
             ElectionAction::Tick => state.now += 1,
-            ElectionAction::RunsForElection(at) => {
-                let term = state.agents[at].ballot.promised().next_for(voter(at).member);
+            ElectionAction::RunsForElection(index) => {
+                let term = state.agents[index].voter_state.promised().next_for(voter(index).member);
                 // Each life uses different nonces.
                 let life = u64::from(state.restarts) + u64::from(state.disk_lost);
                 let nonce = term.number * 100 + life * 10;
-                state.agents[at].leadership = Some(QuorumTracker::new(term, electorate(), nonce));
-                state.agents[at].renewed = 0;
-                state.request_votes(at);
+                state.agents[index].leadership = Some(QuorumTracker::new(term, electorate(), nonce));
+                state.agents[index].renewals = 0;
+                state.request_votes(index);
             }
-            ElectionAction::Renews(at) => {
-                state.agents[at].renewed += 1;
-                state.request_votes(at);
+            ElectionAction::Renews(index) => {
+                state.agents[index].renewals += 1;
+                state.request_votes(index);
             }
-            ElectionAction::Installs(at) => {
-                let records = state.agents[at].records;
-                state.agents[at].snapshot = records;
-                let term = state.agents[at].ballot.promised();
-                state.replicate(at, Position { term, sequence: 0 }, records);
+            ElectionAction::Installs(index) => {
+                let records = state.agents[index].records;
+                state.agents[index].snapshot = records;
+                let term = state.agents[index].voter_state.promised();
+                state.replicate(index, Position { term, sequence: 0 }, records);
             }
-            ElectionAction::Appends(at) => {
-                let Some(position) = state.agents[at].leadership.as_mut().map(QuorumTracker::append) else {
+            ElectionAction::Appends(index) => {
+                let Some(position) = state.agents[index].leadership.as_mut().map(QuorumTracker::append)
+                else {
                     return state;
                 };
-                let records = state.agents[at].records | bit(position.term);
-                state.replicate(at, position, records);
+                let records = state.agents[index].records | bit(position.term);
+                state.replicate(index, position, records);
             }
-            ElectionAction::Restarts(at) => {
+            ElectionAction::Restarts(index) => {
                 state.restarts += 1;
-                let agent = &mut state.agents[at];
+                let agent = &mut state.agents[index];
                 agent.leadership = None;
                 let clock = match self.weakness {
                     // As if it had restarted a lease ago.
                     Some(ElectionWeakness::NoSitOut) => BootTime(now.0.saturating_sub(LEASE.wait_out().0)),
                     _ => now,
                 };
-                agent.ballot =
-                    VoterState::recovered(agent.ballot.promised(), agent.ballot.last(), clock, &LEASE);
+                agent.voter_state = VoterState::recovered(
+                    agent.voter_state.promised(),
+                    agent.voter_state.last(),
+                    clock,
+                    &LEASE,
+                );
             }
-            ElectionAction::LosesDisk(at) => {
+            ElectionAction::LosesDisk(index) => {
                 state.disk_lost = true;
-                let agent = &mut state.agents[at];
+                let agent = &mut state.agents[index];
                 agent.leadership = None;
                 agent.records = 0;
-                agent.ballot = VoterState::admitted();
+                agent.voter_state = VoterState::admitted();
                 // The new incarnation is a different voter, and does not vote until it is admitted.
-                agent.gone = self.weakness != Some(ElectionWeakness::LostDiskStillVotes);
+                agent.is_excluded = self.weakness != Some(ElectionWeakness::LostDiskStillVotes);
             }
-            ElectionAction::Arrives(letter) => self.deliver(&mut state, letter),
+            ElectionAction::Arrives(message) => self.deliver(&mut state, message),
         }
         state
     }
@@ -281,12 +294,12 @@ impl Model for Elections {
 
     fn init_states(&self) -> Vec<ElectionState> {
         let agent = Agent {
-            ballot: VoterState::admitted(),
+            voter_state: VoterState::admitted(),
             records: 0,
             snapshot: 0,
             leadership: None,
-            renewed: 0,
-            gone: false,
+            renewals: 0,
+            is_excluded: false,
         };
         vec![ElectionState {
             now: 1,
@@ -299,46 +312,47 @@ impl Model for Elections {
     }
 
     fn actions(&self, state: &ElectionState, actions: &mut Vec<ElectionAction>) {
-        for at in CANDIDATES {
-            let agent = &state.agents[at];
-            let next = agent.ballot.promised().next_for(voter(at).member);
-            let may_stand = agent.ballot.would_grant(state.clock(), next, agent.ballot.last()).is_ok()
-                && next.number <= 2;
+        for index in CANDIDATES {
+            let agent = &state.agents[index];
+            let next = agent.voter_state.promised().next_for(voter(index).member);
+            let may_run =
+                agent.voter_state.would_grant(state.clock(), next, agent.voter_state.last()).is_ok()
+                    && next.number <= 2;
             // By symmetry, the first term always belongs to n0.
-            let in_turn = next.number == 2 || at == 0;
-            if !agent.gone && !state.leads(at) && may_stand && in_turn {
-                actions.push(ElectionAction::RunsForElection(at));
+            let in_turn = next.number == 2 || index == 0;
+            if !agent.is_excluded && !state.has_lease(index) && may_run && in_turn {
+                actions.push(ElectionAction::RunsForElection(index));
             }
-            if let Some(office) = &agent.leadership {
-                if agent.renewed < self.bounds.renewals && office.term() == agent.ballot.promised() {
-                    actions.push(ElectionAction::Renews(at));
+            if let Some(quorum) = &agent.leadership {
+                if agent.renewals < self.bounds.renewals && quorum.term() == agent.voter_state.promised() {
+                    actions.push(ElectionAction::Renews(index));
                 }
-                if state.leads(at) && agent.ballot.last().term != office.term() {
-                    actions.push(ElectionAction::Installs(at));
+                if state.has_lease(index) && agent.voter_state.last().term != quorum.term() {
+                    actions.push(ElectionAction::Installs(index));
                 }
-                let appended = agent.records & bit(office.term()) != 0;
-                if state.acts(at) && !appended {
-                    actions.push(ElectionAction::Appends(at));
+                let appended = agent.records & bit(quorum.term()) != 0;
+                if state.may_act(index) && !appended {
+                    actions.push(ElectionAction::Appends(index));
                 }
             }
         }
-        for at in VOTERS {
-            let agent = &state.agents[at];
-            if !agent.gone && state.restarts < self.bounds.restarts {
-                actions.push(ElectionAction::Restarts(at));
+        for index in VOTERS {
+            let agent = &state.agents[index];
+            if !agent.is_excluded && state.restarts < self.bounds.restarts {
+                actions.push(ElectionAction::Restarts(index));
             }
             if self.bounds.disk_loss && !state.disk_lost {
-                actions.push(ElectionAction::LosesDisk(at));
+                actions.push(ElectionAction::LosesDisk(index));
             }
         }
-        for letter in &state.messages {
-            let to = match letter {
+        for message in &state.messages {
+            let to = match message {
                 VoterMessage::Ask { to, .. } | VoterMessage::Put { to, .. } => *to,
                 VoterMessage::Granted { term, .. } => owner(*term),
-                VoterMessage::Stored { at, .. } => owner(at.term),
+                VoterMessage::Stored { position, .. } => owner(position.term),
             };
-            if !state.agents[to].gone {
-                actions.push(ElectionAction::Arrives(*letter));
+            if !state.agents[to].is_excluded {
+                actions.push(ElectionAction::Arrives(*message));
             }
         }
         if state.now < self.bounds.horizon {
@@ -354,17 +368,17 @@ impl Model for Elections {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(Self::ONE_LEAD, |_: &Self, state: &ElectionState| {
-                CANDIDATES.into_iter().filter(|at| state.leads(*at)).count() <= 1
+                CANDIDATES.into_iter().filter(|index| state.has_lease(*index)).count() <= 1
             }),
             Property::always(Self::NOTHING_LOST, |_, state: &ElectionState| {
                 CANDIDATES
                     .into_iter()
-                    .filter(|at| state.acts(*at))
-                    .all(|at| state.agents[at].records & state.committed == state.committed)
+                    .filter(|index| state.may_act(*index))
+                    .all(|index| state.agents[index].records & state.committed == state.committed)
             }),
             Property::sometimes(
                 "a second lead acts on what the first committed",
-                |_, state: &ElectionState| state.acts(1) && state.committed & 1 != 0,
+                |_, state: &ElectionState| state.may_act(1) && state.committed & 1 != 0,
             ),
         ]
     }

@@ -16,7 +16,7 @@ pub(crate) const CONFIG: LeaseConfig =
 /// Node ticks between two ticks that its clock misses.
 const TICKS_PER_LAG: u64 = 1_000_000 / CONFIG.drift_ppm;
 const FIRST_NONCE: u64 = 7;
-const ASKS_MAX: u64 = 2;
+const REQUESTS_MAX: u64 = 2;
 /// The time at which a lead with a successor loses its own lease.
 const LEADERSHIP_ENDS: u64 = 4;
 
@@ -29,7 +29,7 @@ pub(crate) enum Waiter {
     Successor,
 }
 
-/// A deliberately broken rule, applied around the real timers.
+/// A deliberately weakened rule, applied around the real timers. Each must lead to two running copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseWeakness {
     /// The node counts from the arrival of the grant.
@@ -42,11 +42,11 @@ pub(crate) enum LeaseWeakness {
     AnswerNotNoted,
 }
 
-/// The lease model. `counted` is the configuration that the waiting lead assumes.
+/// The lease model. `assumed_config` is the configuration that the waiting lead assumes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Leases {
     pub(crate) waiter: Waiter,
-    pub(crate) counted: LeaseConfig,
+    pub(crate) assumed_config: LeaseConfig,
     pub(crate) weakness: Option<LeaseWeakness>,
 }
 
@@ -60,7 +60,8 @@ pub(crate) struct LeaseState {
     node: NodeLease,
     /// Ticks since the lease ended, counted up to the margin.
     overdue: u64,
-    asked: u64,
+    requests_sent: u64,
+    // Nonces of the requests that the lead has granted.
     granted: Vec<u64>,
     lead: LeadLease,
     /// True if the granting lead has checked its own lease and keeps trusting it (only with a weakened rule).
@@ -103,7 +104,8 @@ impl Leases {
     pub(crate) const AT_MOST_ONE: &'static str = "at most one copy runs";
 
     pub(crate) fn initial(&self) -> LeaseState {
-        let assumed = match self.waiter {
+        // The time from which the waiting lead counts: the start, or the successor's election.
+        let count_from = match self.waiter {
             Waiter::SameLead => 0,
             Waiter::Successor => LEADERSHIP_ENDS,
         };
@@ -113,9 +115,9 @@ impl Leases {
             ticks_since_lag: TICKS_PER_LAG,
             node: NodeLease::new(FIRST_NONCE),
             overdue: CONFIG.margin.0,
-            asked: 0,
+            requests_sent: 0,
             granted: Vec::new(),
-            lead: LeadLease::assumed(BootTime(assumed)),
+            lead: LeadLease::assumed(BootTime(count_from)),
             checked: false,
             placed_elsewhere: false,
         }
@@ -129,8 +131,8 @@ impl Leases {
     }
 
     fn may_place(&self, state: &LeaseState) -> bool {
-        let in_time = self.waiter == Waiter::SameLead || state.now >= LEADERSHIP_ENDS;
-        in_time && state.lead.is_waited_out(BootTime(state.now), &self.counted)
+        let waiter_is_lead = self.waiter == Waiter::SameLead || state.now >= LEADERSHIP_ENDS;
+        waiter_is_lead && state.lead.is_waited_out(BootTime(state.now), &self.assumed_config)
     }
 
     fn horizon(&self) -> u64 {
@@ -141,8 +143,8 @@ impl Leases {
         let mut state = before.clone();
         match action {
             LeaseAction::Tick { missed } => {
-                let held = state.node.is_valid(state.node_clock());
-                state.overdue = if held { 0 } else { (state.overdue + 1).min(CONFIG.margin.0) };
+                let was_valid = state.node.is_valid(state.node_clock());
+                state.overdue = if was_valid { 0 } else { (state.overdue + 1).min(CONFIG.margin.0) };
                 state.now += 1;
                 if missed {
                     state.lag += 1;
@@ -154,7 +156,7 @@ impl Leases {
             LeaseAction::NodeAsks => {
                 let clock = state.node_clock();
                 state.node.start_request(clock);
-                state.asked += 1;
+                state.requests_sent += 1;
             }
             LeaseAction::LeadChecksItsLease => state.checked = true,
             LeaseAction::LeadGrants { nonce } => {
@@ -185,9 +187,9 @@ impl Leases {
     }
 
     /// Describes `actions` with one numbered sentence per step.
-    pub(crate) fn story(&self, actions: Vec<LeaseAction>) -> String {
+    pub(crate) fn describe(&self, actions: Vec<LeaseAction>) -> String {
         let mut state = self.initial();
-        let mut story = String::new();
+        let mut text = String::new();
         for (number, action) in (1..).zip(actions) {
             let after = self.step(&state, action);
             let sentence = match action {
@@ -216,10 +218,10 @@ impl Leases {
                 }
             };
             let end = if after.placed_elsewhere && after.runs() { ". Two copies run" } else { "" };
-            story += &format!("  {number}. {sentence}{end}.\n");
+            text += &format!("  {number}. {sentence}{end}.\n");
             state = after;
         }
-        story
+        text
     }
 }
 
@@ -235,16 +237,16 @@ impl Model for Leases {
         if self.may_place(state) && !state.placed_elsewhere {
             actions.push(LeaseAction::PlacedElsewhere);
         }
-        if state.asked < ASKS_MAX {
+        if state.requests_sent < REQUESTS_MAX {
             actions.push(LeaseAction::NodeAsks);
         }
         let paused = self.weakness == Some(LeaseWeakness::CheckedBeforeTheReply);
         if paused && self.is_leading(state) && !state.checked {
             actions.push(LeaseAction::LeadChecksItsLease);
         }
-        let believes = if paused { state.checked } else { self.is_leading(state) };
-        for nonce in FIRST_NONCE..FIRST_NONCE + state.asked {
-            if believes && !state.granted.contains(&nonce) {
+        let thinks_it_leads = if paused { state.checked } else { self.is_leading(state) };
+        for nonce in FIRST_NONCE..FIRST_NONCE + state.requests_sent {
+            if thinks_it_leads && !state.granted.contains(&nonce) {
                 actions.push(LeaseAction::LeadGrants { nonce });
             }
         }

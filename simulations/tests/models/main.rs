@@ -5,9 +5,12 @@
 //! it was replaced, a lost disk, and time. [`mandate`] checks which party may decide, [`lease`] how long a
 //! lease is waited out, and [`contact`] how long a silent cluster is waited out.
 //!
-//! Each test of a weakened rule must find two running copies. To print the counterexamples:
-//! `cargo test -p codeco-simulations --test models -- --nocapture`. The largest search is skipped in everyday
-//! runs, and takes minutes even when optimised: `cargo test --release … -- --include-ignored`.
+//! Each model can also weaken one rule on purpose. The search must then find a violation, which shows that
+//! the rule is needed and that the model can detect its absence.
+//!
+//! To print the counterexamples: `cargo test -p codeco-simulations --test models -- --nocapture`. The largest
+//! search is skipped in everyday runs, and takes minutes even when optimised:
+//! `cargo test --release … -- --include-ignored`.
 
 mod compact;
 mod contact;

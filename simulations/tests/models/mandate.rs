@@ -25,7 +25,7 @@ pub(crate) struct Bounds {
     pub(crate) waits_after_commit: bool,
 }
 
-/// A deliberately broken rule or duty. The break is always outside the production rules themselves.
+/// A deliberately weakened rule or duty. The change is always outside the production rules themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Weakness {
     /// `Stale` («your term is old») is sent and read as `Closed` («I do not run it and never will»).
@@ -69,7 +69,7 @@ pub(crate) enum Action {
     HomeReceives { declined: u8 },
     LeadElected { term: u8 },
     LeadWaitsOut { term: u8, node: u8 },
-    LeadReserves { term: u8, node: u8, life: u8 },
+    LeadReserves { term: u8, node: u8, incarnation: u8 },
     LeadReceives { term: u8, message: Message },
     LeadDeclines { term: u8 },
     LeadAdmits { term: u8, node: u8 },
@@ -86,7 +86,7 @@ impl Mandates {
     pub(crate) fn step(&self, before: &State, action: Action) -> (State, Option<OrderOutcome>) {
         let mut state = before.clone();
         let weakness = self.weakness;
-        let mut verdict = None;
+        let mut outcome = None;
         match action {
             Action::HomeOffers { term } => {
                 state.home_offers(term);
@@ -94,23 +94,23 @@ impl Mandates {
             Action::HomeReceives { declined } => state.home_handles_declined(declined, weakness),
             Action::LeadElected { term } => state.lead_elected(term, weakness),
             Action::LeadWaitsOut { term, node } => state.lead_waits_out(term, node),
-            Action::LeadReserves { term, node, life } => {
-                state.lead_reserves(term, node, life, weakness);
+            Action::LeadReserves { term, node, incarnation } => {
+                state.lead_reserves(term, node, incarnation, weakness);
             }
             Action::LeadReceives { term, message } => match message {
-                Message::Reserved(what) => state.lead_handles_reserved(term, what),
-                Message::Closed { node, what } => state.lead_handles_closed(term, node, what),
-                Message::Report { node, life, held, .. } => {
-                    let held = held.map(|what| Order { what, node, life });
-                    state.lead_handles_report(term, held, node, life, weakness);
+                Message::Reserved(token) => state.lead_handles_reserved(term, token),
+                Message::Closed { node, token } => state.lead_handles_closed(term, node, token),
+                Message::Report { node, incarnation, held, .. } => {
+                    let held = held.map(|token| Order { token, node, incarnation });
+                    state.lead_handles_report(term, held, node, incarnation, weakness);
                 }
                 _ => {}
             },
             Action::LeadDeclines { term } => state.lead_declines(term),
             Action::LeadAdmits { term, node } => state.lead_admits(term, node),
             Action::NodeGets { message } => match message {
-                Message::Reserve(order) => verdict = state.node_gets_order(order, false, weakness),
-                Message::Commit(order) => verdict = state.node_gets_order(order, true, weakness),
+                Message::Reserve(order) => outcome = state.node_gets_order(order, false, weakness),
+                Message::Commit(order) => outcome = state.node_gets_order(order, true, weakness),
                 Message::Fence { term, node } => state.node_gets_fence(term, node, weakness),
                 message => state.node_gets_grant(message, weakness),
             },
@@ -120,9 +120,10 @@ impl Mandates {
         if self.weakness.is_none() {
             state.canonicalise(&self.bounds);
         }
-        (state, verdict)
+        (state, outcome)
     }
 
+    /// Adds the actions that the lead of `term` can take.
     fn actions_of_lead(&self, state: &State, term: u8, actions: &mut Vec<Action>) {
         let lead = &state.leads[usize::from(term) - 1];
         if !lead.elected {
@@ -134,47 +135,51 @@ impl Mandates {
         let has_lease = state.is_latest(term);
         let offered = state.was_sent(&Message::Offer { term });
         for node in 0..2 {
-            let at = usize::from(node);
-            let open =
+            let index = usize::from(node);
+            let has_open_attempt =
                 lead.stage.order().is_some_and(|order| order.node == node) && lead.stage.get().may_run();
-            let asks = lead.takeover.is_silent(node)
-                || (self.bounds.waits_after_commit && (open || lead.to_revoke[at].is_some()));
+            // A lead waits out a node that is silent in its takeover, or that may run a copy which it has not
+            // confirmed.
+            let has_reason_to_wait = lead.takeover.is_silent(node)
+                || (self.bounds.waits_after_commit && (has_open_attempt || lead.to_revoke[index].is_some()));
             let may_wait = if has_lease {
-                state.nodes[at].wait_outs < self.bounds.wait_outs
+                state.nodes[index].wait_outs < self.bounds.wait_outs
             } else {
                 self.weakness == Some(Weakness::WaitsOutWithoutOwnLease)
             };
-            if asks && may_wait {
+            if has_reason_to_wait && may_wait {
                 actions.push(Action::LeadWaitsOut { term, node });
             }
-            if has_lease && !state.nodes[at].admitted {
+            if has_lease && !state.nodes[index].admitted {
                 actions.push(Action::LeadAdmits { term, node });
             }
             // The production rule decides whether another attempt is safe.
             if offered && lead.may_decide() && lead.attempts < self.bounds.attempts[usize::from(term) - 1] {
                 // The lead may not know the node's newest incarnation.
-                for life in 0..=state.nodes[at].life {
-                    actions.push(Action::LeadReserves { term, node, life });
+                for incarnation in 0..=state.nodes[index].incarnation {
+                    actions.push(Action::LeadReserves { term, node, incarnation });
                 }
             }
         }
         let all_closed = lead.unclosed.iter().all(Option::is_none)
             || self.weakness == Some(Weakness::DeclinesWhatIsOnlyWaitedOut);
-        let patient = self.weakness != Some(Weakness::RetriesElsewhereAfterCommit);
-        if offered && lead.may_decide() && !lead.stage.get().may_run() && all_closed && patient {
+        // With that weakness the lead retries and never declines.
+        let may_decline = self.weakness != Some(Weakness::RetriesElsewhereAfterCommit);
+        if offered && lead.may_decide() && !lead.stage.get().may_run() && all_closed && may_decline {
             actions.push(Action::LeadDeclines { term });
         }
     }
 
+    /// Adds the delivery of every message that was ever sent.
     fn deliveries(state: &State, actions: &mut Vec<Action>) {
         for &message in &state.sent {
             match message {
                 Message::Declined { term } => actions.push(Action::HomeReceives { declined: term }),
-                Message::Reserved(what) => actions.push(Action::LeadReceives { term: what.term, message }),
+                Message::Reserved(token) => actions.push(Action::LeadReceives { term: token.term, message }),
                 Message::Report { term, .. } => actions.push(Action::LeadReceives { term, message }),
                 Message::Closed { .. } => {
-                    let in_office = (1..).zip(&state.leads).filter(|(_, lead)| lead.elected);
-                    actions.extend(in_office.map(|(term, _)| Action::LeadReceives { term, message }));
+                    let elected = (1..).zip(&state.leads).filter(|(_, lead)| lead.elected);
+                    actions.extend(elected.map(|(term, _)| Action::LeadReceives { term, message }));
                 }
                 Message::Offer { .. } => {}
                 Message::Fence { .. } | Message::Reserve(_) | Message::Commit(_) | Message::Grant { .. } => {
@@ -201,9 +206,9 @@ impl Model for Mandates {
             self.actions_of_lead(state, term, actions);
         }
         Self::deliveries(state, actions);
-        for (at, node) in (0..).zip(&state.nodes) {
+        for (index, node) in (0..).zip(&state.nodes) {
             if matches!(node.slot.held, Some((_, HeldPhase::Reserved))) {
-                actions.push(Action::ReservationExpires { node: at });
+                actions.push(Action::ReservationExpires { node: index });
             }
         }
         if self.bounds.disk_loss && !state.disk_lost {
@@ -221,14 +226,14 @@ impl Model for Mandates {
             Property::always(Self::AT_MOST_ONE, |_: &Self, state: &State| state.copies() <= 1),
             Property::sometimes("runs by the lead of term 1", |_, state: &State| runs_of_term(state, 1)),
             Property::sometimes("runs by the lead of term 2", |_, state: &State| runs_of_term(state, 2)),
-            Property::sometimes("runs in cluster B", |_, state: &State| state.other_runs),
+            Property::sometimes("runs in cluster B", |_, state: &State| state.runs_in_cluster_b),
             Property::sometimes("lead 2 adopts a copy of term 1", |_, state: &State| {
-                state.leads[1].stage.order().is_some_and(|order| order.what.term == 1)
+                state.leads[1].stage.order().is_some_and(|order| order.token.term == 1)
             }),
             Property::sometimes("runs in cluster B after a refused Commit", |_, state: &State| {
                 let refused =
-                    |order: &Order| state.was_sent(&Message::Closed { node: order.node, what: order.what });
-                state.other_runs
+                    |order: &Order| state.was_sent(&Message::Closed { node: order.node, token: order.token });
+                state.runs_in_cluster_b
                     && state.sent.iter().any(|m| matches!(m, Message::Commit(order) if refused(order)))
             }),
             Property::sometimes(Self::AFTER_DISK_LOSS, |_, state: &State| {
@@ -242,5 +247,5 @@ impl Model for Mandates {
 }
 
 fn runs_of_term(state: &State, term: u8) -> bool {
-    state.nodes.iter().any(|node| node.runs() && node.slot.held.is_some_and(|(what, _)| what.term == term))
+    state.nodes.iter().any(|node| node.runs() && node.slot.held.is_some_and(|(token, _)| token.term == term))
 }

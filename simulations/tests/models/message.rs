@@ -13,7 +13,7 @@ pub(crate) struct PackedToken {
 }
 
 impl PackedToken {
-    pub(crate) fn token(self) -> Token {
+    pub(crate) fn unpack(self) -> Token {
         Token {
             epoch: Epoch { number: 1, owner: MemberId(9) },
             mandate: MandateId(1),
@@ -43,25 +43,25 @@ pub(crate) fn node_id(node: u8) -> MemberId {
 /// An attempt on one incarnation of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Order {
-    pub(crate) what: PackedToken,
+    pub(crate) token: PackedToken,
     pub(crate) node: u8,
-    pub(crate) life: u8,
+    pub(crate) incarnation: u8,
 }
 
 impl Order {
     pub(crate) fn placement(self) -> Placement {
         Placement {
-            token: self.what.token(),
+            token: self.token.unpack(),
             node: node_id(self.node),
-            incarnation: Incarnation(self.life.into()),
+            incarnation: Incarnation(self.incarnation.into()),
         }
     }
 
     pub(crate) fn of(placement: Placement) -> Self {
         Self {
-            what: PackedToken::of(placement.token),
+            token: PackedToken::of(placement.token),
             node: to_u8(placement.node.0),
-            life: to_u8(placement.incarnation.0),
+            incarnation: to_u8(placement.incarnation.0),
         }
     }
 }
@@ -77,7 +77,7 @@ pub(crate) enum Message {
     Fence { term: u8, node: u8 },
     /// Node → lead: the node follows this term and has promised `held`. Also stands for a lease request,
     /// which carries the same data.
-    Report { term: u8, node: u8, life: u8, held: Option<PackedToken> },
+    Report { term: u8, node: u8, incarnation: u8, held: Option<PackedToken> },
     /// Lead → node.
     Reserve(Order),
     /// Node → lead.
@@ -85,11 +85,11 @@ pub(crate) enum Message {
     /// Lead → node.
     Commit(Order),
     /// Node → lead: the node does not run this attempt and never will.
-    Closed { node: u8, what: PackedToken },
+    Closed { node: u8, token: PackedToken },
     /// Lead → node: grants a lease to this incarnation, except for the revoked attempts. It is valid only
-    /// until the node is waited out again, as the lease model shows. `asked` is the node's term at the time
-    /// of its request.
-    Grant { term: u8, asked: u8, node: u8, life: u8, wait_outs: u8, revoke: PackedTokenSet },
+    /// until the node is waited out again, as the lease model shows. `term_at_request` is the node's term at
+    /// the time of its request.
+    Grant { term: u8, term_at_request: u8, node: u8, incarnation: u8, wait_outs: u8, revoke: PackedTokenSet },
 }
 
 /// A set of attempts, as a bit mask.
@@ -99,8 +99,8 @@ pub(crate) struct PackedTokenSet(u16);
 impl PackedTokenSet {
     const ATTEMPTS: u8 = 4;
 
-    pub(crate) fn insert(&mut self, what: PackedToken) {
-        self.0 |= 1 << (what.term * Self::ATTEMPTS + what.attempt);
+    pub(crate) fn insert(&mut self, token: PackedToken) {
+        self.0 |= 1 << (token.term * Self::ATTEMPTS + token.attempt);
     }
 
     pub(crate) fn iter(self) -> impl Iterator<Item = PackedToken> {

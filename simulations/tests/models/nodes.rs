@@ -9,100 +9,112 @@ use crate::message::{Message, Order, PackedToken, term};
 use crate::parties::{Node, State};
 
 impl State {
+    /// Handles `Reserve`, or `Commit` if `is_commit` is set. Returns `None` if the slot rule was not
+    /// consulted.
     pub(crate) fn node_gets_order(
         &mut self,
         order: Order,
-        commit: bool,
+        is_commit: bool,
         weakness: Option<Weakness>,
     ) -> Option<OrderOutcome> {
         let node = &mut self.nodes[usize::from(order.node)];
-        if order.life != node.life && weakness != Some(Weakness::NoIncarnation) {
-            self.send(Message::Closed { node: order.node, what: order.what });
+        if order.incarnation != node.incarnation && weakness != Some(Weakness::NoIncarnation) {
+            self.send(Message::Closed { node: order.node, token: order.token });
             return None;
         }
         if !node.admitted {
             return None;
         }
-        let (after, verdict) = apply_order(*node, order.what, commit);
+        let (after, outcome) = apply_order(*node, order.token, is_commit);
         *node = after;
-        self.forget(order.node, weakness);
-        match verdict {
-            OrderOutcome::Done | OrderOutcome::Duplicate if commit => {}
+        self.prune_slot(order.node, weakness);
+        match outcome {
+            OrderOutcome::Done | OrderOutcome::Duplicate if is_commit => {}
             OrderOutcome::Done | OrderOutcome::Duplicate => {
                 // A lead that has moved on would ignore the answer, now or later. It is omitted to reduce the
                 // state space.
-                let lead = &self.leads[usize::from(order.what.term) - 1];
+                let lead = &self.leads[usize::from(order.token.term) - 1];
                 if lead.stage == PackedStage::Reserving(order) {
-                    self.send(Message::Reserved(order.what));
+                    self.send(Message::Reserved(order.token));
                 }
             }
             OrderOutcome::Stale(_) if weakness != Some(Weakness::StaleIsRefused) => {}
             OrderOutcome::Closed(_) | OrderOutcome::Stale(_) => {
-                self.send(Message::Closed { node: order.node, what: order.what });
+                self.send(Message::Closed { node: order.node, token: order.token });
             }
         }
-        Some(verdict)
+        Some(outcome)
     }
 
-    pub(crate) fn node_gets_fence(&mut self, number: u8, at: u8, weakness: Option<Weakness>) {
-        let node = &mut self.nodes[usize::from(at)];
+    /// Handles the announcement of the term `number`: the node follows it and reports its promise.
+    pub(crate) fn node_gets_fence(&mut self, number: u8, index: u8, weakness: Option<Weakness>) {
+        let node = &mut self.nodes[usize::from(index)];
         if !node.admitted || number < node.term {
             return;
         }
         node.slot.with(|slot| slot.fence(term(number)));
         node.term = number;
         let node = *node;
-        self.forget(at, weakness);
+        self.prune_slot(index, weakness);
         // A node with a lease reports only once, because renewals change nothing in this model.
-        let reported = |m: &Message| matches!(m, Message::Report { term, node: n, life, .. } if (*term, *n, *life) == (number, at, node.life));
-        if !node.leased || !self.sent.iter().any(reported) {
-            self.send(Message::Report { term: number, node: at, life: node.life, held: node.promised() });
+        let is_this_report = |m: &Message| matches!(m, Message::Report { term, node: n, incarnation, .. } if (*term, *n, *incarnation) == (number, index, node.incarnation));
+        if !node.leased || !self.sent.iter().any(is_this_report) {
+            self.send(Message::Report {
+                term: number,
+                node: index,
+                incarnation: node.incarnation,
+                held: node.promised(),
+            });
         }
     }
 
     pub(crate) fn node_gets_grant(&mut self, message: Message, weakness: Option<Weakness>) {
-        let Message::Grant { term: number, asked, node: at, life, wait_outs, revoke } = message else {
+        let Message::Grant { term: number, term_at_request, node: index, incarnation, wait_outs, revoke } =
+            message
+        else {
             return;
         };
-        let node = &mut self.nodes[usize::from(at)];
+        let node = &mut self.nodes[usize::from(index)];
         // The lead knows the node's promises at the time of the request, and its own orders since. It does
         // not know promises made to an older lead in between, but in that case the request carried an earlier
         // term.
-        let knows = asked == node.term || weakness == Some(Weakness::AnswerToAnEarlierTermCounts);
-        if life != node.life || number < node.term || !knows {
+        let lead_knows_promises =
+            term_at_request == node.term || weakness == Some(Weakness::AnswerToAnEarlierTermCounts);
+        if incarnation != node.incarnation || number < node.term || !lead_knows_promises {
             return;
         }
         let mut closed = Vec::new();
-        for what in revoke.iter() {
+        for token in revoke.iter() {
             let Node { slot, term: seen, .. } = node;
-            let verdict = with_term(seen, |seen| {
+            let outcome = with_term(seen, |seen| {
                 slot.with(|slot| {
-                    let verdict = slot.order_close(seen, term(number), what.token());
+                    let outcome = slot.order_close(seen, term(number), token.unpack());
                     // The runtime confirms the stop at once, because a copy whose lease has ended is not
                     // running.
-                    slot.on_stopped(what.token());
-                    verdict
+                    slot.on_stopped(token.unpack());
+                    outcome
                 })
             });
-            if !matches!(verdict, OrderOutcome::Stale(_)) {
-                closed.push(Message::Closed { node: at, what });
+            if !matches!(outcome, OrderOutcome::Stale(_)) {
+                closed.push(Message::Closed { node: index, token });
             }
         }
+        // A grant made before the node was last waited out gives no lease.
         node.leased |= wait_outs == node.wait_outs;
         node.admitted = true;
         if weakness != Some(Weakness::NewLifeLearnsNoTerm) {
             node.term = number;
         }
         closed.into_iter().for_each(|message| self.send(message));
-        self.forget(at, weakness);
+        self.prune_slot(index, weakness);
     }
 
-    pub(crate) fn reservation_expires(&mut self, at: u8, weakness: Option<Weakness>) {
-        let node = &mut self.nodes[usize::from(at)];
-        if let Some((what, HeldPhase::Reserved)) = node.slot.held {
-            node.slot.with(|slot: &mut Slot| slot.on_stopped(what.token()));
+    pub(crate) fn reservation_expires(&mut self, index: u8, weakness: Option<Weakness>) {
+        let node = &mut self.nodes[usize::from(index)];
+        if let Some((token, HeldPhase::Reserved)) = node.slot.held {
+            node.slot.with(|slot: &mut Slot| slot.on_stopped(token.unpack()));
         }
-        self.forget(at, weakness);
+        self.prune_slot(index, weakness);
     }
 
     /// Restarts node n0 with an empty disk: nothing runs on it, and it remembers nothing.
@@ -111,7 +123,7 @@ impl State {
         *node = Node {
             slot: PackedSlot::default(),
             term: 0,
-            life: 1,
+            incarnation: 1,
             admitted: false,
             leased: false,
             wait_outs: node.wait_outs,
@@ -123,20 +135,26 @@ impl State {
     /// production rule decides whether an order is stale.
     pub(crate) fn canonicalise(&mut self, bounds: &Bounds) {
         let nodes = self.nodes;
+        // Only n0 can lose its disk, and only once.
         let keeps_disk = |node: u8| node == 1 || self.disk_lost || !bounds.disk_loss;
         self.sent.retain(|message| match *message {
-            Message::Grant { asked, node, life, wait_outs, revoke, .. } => {
+            // Drop a grant for another incarnation, for an earlier term, or with no lease to give and nothing
+            // to revoke.
+            Message::Grant { term_at_request, node, incarnation, wait_outs, revoke, .. } => {
                 let node = &nodes[usize::from(node)];
-                let void = wait_outs < node.wait_outs || node.leased;
-                let overtaken = node.admitted && asked < node.term;
-                node.life == life && !overtaken && !(void && revoke.is_empty())
+                let gives_no_lease = wait_outs < node.wait_outs || node.leased;
+                let overtaken = node.admitted && term_at_request < node.term;
+                node.incarnation == incarnation && !overtaken && !(gives_no_lease && revoke.is_empty())
             }
+            // Drop an order that the node will always reject as stale, both as a reserve and as a commit.
             Message::Reserve(order) | Message::Commit(order) => {
                 let node = &nodes[usize::from(order.node)];
-                let old = order.what.term < node.term && order.life == node.life && keeps_disk(order.node);
-                !(old
+                let is_outdated = order.token.term < node.term
+                    && order.incarnation == node.incarnation
+                    && keeps_disk(order.node);
+                !(is_outdated
                     && [true, false].iter().all(|commit| {
-                        matches!(apply_order(*node, order.what, *commit).1, OrderOutcome::Stale(_))
+                        matches!(apply_order(*node, order.token, *commit).1, OrderOutcome::Stale(_))
                     }))
             }
             _ => true,
@@ -149,25 +167,25 @@ impl State {
     }
 
     /// Drops the slot state that a node would not keep on disk after a step.
-    fn forget(&mut self, at: u8, weakness: Option<Weakness>) {
-        let Node { slot, term: now, .. } = &mut self.nodes[usize::from(at)];
+    fn prune_slot(&mut self, index: u8, weakness: Option<Weakness>) {
+        let Node { slot, term: current_term, .. } = &mut self.nodes[usize::from(index)];
         if weakness == Some(Weakness::ForgetsClosed) {
             slot.closed = None;
         }
-        if !slot.with(|slot| slot.is_worth_keeping(term(*now))) {
+        if !slot.with(|slot| slot.is_worth_keeping(term(*current_term))) {
             *slot = PackedSlot::default();
         }
     }
 }
 
 /// Applies the production slot rule to an order.
-fn apply_order(mut node: Node, what: PackedToken, commit: bool) -> (Node, OrderOutcome) {
+fn apply_order(mut node: Node, token: PackedToken, is_commit: bool) -> (Node, OrderOutcome) {
     let Node { slot, term, .. } = &mut node;
-    let verdict = with_term(term, |term| {
-        slot.with(|slot| match commit {
-            true => slot.commit(term, what.token()),
-            false => slot.reserve(term, what.token(), true),
+    let outcome = with_term(term, |term| {
+        slot.with(|slot| match is_commit {
+            true => slot.commit(term, token.unpack()),
+            false => slot.reserve(term, token.unpack(), true),
         })
     });
-    (node, verdict)
+    (node, outcome)
 }

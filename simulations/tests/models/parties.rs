@@ -17,7 +17,7 @@ pub(crate) struct Node {
     pub(crate) slot: PackedSlot,
     pub(crate) term: u8,
     /// The journal's incarnation: 1 after the disk was lost.
-    pub(crate) life: u8,
+    pub(crate) incarnation: u8,
     /// True if a lead has sent the term to this incarnation.
     pub(crate) admitted: bool,
     pub(crate) leased: bool,
@@ -31,7 +31,7 @@ impl Node {
     }
 
     pub(crate) fn promised(&self) -> Option<PackedToken> {
-        self.slot.held.filter(|(_, phase)| *phase != HeldPhase::Reserved).map(|(what, _)| what)
+        self.slot.held.filter(|(_, phase)| *phase != HeldPhase::Reserved).map(|(token, _)| token)
     }
 }
 
@@ -76,7 +76,8 @@ impl Lead {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     pub(crate) home: PackedMandate,
-    pub(crate) other_runs: bool,
+    // True if cluster B runs the replica.
+    pub(crate) runs_in_cluster_b: bool,
     pub(crate) nodes: [Node; 2],
     /// The leads, starting with term 1.
     pub(crate) leads: [Lead; TERMS],
@@ -90,7 +91,7 @@ impl State {
         let node = Node {
             slot: PackedSlot::default(),
             term: 1,
-            life: 0,
+            incarnation: 0,
             admitted: true,
             leased: true,
             wait_outs: 0,
@@ -99,7 +100,7 @@ impl State {
         leads[0] = Lead { elected: true, takeover: PackedTakeover::DONE, ..Lead::NOT_ELECTED };
         let mut state = Self {
             home: PackedMandate::default(),
-            other_runs: false,
+            runs_in_cluster_b: false,
             nodes: [node; 2],
             leads,
             sent: Vec::new(),
@@ -110,7 +111,7 @@ impl State {
     }
 
     pub(crate) fn copies(&self) -> usize {
-        self.nodes.iter().filter(|node| node.runs()).count() + usize::from(self.other_runs)
+        self.nodes.iter().filter(|node| node.runs()).count() + usize::from(self.runs_in_cluster_b)
     }
 
     pub(crate) fn was_sent(&self, message: &Message) -> bool {
@@ -118,8 +119,8 @@ impl State {
     }
 
     pub(crate) fn send(&mut self, message: Message) {
-        if let Err(at) = self.sent.binary_search(&message) {
-            self.sent.insert(at, message);
+        if let Err(index) = self.sent.binary_search(&message) {
+            self.sent.insert(index, message);
         }
     }
 
@@ -142,14 +143,14 @@ impl State {
         offered
     }
 
-    pub(crate) fn home_handles_declined(&mut self, by: u8, weakness: Option<Weakness>) {
-        let speaks = match weakness {
+    pub(crate) fn home_handles_declined(&mut self, lead_term: u8, weakness: Option<Weakness>) {
+        let declining_term = match weakness {
             Some(Weakness::DeclineOfAnOlderLeadIsFinal) => self.home.get().offered_to.unwrap_or_default(),
-            _ => term(by),
+            _ => term(lead_term),
         };
-        self.home.with(|rule| rule.on_handed_back(speaks));
+        self.home.with(|rule| rule.on_handed_back(declining_term));
         // Cluster B runs the replica at once, which is the worst case.
-        self.other_runs = self.home.get().may_go_elsewhere();
+        self.runs_in_cluster_b = self.home.get().may_go_elsewhere();
     }
 
     // Leads.
@@ -167,81 +168,81 @@ impl State {
 
     /// Waits out `node`: no earlier grant gives it a lease any more.
     pub(crate) fn lead_waits_out(&mut self, number: u8, node: u8) {
-        let at = usize::from(node);
+        let index = usize::from(node);
         if self.is_latest(number) {
-            self.nodes[at].leased = false;
-            self.nodes[at].wait_outs += 1;
+            self.nodes[index].leased = false;
+            self.nodes[index].wait_outs += 1;
         }
         let lead = self.lead(number);
         lead.takeover.with(|takeover| takeover.on_waited_out(node_id(node)));
-        let open = lead.stage;
-        if lead.stage.with(|stage| stage.on_waited_out(node_id(node))) && open.get().may_run() {
-            lead.unclosed[at] = open.order().map(|order| order.what);
+        let stage_before = lead.stage;
+        if lead.stage.with(|stage| stage.on_waited_out(node_id(node))) && stage_before.get().may_run() {
+            lead.unclosed[index] = stage_before.order().map(|order| order.token);
         }
-        if let Some(doomed) = lead.to_revoke[at].take() {
-            lead.unclosed[at] = Some(doomed);
+        if let Some(unwanted) = lead.to_revoke[index].take() {
+            lead.unclosed[index] = Some(unwanted);
         }
-        self.drop_overtaken(number);
+        self.drop_obsolete_answers(number);
     }
 
     pub(crate) fn lead_reserves(
         &mut self,
         number: u8,
         node: u8,
-        life: u8,
+        incarnation: u8,
         weakness: Option<Weakness>,
     ) -> bool {
         let lead = self.lead(number);
-        let what = PackedToken { term: number, attempt: lead.attempts + 1 };
-        let order = Order { what, node, life };
+        let token = PackedToken { term: number, attempt: lead.attempts + 1 };
+        let order = Order { token, node, incarnation };
         if weakness == Some(Weakness::RetriesElsewhereAfterCommit) {
             lead.stage = PackedStage::Idle;
         }
         let opened = lead.stage.with(|stage| stage.reserve(order.placement()));
         if opened {
             lead.attempts += 1;
-            self.drop_overtaken(number);
+            self.drop_obsolete_answers(number);
             self.send(Message::Reserve(order));
         }
         opened
     }
 
-    pub(crate) fn lead_handles_reserved(&mut self, number: u8, what: PackedToken) {
+    pub(crate) fn lead_handles_reserved(&mut self, number: u8, token: PackedToken) {
         let lead = self.lead(number);
-        if lead.stage.with(|stage| stage.on_reserved(what.token()))
+        if lead.stage.with(|stage| stage.on_reserved(token.unpack()))
             && let Some(order) = lead.stage.order()
         {
             self.send(Message::Commit(order));
         }
-        self.drop_overtaken(number);
+        self.drop_obsolete_answers(number);
     }
 
     /// Drops `Reserved` answers for attempts that the lead has moved on from, because they have no effect.
-    fn drop_overtaken(&mut self, number: u8) {
+    fn drop_obsolete_answers(&mut self, number: u8) {
         let stage = self.lead(number).stage;
         self.sent.retain(|message| match message {
-            Message::Reserved(what) if what.term == number => {
-                matches!(stage, PackedStage::Reserving(order) if order.what == *what)
+            Message::Reserved(token) if token.term == number => {
+                matches!(stage, PackedStage::Reserving(order) if order.token == *token)
             }
             _ => true,
         });
     }
 
-    pub(crate) fn lead_handles_closed(&mut self, number: u8, node: u8, what: PackedToken) {
+    pub(crate) fn lead_handles_closed(&mut self, number: u8, node: u8, token: PackedToken) {
         let lead = self.lead(number);
-        lead.stage.with(|stage| stage.on_closed(what.token()));
+        lead.stage.with(|stage| stage.on_closed(token.unpack()));
         for list in [&mut lead.to_revoke, &mut lead.unclosed] {
             let entry = &mut list[usize::from(node)];
-            *entry = entry.filter(|open| *open != what);
+            *entry = entry.filter(|pending| *pending != token);
         }
-        self.drop_overtaken(number);
+        self.drop_obsolete_answers(number);
     }
 
     pub(crate) fn lead_declines(&mut self, number: u8) {
         let lead = self.lead(number);
         lead.stage.with(Stage::close);
         lead.declined = true;
-        self.drop_overtaken(number);
+        self.drop_obsolete_answers(number);
         self.send(Message::Declined { term: number });
     }
 
@@ -251,72 +252,81 @@ impl State {
         number: u8,
         held: Option<Order>,
         node: u8,
-        life: u8,
-        weak: Option<Weakness>,
+        incarnation: u8,
+        weakness: Option<Weakness>,
     ) {
-        let at = usize::from(node);
+        let index = usize::from(node);
         let lead = self.lead(number);
         lead.takeover.with(|takeover| takeover.on_reported(node_id(node)));
         if let Some(order) = held {
-            let taken = !lead.declined && lead.stage.with(|stage| stage.adopt(order.placement()));
-            if taken {
-                lead.unclosed[at] = lead.unclosed[at].filter(|open| *open != order.what);
-            } else if lead.unclosed[at] != Some(order.what) {
-                lead.to_revoke[at] = Some(order.what);
+            let adopted = !lead.declined && lead.stage.with(|stage| stage.adopt(order.placement()));
+            if adopted {
+                lead.unclosed[index] = lead.unclosed[index].filter(|open| *open != order.token);
+            } else if lead.unclosed[index] != Some(order.token) {
+                lead.to_revoke[index] = Some(order.token);
             }
         }
-        self.drop_overtaken(number);
-        self.grant(number, held.map(|order| order.what), node, life, weak);
+        self.drop_obsolete_answers(number);
+        self.grant(number, held.map(|order| order.token), node, incarnation, weakness);
     }
 
+    /// Grants a lease if that is safe. It revokes every attempt that the lead knows of on the node, except
+    /// the wanted one.
     fn grant(
         &mut self,
         number: u8,
         listed: Option<PackedToken>,
         node: u8,
-        life: u8,
+        incarnation: u8,
         weakness: Option<Weakness>,
     ) {
         let lead = *self.lead(number);
-        let wanted = lead.stage.order().filter(|order| order.node == node).map(|order| order.what);
+        let wanted = lead.stage.order().filter(|order| order.node == node).map(|order| order.token);
         let mut revoke = PackedTokenSet::default();
-        let mut know = |what: PackedToken| {
-            if Some(what) != wanted {
-                revoke.insert(what);
+        let mut revoke_if_unwanted = |token: PackedToken| {
+            if Some(token) != wanted {
+                revoke.insert(token);
             }
         };
-        listed.into_iter().for_each(&mut know);
+        listed.into_iter().for_each(&mut revoke_if_unwanted);
         if weakness != Some(Weakness::RevokesOnlyWhatIsListed) {
-            lead.unclosed[usize::from(node)].into_iter().for_each(&mut know);
+            lead.unclosed[usize::from(node)].into_iter().for_each(&mut revoke_if_unwanted);
             for message in &self.sent {
                 if let Message::Commit(order) = message
-                    && order.what.term == number
+                    && order.token.term == number
                     && order.node == node
                 {
-                    know(order.what);
+                    revoke_if_unwanted(order.token);
                 }
             }
         }
         // This lease starts any copy that waits for it, so no other copy may be unreported or awaiting
         // revocation.
         let elsewhere = lead.to_revoke[1 - usize::from(node)];
-        let settled = (lead.takeover.get().is_complete() && elsewhere.is_none())
+        let is_safe = (lead.takeover.get().is_complete() && elsewhere.is_none())
             || weakness == Some(Weakness::GrantsDuringTakeover);
-        let of_use = !self.nodes[usize::from(node)].leased || !revoke.is_empty();
-        if settled && of_use && self.is_latest(number) {
+        let has_effect = !self.nodes[usize::from(node)].leased || !revoke.is_empty();
+        if is_safe && has_effect && self.is_latest(number) {
             let wait_outs = self.nodes[usize::from(node)].wait_outs;
-            self.send(Message::Grant { term: number, asked: number, node, life, wait_outs, revoke });
+            self.send(Message::Grant {
+                term: number,
+                term_at_request: number,
+                node,
+                incarnation,
+                wait_outs,
+                revoke,
+            });
         }
     }
 
     /// Answers the first lease request of a new incarnation, which knows no term and has promised nothing.
     pub(crate) fn lead_admits(&mut self, number: u8, node: u8) {
-        let Node { life, wait_outs, .. } = self.nodes[usize::from(node)];
+        let Node { incarnation, wait_outs, .. } = self.nodes[usize::from(node)];
         self.send(Message::Grant {
             term: number,
-            asked: 0,
+            term_at_request: 0,
             node,
-            life,
+            incarnation,
             wait_outs,
             revoke: PackedTokenSet::default(),
         });

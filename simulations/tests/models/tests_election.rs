@@ -17,13 +17,14 @@ fn search_exhaustively(bounds: ElectionBounds) {
     let mut reached = checker.discoveries();
     for name in [Elections::ONE_LEAD, Elections::NOTHING_LOST] {
         if let Some(path) = reached.remove(name) {
-            panic!("not so: {name}\n{}", checker.model().format_path(path));
+            panic!("violated property: {name}\n{}", checker.model().format_path(path));
         }
     }
     assert_eq!(reached.len(), 1, "a second lead acts, so the search has seen what it is for");
 }
 
-fn find(property: &'static str, bounds: ElectionBounds, weakness: ElectionWeakness) {
+/// Asserts that the search finds a violation of `property` under `weakness`.
+fn assert_violated(property: &'static str, bounds: ElectionBounds, weakness: ElectionWeakness) {
     let checker = Elections { bounds, weakness: Some(weakness) }
         .checker()
         .finish_when(HasDiscoveries::AnyOf([property].into()))
@@ -32,11 +33,11 @@ fn find(property: &'static str, bounds: ElectionBounds, weakness: ElectionWeakne
     let states = checker.unique_state_count();
     let path =
         checker.discovery(property).unwrap_or_else(|| panic!("{weakness:?}: nothing in {states} states"));
-    println!("{weakness:?}: not so: {property}\n{}", checker.model().format_path(path));
+    println!("{weakness:?}: violated property: {property}\n{}", checker.model().format_path(path));
 }
 
 #[test]
-fn election_of_three_by_the_true_rules_has_one_lead_and_loses_nothing() {
+fn election_with_the_real_rules_has_one_lead_and_loses_nothing() {
     search_exhaustively(SMALL);
 }
 
@@ -55,22 +56,22 @@ fn election_with_a_restart_has_one_lead_and_loses_nothing() {
 #[test]
 fn election_voter_that_votes_at_once_after_a_restart_gives_two_leads() {
     let bounds = ElectionBounds { restarts: 1, ..SMALL };
-    find(Elections::ONE_LEAD, bounds, ElectionWeakness::NoSitOut);
+    assert_violated(Elections::ONE_LEAD, bounds, ElectionWeakness::NoSitOut);
 }
 
 #[test]
 fn election_lease_counted_from_receipt_gives_two_leads() {
-    find(Elections::ONE_LEAD, SMALL, ElectionWeakness::CountedFromReceipt);
+    assert_violated(Elections::ONE_LEAD, SMALL, ElectionWeakness::CountedFromReceipt);
 }
 
 #[test]
 fn election_without_comparing_records_loses_a_committed_one() {
-    find(Elections::NOTHING_LOST, SMALL, ElectionWeakness::RecordsNotCompared);
+    assert_violated(Elections::NOTHING_LOST, SMALL, ElectionWeakness::RecordsNotCompared);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
 fn election_voter_that_lost_its_disk_and_still_votes_loses_a_committed_record() {
     let bounds = ElectionBounds { disk_loss: true, ..SMALL };
-    find(Elections::NOTHING_LOST, bounds, ElectionWeakness::LostDiskStillVotes);
+    assert_violated(Elections::NOTHING_LOST, bounds, ElectionWeakness::LostDiskStillVotes);
 }

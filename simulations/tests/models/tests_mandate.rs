@@ -19,12 +19,14 @@ const SHORT_DISK_LOSS: Bounds = Bounds { attempts: [2, 1], ..DISK_LOSS };
 const FEW_WAITING: Bounds = Bounds { attempts: [1, 1], ..WAITING };
 const FEW_DISK_LOSS: Bounds = Bounds { attempts: [1, 1], ..DISK_LOSS };
 
+/// Asserts that two copies never run, and that the search reaches every other property but the `unreachable`
+/// ones.
 fn search_exhaustively(title: &str, bounds: Bounds, unreachable: &[&str]) {
     let started = Instant::now();
     let model = Mandates { bounds, weakness: None };
     let checker = model.checker().threads(2).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     if let Some(path) = checker.discovery(Mandates::AT_MOST_ONE) {
-        panic!("{title}: two copies run\n{}", checker.model().story(path.into_actions()));
+        panic!("{title}: two copies run\n{}", checker.model().describe(path.into_actions()));
     }
     println!(
         "true rules, {title}: {} states, {} steps, none of them two copies ({:.1} s)",
@@ -45,20 +47,20 @@ fn search_exhaustively(title: &str, bounds: Bounds, unreachable: &[&str]) {
 
 /// Finds two running copies. Uses one thread, so that the counterexample is a shortest one and always the
 /// same.
-fn find_double(weakness: Weakness, bounds: Bounds) -> String {
+fn find_two_copies(weakness: Weakness, bounds: Bounds) -> String {
     let model = Mandates { bounds, weakness: Some(weakness) };
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     let states = checker.unique_state_count();
     let path = checker.discovery(Mandates::AT_MOST_ONE);
     let path = path.unwrap_or_else(|| panic!("{weakness:?}: no double placement in {states} states"));
-    let story = checker.model().story(path.into_actions());
+    let story = checker.model().describe(path.into_actions());
     println!("\n{}: two copies, found after {states} states\n{story}", weakness.headline());
-    assert!(story.contains("Two copies run"), "the story leads there");
+    assert!(story.contains("Two copies run"), "the description ends in two copies");
     story
 }
 
 #[test]
-fn true_rules_with_silent_nodes_never_run_two_copies() {
+fn real_rules_with_silent_nodes_never_run_two_copies() {
     search_exhaustively(
         "nodes waited out after a Commit, one attempt each",
         FEW_WAITING,
@@ -68,97 +70,97 @@ fn true_rules_with_silent_nodes_never_run_two_copies() {
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn true_rules_with_silent_nodes_and_second_attempts_never_run_two_copies() {
+fn real_rules_with_silent_nodes_and_second_attempts_never_run_two_copies() {
     search_exhaustively("nodes waited out after a Commit", WAITING, &[Mandates::AFTER_DISK_LOSS]);
 }
 
 #[test]
-fn true_rules_with_a_lost_disk_never_run_two_copies() {
+fn real_rules_with_a_lost_disk_never_run_two_copies() {
     search_exhaustively("a lost disk, one attempt each", FEW_DISK_LOSS, &[]);
 }
 
 #[test]
 #[ignore = "full tier: .ci/run"]
-fn true_rules_with_a_lost_disk_and_one_second_attempt_never_run_two_copies() {
+fn real_rules_with_a_lost_disk_and_one_retry_never_run_two_copies() {
     search_exhaustively("a lost disk, one attempt of the new lead", SHORT_DISK_LOSS, &[]);
 }
 
 #[test]
 #[ignore = "long tier: .ci/run long"]
-fn long_true_rules_with_a_lost_disk_and_second_attempts_never_run_two_copies() {
+fn long_real_rules_with_a_lost_disk_and_retries_never_run_two_copies() {
     search_exhaustively("a lost disk, two attempts", DISK_LOSS, &[]);
 }
 
 #[test]
-fn stale_read_as_refused_gives_two_copies() {
-    let story = find_double(Weakness::StaleIsRefused, CALM);
+fn treating_stale_as_closed_gives_two_copies() {
+    let story = find_two_copies(Weakness::StaleIsRefused, CALM);
     assert!(story.contains("because its term is old"));
 }
 
 #[test]
-fn closed_attempts_forgotten_give_two_copies() {
-    let story = find_double(Weakness::ForgetsClosed, CALM);
+fn forgetting_closed_attempts_gives_two_copies() {
+    let story = find_two_copies(Weakness::ForgetsClosed, CALM);
     assert!(story.contains("is closed"));
 }
 
 #[test]
 fn lead_that_declines_before_takeover_gives_two_copies() {
-    let story = find_double(Weakness::DecidesBeforeTakeover, CALM);
+    let story = find_two_copies(Weakness::DecidesBeforeTakeover, CALM);
     assert!(story.contains("lead 2 declines"));
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn decline_of_an_older_lead_taken_as_final_gives_two_copies() {
-    let story = find_double(Weakness::DeclineOfAnOlderLeadIsFinal, CALM);
+    let story = find_two_copies(Weakness::DeclineOfAnOlderLeadIsFinal, CALM);
     assert!(story.contains("hears that lead 1 declined, and gives"));
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn orders_without_incarnation_give_two_copies_after_a_lost_disk() {
-    let story = find_double(Weakness::NoIncarnation, FEW_DISK_LOSS);
+    let story = find_two_copies(Weakness::NoIncarnation, FEW_DISK_LOSS);
     assert!(story.contains("loses its disk"));
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn node_that_forgets_its_term_gives_two_copies() {
-    let story = find_double(Weakness::NewLifeLearnsNoTerm, FEW_DISK_LOSS);
+    let story = find_two_copies(Weakness::NewLifeLearnsNoTerm, FEW_DISK_LOSS);
     assert!(story.contains("loses its disk"));
 }
 
 #[test]
 fn retry_elsewhere_after_an_unanswered_commit_gives_two_copies() {
-    find_double(Weakness::RetriesElsewhereAfterCommit, CALM);
+    find_two_copies(Weakness::RetriesElsewhereAfterCommit, CALM);
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
-fn decline_after_mere_waiting_out_gives_two_copies() {
-    find_double(Weakness::DeclinesWhatIsOnlyWaitedOut, WAITING);
+fn declining_before_the_node_has_closed_gives_two_copies() {
+    find_two_copies(Weakness::DeclinesWhatIsOnlyWaitedOut, WAITING);
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn waiting_out_without_a_lease_of_its_own_gives_two_copies() {
-    find_double(Weakness::WaitsOutWithoutOwnLease, WAITING);
+    find_two_copies(Weakness::WaitsOutWithoutOwnLease, WAITING);
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn lease_that_revokes_only_what_the_node_lists_gives_two_copies() {
-    find_double(Weakness::RevokesOnlyWhatIsListed, FEW_WAITING);
+    find_two_copies(Weakness::RevokesOnlyWhatIsListed, FEW_WAITING);
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
-fn lease_for_a_waiting_copy_before_all_have_reported_gives_two_copies() {
-    find_double(Weakness::GrantsDuringTakeover, WAITING);
+fn lease_granted_during_a_takeover_gives_two_copies() {
+    find_two_copies(Weakness::GrantsDuringTakeover, WAITING);
 }
 
 #[ignore = "full tier: .ci/run"]
 #[test]
 fn lease_asked_for_under_an_earlier_term_gives_two_copies() {
-    find_double(Weakness::AnswerToAnEarlierTermCounts, FEW_DISK_LOSS);
+    find_two_copies(Weakness::AnswerToAnEarlierTermCounts, FEW_DISK_LOSS);
 }

@@ -5,7 +5,7 @@ use super::super::tables::{is_non_negative, plus};
 use super::{Annealing, SAMPLES};
 
 /// Maximum number of replicas that leave a node to make room for one.
-const LEAVERS: usize = 8;
+const LEAVERS_MAX: usize = 8;
 /// Out of 256 displaced replicas that have to leave, the number sent back to their origin.
 const LEAVERS_TO_ORIGIN: u8 = 200;
 
@@ -13,36 +13,39 @@ impl<const W: usize> Annealing<W> {
     /// Moves a replica to `to` after moving as many others away as necessary. Nothing moves until all have a
     /// target.
     pub(super) fn make_room(&mut self, replica: usize, to: usize, limit: i64) {
-        let mut left = self.state.free_with(replica, to);
-        let mut leaving = [(0, 0); LEAVERS];
-        let mut leavers = 0;
-        while leavers == 0 || !is_non_negative(&left) {
-            if leavers == LEAVERS {
+        // The target's free resources with the replica on it; negative until enough others have left.
+        let mut free = self.state.free_with(replica, to);
+        // Each replica that leaves, with its new node.
+        let mut leaving = [(0, 0); LEAVERS_MAX];
+        let mut leaver_count = 0;
+        while leaver_count == 0 || !is_non_negative(&free) {
+            if leaver_count == LEAVERS_MAX {
                 return;
             }
             // Moving a replica off its origin frees no transient resources.
-            let must_be_displaced = self.state.lacks_transient(&left);
+            let must_be_displaced = self.state.lacks_transient(&free);
             let leaver = (0..SAMPLES).find_map(|_| {
                 let leaver = self.any_on(to)?;
-                let is_known = leaving[..leavers].iter().any(|(known, _)| *known == leaver);
+                let is_chosen = leaving[..leaver_count].iter().any(|(chosen, _)| *chosen == leaver);
                 let helps = !must_be_displaced || self.state.origin(leaver) != to;
-                (!is_known && helps).then_some(leaver)
+                (!is_chosen && helps).then_some(leaver)
             });
             let Some(leaver) = leaver else { return };
-            let home = self.state.origin(leaver);
+            let origin = self.state.origin(leaver);
             let goes_to_origin =
-                home != to && self.rng.u8(..) < LEAVERS_TO_ORIGIN && self.state.fits(leaver, home);
-            let Some(other) = (if goes_to_origin { Some(home) } else { self.target_with_room(leaver) })
+                origin != to && self.rng.u8(..) < LEAVERS_TO_ORIGIN && self.state.fits(leaver, origin);
+            let Some(destination) =
+                (if goes_to_origin { Some(origin) } else { self.target_with_room(leaver) })
             else {
                 return;
             };
-            left = plus(&left, &self.state.footprint(leaver, to));
-            leaving[leavers] = (leaver, other);
-            leavers += 1;
+            free = plus(&free, &self.state.footprint(leaver, to));
+            leaving[leaver_count] = (leaver, destination);
+            leaver_count += 1;
         }
         let before = self.state.cost();
         self.moved.clear();
-        let is_done = leaving[..leavers].iter().all(|(leaver, other)| self.try_apply(*leaver, *other))
+        let is_done = leaving[..leaver_count].iter().all(|(leaver, other)| self.try_apply(*leaver, *other))
             && self.try_apply(replica, to);
         self.commit_or_undo(is_done, before, limit);
     }
@@ -50,18 +53,18 @@ impl<const W: usize> Annealing<W> {
     /// Moves a replica, then moves others to the node it left until the total cost is acceptable. If demand
     /// exceeds the safe capacity, the room left by a large replica is costly waste until it is refilled.
     pub(super) fn refill(&mut self, replica: usize, to: usize, limit: i64) {
-        let (from, before) = (self.state.at(replica), self.state.cost());
+        let (from, before) = (self.state.node_of(replica), self.state.cost());
         // At high temperatures the limit is effectively infinite.
-        let most = before.saturating_add(limit);
+        let cost_max = before.saturating_add(limit);
         self.moved.clear();
         if !self.try_apply(replica, to) {
             return;
         }
         // Refilling can hardly save more than the node's excess cost.
-        if self.state.cost() - self.state.excess(from) <= most {
-            for _ in 0..LEAVERS {
+        if self.state.cost() - self.state.excess(from) <= cost_max {
+            for _ in 0..LEAVERS_MAX {
                 let next =
-                    if self.state.cost() <= most { None } else { self.refill_candidate(from, replica) };
+                    if self.state.cost() <= cost_max { None } else { self.refill_candidate(from, replica) };
                 if !next.is_some_and(|next| self.try_apply(next, from)) {
                     break;
                 }
@@ -73,9 +76,9 @@ impl<const W: usize> Annealing<W> {
     /// Returns a replica other than `except` that would cost less on `node`, if sampling finds one.
     fn refill_candidate(&mut self, node: usize, except: usize) -> Option<usize> {
         (0..SAMPLES).find_map(|_| {
-            let dice = self.rng.u8(..);
-            let replica = self.pick(dice);
-            let may_come = replica != except && self.state.at(replica) != node;
+            let choice = self.rng.u8(..);
+            let replica = self.pick(choice);
+            let may_come = replica != except && self.state.node_of(replica) != node;
             (may_come && self.state.fits(replica, node) && self.state.shift_cost(replica, node) < 0)
                 .then_some(replica)
         })
@@ -108,6 +111,9 @@ mod tests {
         let before = walk.state.cost();
         assert!(!walk.state.try_shift(0, 2, 0), "alone it costs more");
         walk.refill(0, 2, 0);
-        assert_eq!((walk.state.at(0), walk.state.on(0).len(), walk.state.cost()), (2, 4, before));
+        assert_eq!(
+            (walk.state.node_of(0), walk.state.replicas_on(0).len(), walk.state.cost()),
+            (2, 4, before)
+        );
     }
 }

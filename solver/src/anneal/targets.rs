@@ -1,11 +1,11 @@
-//! The nodes that each replica could ever fit on. Transient resources leave little room for incoming
-//! replicas, so the largest fit on only one or two nodes in a hundred, which a random step would almost never
-//! find.
+//! The nodes that each replica could ever fit on. A replica that moves away keeps its transient resources on
+//! its origin, which leaves little room for incoming ones. A large replica may then fit on only one or two
+//! nodes in a hundred, and a random step would almost never find them.
 
 use super::super::state::State;
 
 /// Maximum length of a replica's list. A replica with more targets finds them by chance.
-const LISTED: usize = 64;
+const TARGETS_MAX: usize = 64;
 
 /// For each replica, the nodes that would have room for it if all their replicas left.
 pub(super) struct Targets {
@@ -20,13 +20,14 @@ impl Targets {
         let rooms = state.max_free();
         for replica in 0..state.replicas() {
             let begin = targets.nodes.len();
-            let most = LISTED.min(state.nodes() / 2);
-            let there = (0..state.nodes()).filter(|node| state.could_have(replica, *node, &rooms[*node]));
-            targets.nodes.extend(there.take(most + 1).map(|node| node as u32));
+            let listed_max = TARGETS_MAX.min(state.nodes() / 2);
+            let fitting = (0..state.nodes()).filter(|node| state.could_have(replica, *node, &rooms[*node]));
+            targets.nodes.extend(fitting.take(listed_max + 1).map(|node| node as u32));
             match targets.nodes.len() - begin {
                 // A replica that fits nowhere else has its origin as its only target.
                 0 => targets.nodes.push(state.origin(replica) as u32),
-                count if count > most => targets.nodes.truncate(begin),
+                // There are too many to list.
+                count if count > listed_max => targets.nodes.truncate(begin),
                 _ => {}
             }
             targets.ranges.push((begin as u32, targets.nodes.len() as u32));

@@ -26,23 +26,25 @@ pub(super) struct DistanceIndex {
 impl DistanceIndex {
     pub(super) fn new(problem: &Problem) -> Self {
         let nodes = problem.nodes.len();
-        let mut near = Self { nodes, ..Self::default() };
+        let mut index = Self { nodes, ..Self::default() };
         for origin in 0..nodes as u32 {
-            let mut there: Vec<(u32, u32)> =
+            let mut by_distance: Vec<(u32, u32)> =
                 (0..nodes as u32).map(|node| (problem.distance(origin, node), node)).collect();
-            there.sort_unstable();
-            near.nearer.resize(near.nearer.len() + nodes, 0);
-            let nearer = &mut near.nearer[origin as usize * nodes..];
-            let mut before = 0;
-            for (at, (distance, node)) in there.iter().enumerate() {
-                if *distance > there[before].0 {
-                    before = at;
+            by_distance.sort_unstable();
+            index.nearer.resize(index.nearer.len() + nodes, 0);
+            let nearer = &mut index.nearer[origin as usize * nodes..];
+            // The position of the first node at the current distance, so that equally distant nodes do not
+            // count as nearer.
+            let mut first_at_distance = 0;
+            for (position, (distance, node)) in by_distance.iter().enumerate() {
+                if *distance > by_distance[first_at_distance].0 {
+                    first_at_distance = position;
                 }
-                nearer[*node as usize] = before as u32;
+                nearer[*node as usize] = first_at_distance as u32;
             }
-            near.sorted.extend(there.iter().map(|(_, node)| *node));
+            index.sorted.extend(by_distance.iter().map(|(_, node)| *node));
         }
-        near
+        index
     }
 
     /// Returns the nodes that are nearer to `origin` than `node` is.
@@ -59,7 +61,7 @@ impl<const W: usize> Annealing<W> {
         let loads = loads(&self.state);
         self.state.nodes() <= NODES_MAX
             && !self.state.has_more_than_loads()
-            && loads - self.least < NEARLY_OPTIMAL_FACTOR * (self.state.cost() - loads)
+            && loads - self.load_lower_bound < NEARLY_OPTIMAL_FACTOR * (self.state.cost() - loads)
     }
 
     /// Returns a displaced replica if sampling finds one, or else any replica.
@@ -67,7 +69,7 @@ impl<const W: usize> Annealing<W> {
     pub(super) fn any_displaced(&mut self) -> usize {
         let mut replica = self.below(self.ranks.len());
         for _ in 1..SAMPLES {
-            if self.state.at(replica) != self.state.origin(replica) {
+            if self.state.node_of(replica) != self.state.origin(replica) {
                 break;
             }
             replica = self.below(self.ranks.len());
@@ -85,15 +87,15 @@ impl<const W: usize> Annealing<W> {
     /// checking that is cheap.
     #[inline(always)]
     pub(super) fn nearer_partner(&mut self, replica: usize) -> Option<usize> {
-        let here = self.state.at(replica);
+        let here = self.state.node_of(replica);
         (0..PARTNERS).find_map(|attempt| {
             let other = self.partner(replica, attempt % 2 == 0)?;
-            let there = self.state.at(other);
-            let now =
+            let there = self.state.node_of(other);
+            let current_cost =
                 self.state.displacement_cost(replica, here) + self.state.displacement_cost(other, there);
-            let then =
+            let swapped_cost =
                 self.state.displacement_cost(replica, there) + self.state.displacement_cost(other, here);
-            (then < now).then_some(other)
+            (swapped_cost < current_cost).then_some(other)
         })
     }
 
@@ -101,10 +103,10 @@ impl<const W: usize> Annealing<W> {
     /// none.
     #[inline(always)]
     fn nearer(&mut self, replica: usize) -> usize {
-        let (origin, here) = (self.state.origin(replica), self.state.at(replica));
-        let count = self.near.nearer_than(origin, here).len();
-        let at = self.below(count);
-        self.near.nearer_than(origin, here).get(at).map_or(origin, |node| *node as usize)
+        let (origin, here) = (self.state.origin(replica), self.state.node_of(replica));
+        let count = self.distance_index.nearer_than(origin, here).len();
+        let index = self.below(count);
+        self.distance_index.nearer_than(origin, here).get(index).map_or(origin, |node| *node as usize)
     }
 }
 
@@ -119,18 +121,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_nearer_to_a_home_are_those_of_less_distance() {
+    fn distance_index_lists_exactly_the_nearer_nodes() {
         let distances = vec![0, 2, 1, 2, 1, 0, 0, 3, 5, 4, 0, 4, 7, 7, 7, 0];
         let problem = Problem { nodes: vec![Node::default(); 4], distances, ..Problem::default() };
-        let near = DistanceIndex::new(&problem);
-        for home in 0..4 {
+        let index = DistanceIndex::new(&problem);
+        for origin in 0..4 {
             for node in 0..4 {
-                let mut found = near.nearer_than(home, node).to_vec();
+                let mut found = index.nearer_than(origin, node).to_vec();
                 found.sort_unstable();
-                let distance = |node: usize| problem.distance(home as u32, node as u32);
+                let distance = |node: usize| problem.distance(origin as u32, node as u32);
                 let nearer =
                     (0..4).filter(|other| distance(*other) < distance(node)).map(|other| other as u32);
-                assert_eq!(found, nearer.collect::<Vec<_>>(), "{home} {node}");
+                assert_eq!(found, nearer.collect::<Vec<_>>(), "{origin} {node}");
             }
         }
     }

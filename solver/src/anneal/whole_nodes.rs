@@ -19,8 +19,8 @@ const SECOND_NODE: u8 = 77;
 
 /// Returns the nodes whose idle cost is at least the average.
 pub(super) fn costly<const W: usize>(state: &State<W>) -> Vec<u32> {
-    let all: i64 = (0..state.nodes()).map(|node| state.idle_cost(node)).sum();
-    let mean = all / state.nodes().max(1) as i64;
+    let total: i64 = (0..state.nodes()).map(|node| state.idle_cost(node)).sum();
+    let mean = total / state.nodes().max(1) as i64;
     let is_costly = |node: &usize| state.idle_cost(*node) >= mean.max(1) && state.can_be_penalised(*node);
     (0..state.nodes()).filter(is_costly).map(|node| node as u32).collect()
 }
@@ -30,8 +30,8 @@ impl<const W: usize> Annealing<W> {
     /// exchanges all replicas with another node, which may be empty.
     pub(super) fn move_nodes(&mut self, limit: i64) {
         let (node, other) = (self.below(self.state.nodes()), self.below(self.state.nodes()));
-        let count = self.state.on(node).len();
-        if count == 0 || count + self.state.on(other).len() > REPLICAS_MAX || node == other {
+        let count = self.state.replicas_on(node).len();
+        if count == 0 || count + self.state.replicas_on(other).len() > REPLICAS_MAX || node == other {
             return;
         }
         let before = self.state.cost();
@@ -42,25 +42,26 @@ impl<const W: usize> Annealing<W> {
 
     /// Clears all penalties and, while draining, penalises the next nodes to be emptied.
     pub(super) fn update_penalties(&mut self) {
-        for at in 0..self.costly.len() {
-            self.state.set_penalty(self.costly[at] as usize, 0.0);
+        for index in 0..self.costly.len() {
+            self.state.set_penalty(self.costly[index] as usize, 0.0);
         }
-        if self.drains && !self.costly.is_empty() {
-            self.turn = (self.turn + 1) % self.costly.len();
+        if self.is_draining && !self.costly.is_empty() {
+            self.drain_index = (self.drain_index + 1) % self.costly.len();
             let another = (self.rng.u8(..) < SECOND_NODE).then(|| self.below(self.costly.len()));
-            for at in [Some(self.turn), another].into_iter().flatten() {
-                self.state.set_penalty(self.costly[at] as usize, PENALTY);
+            for index in [Some(self.drain_index), another].into_iter().flatten() {
+                self.state.set_penalty(self.costly[index] as usize, PENALTY);
             }
         }
     }
 
+    /// Moves all replicas off a node. Returns `false` if one finds no target.
     fn empty(&mut self, node: usize) -> bool {
         // Move the largest first; the smaller ones find room more easily.
         while let Some(replica) = self.largest_on(node) {
             let mut best: Option<(i64, usize)> = None;
             for _ in 0..TARGET_SAMPLES {
                 let to = self.below(self.state.nodes());
-                if to == node || self.state.on(to).is_empty() || !self.state.fits(replica, to) {
+                if to == node || self.state.replicas_on(to).is_empty() || !self.state.fits(replica, to) {
                     continue;
                 }
                 let cost = self.state.shift_cost(replica, to);
@@ -76,12 +77,13 @@ impl<const W: usize> Annealing<W> {
     }
 
     fn largest_on(&self, node: usize) -> Option<usize> {
-        let there = self.state.on(node).iter().map(|replica| *replica as usize);
+        let there = self.state.replicas_on(node).iter().map(|replica| *replica as usize);
         there.min_by_key(|replica| self.ranks[*replica])
     }
 
+    /// Swaps all replicas of two nodes. Returns `true` if they all fit and are allowed.
     fn exchange(&mut self, one: usize, other: usize) -> bool {
-        let (here, there) = (self.state.on(one).to_vec(), self.state.on(other).to_vec());
+        let (here, there) = (self.state.replicas_on(one).to_vec(), self.state.replicas_on(other).to_vec());
         for (replicas, from, to) in [(here, one, other), (there, other, one)] {
             for replica in replicas {
                 self.moved.push((replica, from as u32));

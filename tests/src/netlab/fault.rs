@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::tools::{forward_table, ip, load, run, script};
+use super::tools::{forward_table, ip, load_nft, run, script};
 use super::{Forwarder, Impairment, Lab, LabFleet, Machine, NET, PacketStats, Place};
 use crate::TestError;
 
@@ -101,15 +101,18 @@ pub enum Fault {
 #[derive(Debug)]
 enum Undo {
     Nothing,
-    Table(String),
-    Queues,
-    Up,
-    Lines(Vec<Forwarder>),
+    // Deletes the nft table of this name.
+    DeleteTable(String),
+    // Removes the rate-limiting queues.
+    RemoveQueues,
+    LinkUp,
+    DropForwarders(Vec<Forwarder>),
     Restart,
+    // Sends SIGCONT to this process.
     Continue(u32),
-    /// The file that fills the disk, and the length of the agent's log at injection.
-    Ballast(PathBuf, usize),
-    ClockRight,
+    /// Removes the file that fills the disk. The number is the length of the agent's log at injection.
+    RemoveBallast(PathBuf, usize),
+    ResetClock,
 }
 
 /// An injected fault that has not been healed yet.
@@ -131,7 +134,7 @@ impl Fault {
             Self::Down { of } => [*of].into(),
             Self::Kill(process) | Self::Pause(process) => match process {
                 Process::Hub => [Place::Hub].into(),
-                Process::Agent(at) | Process::Guard(at) => [Place::Agent(*at)].into(),
+                Process::Agent(agent) | Process::Guard(agent) => [Place::Agent(*agent)].into(),
             },
             Self::Renumbered { of } | Self::FullDisk { of } | Self::Clock { of, .. } => {
                 [Place::Agent(*of)].into()
@@ -143,7 +146,7 @@ impl Fault {
     /// fault. That holds if the machines are unreachable meanwhile, or if the fault ends none of their
     /// workloads.
     #[must_use]
-    pub fn leaves_work_alone(&self) -> bool {
+    pub fn spares_autonomous_copies(&self) -> bool {
         !matches!(
             self,
             Self::Kill(Process::Guard(_)) | Self::Loss { .. } | Self::Rate { .. } | Self::Slow { .. }
@@ -154,26 +157,29 @@ impl Fault {
     ///
     /// # Errors
     /// [`TestError`].
-    pub fn apply(self, field: &mut LabFleet) -> Result<ActiveFault, TestError> {
-        let undo = self.inject(field)?;
+    pub fn apply(self, lab_fleet: &mut LabFleet) -> Result<ActiveFault, TestError> {
+        let undo = self.inject(lab_fleet)?;
         Ok(ActiveFault { fault: self, undo })
     }
 
-    fn inject(&self, field: &mut LabFleet) -> Result<Undo, TestError> {
-        let lab = &field.lab;
+    fn inject(&self, lab_fleet: &mut LabFleet) -> Result<Undo, TestError> {
+        let lab = &lab_fleet.lab;
         match self {
             Self::Loss { of, with, percent } => {
-                let some = format!("numgen random mod 100 < {percent} ");
-                lab.rules(&[lab.drop_rule(of, with, &some), lab.drop_rule(with, of, &some)].concat())
+                let random_share = format!("numgen random mod 100 < {percent} ");
+                lab.load_rules(
+                    &[lab.drop_rule(of, with, &random_share), lab.drop_rule(with, of, &random_share)]
+                        .concat(),
+                )
             }
-            Self::OneWayCut { from, to } => lab.rules(&lab.drop_rule(from, to, "")),
+            Self::OneWayCut { from, to } => lab.load_rules(&lab.drop_rule(from, to, "")),
             Self::Cut { of, with } => {
-                lab.rules(&[lab.drop_rule(of, with, ""), lab.drop_rule(with, of, "")].concat())
+                lab.load_rules(&[lab.drop_rule(of, with, ""), lab.drop_rule(with, of, "")].concat())
             }
             Self::NoUdp { of } => {
                 let all: Vec<Place> = lab.places().collect();
                 let udp = "meta l4proto udp ";
-                lab.rules(&[lab.drop_rule(of, &all, udp), lab.drop_rule(&all, of, udp)].concat())
+                lab.load_rules(&[lab.drop_rule(of, &all, udp), lab.drop_rule(&all, of, udp)].concat())
             }
             Self::Rate { of, kbit } => {
                 for place in of {
@@ -182,31 +188,31 @@ impl Fault {
                         run(&format!("tc -n {} {queue}", device.replace(" dev ", " qdisc add dev ")))?;
                     }
                 }
-                Ok(Undo::Queues)
+                Ok(Undo::RemoveQueues)
             }
             Self::Down { of } => {
-                ip(&format!("-n {} link set uplink down", lab.machine(*of).space))?;
-                Ok(Undo::Up)
+                ip(&format!("-n {} link set uplink down", lab.machine(*of).namespace))?;
+                Ok(Undo::LinkUp)
             }
-            Self::Slow { of, impairment: manner } => {
-                let lines = of.iter().map(|place| lab.slow(*place, *manner));
-                lines.collect::<Result<_, _>>().map(Undo::Lines)
+            Self::Slow { of, impairment } => {
+                let forwarders = of.iter().map(|place| lab.slow(*place, *impairment));
+                forwarders.collect::<Result<_, _>>().map(Undo::DropForwarders)
             }
             Self::Renumbered { of } => lab.renumber(Place::Agent(*of)).map(|()| Undo::Nothing),
-            Self::Kill(process) => field.kill(*process),
+            Self::Kill(process) => lab_fleet.kill(*process),
             Self::Pause(process) => {
-                let pid = field.pid(*process).ok_or_else(|| not_running(*process))?;
-                send(pid, Signal::STOP);
+                let pid = lab_fleet.pid(*process).ok_or_else(|| not_running(*process))?;
+                send_signal(pid, Signal::STOP);
                 Ok(Undo::Continue(pid))
             }
             Self::FullDisk { of } => {
-                let path = field.fleet.local.agents()[*of].state.join("ballast");
-                fill(&path).map_err(TestError::file(&path))?;
-                Ok(Undo::Ballast(path, field.log_of(*of).len()))
+                let path = lab_fleet.fleet.local.agents()[*of].state.join("ballast");
+                fill_disk(&path).map_err(TestError::file(&path))?;
+                Ok(Undo::RemoveBallast(path, lab_fleet.log_of(*of).len()))
             }
             Self::Clock { of, by_seconds } => {
-                field.set_clock(*of, *by_seconds)?;
-                Ok(Undo::ClockRight)
+                lab_fleet.set_clock(*of, *by_seconds)?;
+                Ok(Undo::ResetClock)
             }
         }
     }
@@ -217,14 +223,14 @@ fn not_running(process: Process) -> TestError {
 }
 
 /// Sends a signal to a process, which may already have exited.
-fn send(pid: u32, signal: Signal) {
+fn send_signal(pid: u32, signal: Signal) {
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         let _ = kill_process(pid, signal);
     }
 }
 
 /// Writes until there is no room for another byte.
-fn fill(path: &std::path::Path) -> std::io::Result<()> {
+fn fill_disk(path: &std::path::Path) -> std::io::Result<()> {
     let mut file = File::create(path)?;
     let block = vec![0; 1 << 16];
     let mut size = block.len();
@@ -243,34 +249,40 @@ impl ActiveFault {
     ///
     /// # Errors
     /// A description of the observations, as long as there is no evidence.
-    pub fn evidence(&self, field: &LabFleet) -> Result<String, String> {
-        let lab = &field.lab;
+    pub fn evidence(&self, lab_fleet: &LabFleet) -> Result<String, String> {
+        let lab = &lab_fleet.lab;
         match (&self.undo, &self.fault) {
-            (Undo::Table(table), _) => {
-                let lost = lab.lost(table).map_err(|e| e.to_string())?;
+            (Undo::DeleteTable(table), _) => {
+                let lost = lab.dropped_packets(table).map_err(|e| e.to_string())?;
                 if lost > 0 { Ok(format!("{lost} packets lost")) } else { Err("no packet was lost".into()) }
             }
-            (Undo::Queues, Fault::Rate { of, .. }) => {
-                let held: u64 =
-                    of.iter().flat_map(|place| lab.devices(*place)).map(|device| held_back(&device)).sum();
-                if held > 0 {
-                    Ok(format!("{held} packets waited"))
+            (Undo::RemoveQueues, Fault::Rate { of, .. }) => {
+                let delayed: u64 = of
+                    .iter()
+                    .flat_map(|place| lab.devices(*place))
+                    .map(|device| delayed_packets(&device))
+                    .sum();
+                if delayed > 0 {
+                    Ok(format!("{delayed} packets waited"))
                 } else {
                     Err("no packet had to wait".into())
                 }
             }
-            (Undo::Lines(lines), _) => {
-                let fates: Vec<PacketStats> = lines.iter().map(Forwarder::stats).collect();
-                let all =
-                    fates.iter().all(|fates| fates.received > 0 && fates.overtook > 0 && fates.doubled > 0);
-                if all { Ok(format!("{fates:?}")) } else { Err(format!("{fates:?}")) }
+            (Undo::DropForwarders(forwarders), _) => {
+                let stats: Vec<PacketStats> = forwarders.iter().map(Forwarder::stats).collect();
+                let has_every_effect =
+                    stats.iter().all(|stats| stats.received > 0 && stats.overtook > 0 && stats.doubled > 0);
+                if has_every_effect { Ok(format!("{stats:?}")) } else { Err(format!("{stats:?}")) }
             }
-            (Undo::Ballast(_, before), Fault::FullDisk { of }) => {
-                let log = field.log_of(*of);
-                let mut since = log.get(*before..).unwrap_or_default().lines();
-                let refused = since.find(|line| line.contains("journal") && line.contains("os error 28"));
-                refused.map(str::to_owned).ok_or_else(|| "no journal found the disk full".into())
+            (Undo::RemoveBallast(_, log_offset), Fault::FullDisk { of }) => {
+                let log = lab_fleet.log_of(*of);
+                let mut new_lines = log.get(*log_offset..).unwrap_or_default().lines();
+                // Error 28 is `ENOSPC`.
+                let failed_write =
+                    new_lines.find(|line| line.contains("journal") && line.contains("os error 28"));
+                failed_write.map(str::to_owned).ok_or_else(|| "no journal found the disk full".into())
             }
+            // The other faults take effect as they are injected.
             _ => Ok("at once".into()),
         }
     }
@@ -279,33 +291,35 @@ impl ActiveFault {
     ///
     /// # Errors
     /// [`TestError`].
-    pub fn heal(self, field: &mut LabFleet) -> Result<(), TestError> {
-        let lab = &field.lab;
+    pub fn heal(self, lab_fleet: &mut LabFleet) -> Result<(), TestError> {
+        let lab = &lab_fleet.lab;
         match (self.undo, &self.fault) {
-            (Undo::Table(table), _) => {
-                let bridge = lab.bridge();
+            (Undo::DeleteTable(table), _) => {
+                let bridge = lab.bridge_namespace();
                 script(&bridge, &format!("nft delete table bridge {table}"))?;
             }
-            (Undo::Queues, Fault::Rate { of, .. }) => {
+            (Undo::RemoveQueues, Fault::Rate { of, .. }) => {
                 for device in of.iter().flat_map(|place| lab.devices(*place)) {
                     run(&format!("tc -n {} root", device.replace(" dev ", " qdisc delete dev ")))?;
                 }
             }
-            (Undo::Up, Fault::Down { of }) => {
-                ip(&format!("-n {} link set uplink up", lab.machine(*of).space))?;
+            (Undo::LinkUp, Fault::Down { of }) => {
+                ip(&format!("-n {} link set uplink up", lab.machine(*of).namespace))?;
             }
-            (Undo::Lines(lines), _) => drop(lines),
-            (Undo::Restart, Fault::Kill(Process::Hub)) => field.fleet.local.start_hub()?,
-            (Undo::Restart, Fault::Kill(Process::Agent(at))) => field.fleet.local.start_agent(*at)?,
-            (Undo::Continue(pid), _) => send(pid, Signal::CONT),
-            (Undo::Ballast(path, _), _) => {
+            (Undo::DropForwarders(forwarders), _) => drop(forwarders),
+            (Undo::Restart, Fault::Kill(Process::Hub)) => lab_fleet.fleet.local.start_hub()?,
+            (Undo::Restart, Fault::Kill(Process::Agent(agent))) => {
+                lab_fleet.fleet.local.start_agent(*agent)?
+            }
+            (Undo::Continue(pid), _) => send_signal(pid, Signal::CONT),
+            (Undo::RemoveBallast(path, _), _) => {
                 fs::remove_file(&path).map_err(TestError::file(&path))?;
             }
-            (Undo::ClockRight, Fault::Clock { of, .. }) => field.set_clock(*of, 0)?,
+            (Undo::ResetClock, Fault::Clock { of, .. }) => lab_fleet.set_clock(*of, 0)?,
             _ => {}
         }
         // Restart members that exited because of the fault, as a service manager would.
-        field.restart_exited().map(drop)
+        lab_fleet.restart_exited().map(drop)
     }
 }
 
@@ -313,9 +327,10 @@ impl LabFleet {
     fn kill(&mut self, process: Process) -> Result<Undo, TestError> {
         match process {
             Process::Hub => self.fleet.local.kill(None),
-            Process::Agent(at) => self.fleet.local.kill(Some(at)),
+            Process::Agent(agent) => self.fleet.local.kill(Some(agent)),
             Process::Guard(_) => {
-                send(self.pid(process).ok_or_else(|| not_running(process))?, Signal::KILL);
+                send_signal(self.pid(process).ok_or_else(|| not_running(process))?, Signal::KILL);
+                // The agent restarts its guard by itself.
                 return Ok(Undo::Nothing);
             }
         }
@@ -324,62 +339,66 @@ impl LabFleet {
 }
 
 impl Lab {
-    /// Builds an nft rule that drops packets from some machines to others.
-    fn drop_rule(&self, from: &[Place], to: &[Place], which: &str) -> String {
+    /// Builds an nft rule that drops packets from some machines to others. `condition` is a further nft match
+    /// with a trailing space, or empty.
+    fn drop_rule(&self, from: &[Place], to: &[Place], condition: &str) -> String {
         let list = |places: &[Place]| {
-            let seen = places.iter().map(|place| self.machine(*place).public_address.get().to_string());
-            seen.collect::<Vec<_>>().join(", ")
+            let addresses = places.iter().map(|place| self.machine(*place).public_address.get().to_string());
+            addresses.collect::<Vec<_>>().join(", ")
         };
-        format!("ip saddr {{ {} }} ip daddr {{ {} }} {which}counter drop\n", list(from), list(to))
+        format!("ip saddr {{ {} }} ip daddr {{ {} }} {condition}counter drop\n", list(from), list(to))
     }
 
-    /// Loads rules for the bridge.
-    fn rules(&self, rules: &str) -> Result<Undo, TestError> {
-        let table = format!("fault{}", self.number());
-        load(&self.bridge(), &forward_table(&table, rules))?;
-        Ok(Undo::Table(table))
+    /// Loads rules for the bridge into a new table.
+    fn load_rules(&self, rules: &str) -> Result<Undo, TestError> {
+        let table = format!("fault{}", self.next_number());
+        load_nft(&self.bridge_namespace(), &forward_table(&table, rules))?;
+        Ok(Undo::DeleteTable(table))
     }
 
     /// Number of packets that the rules of a table have dropped.
-    fn lost(&self, table: &str) -> Result<u64, TestError> {
-        let text = script(&self.bridge(), &format!("nft list table bridge {table}"))?;
+    fn dropped_packets(&self, table: &str) -> Result<u64, TestError> {
+        let text = script(&self.bridge_namespace(), &format!("nft list table bridge {table}"))?;
         let counts = text.split("counter packets ").skip(1);
         Ok(counts.filter_map(|rest| rest.split(' ').next()?.parse::<u64>().ok()).sum())
     }
 
     /// Both ends of a machine's link, as `NAMESPACE dev NAME`.
     fn devices(&self, place: Place) -> [String; 2] {
-        let Machine { space, router, port, .. } = self.machine(place);
+        let Machine { namespace: space, router, port, .. } = self.machine(place);
         let space = router.as_ref().unwrap_or(space);
-        [format!("{space} dev uplink"), format!("{} dev {port}", self.bridge())]
+        [format!("{space} dev uplink"), format!("{} dev {port}", self.bridge_namespace())]
     }
 
-    fn slow(&self, place: Place, manner: Impairment) -> Result<Forwarder, TestError> {
-        let Machine { space, own, .. } = self.machine(place);
+    /// Starts impairing the packets that a machine sends to all others.
+    fn slow(&self, place: Place, impairment: Impairment) -> Result<Forwarder, TestError> {
+        let Machine { namespace: space, own_address: own, .. } = self.machine(place);
         let others = self.machines.iter().filter(|other| other.place != place);
         let peers: Vec<String> = others.map(|other| other.public_address.get().to_string()).collect();
-        Forwarder::start(space, &own.to_string(), NET, &peers, manner, self.seed())
+        Forwarder::start(space, &own.to_string(), NET, &peers, impairment, self.next_seed())
     }
 
+    /// Gives a machine's router a new public address, and updates the hub's route to the machine.
     fn renumber(&self, place: Place) -> Result<(), TestError> {
-        let Machine { own, router, public_address: seen, .. } = self.machine(place);
+        let Machine { own_address: own, router, public_address, .. } = self.machine(place);
         let router = router.as_deref().ok_or_else(|| TestError::Tool {
             command: format!("renumbering {place:?}"),
             said: "it has no router".into(),
         })?;
-        let old = seen.get();
+        let old = public_address.get();
         let [.., last] = old.octets();
+        // Flipping the top bit alternates between two addresses.
         let new = Ipv4Addr::new(10, 99, 0, last ^ 0x80);
         ip(&format!("-n {router} addr delete {old}/24 dev uplink"))?;
         ip(&format!("-n {router} addr add {new}/24 dev uplink"))?;
-        seen.set(new);
-        let hub = &self.machine(Place::Hub).space;
+        public_address.set(new);
+        let hub = &self.machine(Place::Hub).namespace;
         ip(&format!("-n {hub} route replace {own}/32 via {new}")).map(drop)
     }
 }
 
 /// Number of packets that a rate-limiting queue has delayed.
-fn held_back(device: &str) -> u64 {
+fn delayed_packets(device: &str) -> u64 {
     let text = run(&format!("tc -s -n {}", device.replace(" dev ", " qdisc show dev "))).unwrap_or_default();
     let count = text.split("overlimits ").nth(1).and_then(|rest| rest.split(' ').next());
     count.and_then(|count| count.parse().ok()).unwrap_or_default()

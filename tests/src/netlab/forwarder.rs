@@ -26,50 +26,50 @@ type ScheduledPacket = (Duration, Vec<u8>);
 /// A TUN device with one thread that reads packets and one that releases them. All end on drop.
 #[derive(Debug)]
 pub struct Forwarder {
-    space: String,
+    namespace: String,
     shaper: Arc<Mutex<Shaper>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl Forwarder {
-    /// Impairs the packets that the machine in namespace `space`, with address `own`, sends to `peers` in the
-    /// network `net`.
+    /// Impairs the packets that the machine in `namespace`, with address `own_address`, sends to `peers` in
+    /// the network `net`.
     ///
     /// # Errors
     /// [`TestError::Tool`].
     pub fn start(
-        space: &str,
-        own: &str,
+        namespace: &str,
+        own_address: &str,
         net: &str,
         peers: &[String],
         impairment: Impairment,
         seed: u64,
     ) -> Result<Self, TestError> {
-        let device = Arc::new(open(space)?);
+        let device = Arc::new(open(namespace)?);
         let shaper = Arc::new(Mutex::new(Shaper::new(impairment, seed)));
         let (sender, receiver) = channel();
         let began = Instant::now();
-        let (read_from, decides) = (Arc::clone(&device), Arc::clone(&shaper));
+        let (reader_device, reader_shaper) = (Arc::clone(&device), Arc::clone(&shaper));
         let threads = vec![
-            std::thread::spawn(move || read(&read_from, &decides, began, &sender)),
-            std::thread::spawn(move || write(&device, began, &receiver)),
+            std::thread::spawn(move || read_packets(&reader_device, &reader_shaper, began, &sender)),
+            std::thread::spawn(move || release_packets(&device, began, &receiver)),
         ];
         // Construct the value first, so that its `Drop` cleans up if a later step fails.
-        let forwarder = Self { space: space.to_owned(), shaper, threads };
+        let forwarder = Self { namespace: namespace.to_owned(), shaper, threads };
         // Packets that leave the device carry the machine's own source address and are forwarded to the
         // uplink.
         script(
-            space,
+            namespace,
             &format!(
                 "cd /proc/sys/net/ipv4 && echo 1 >ip_forward && echo 0 >conf/all/rp_filter && \
                  echo 0 >conf/{DEVICE}/rp_filter && echo 1 >conf/{DEVICE}/accept_local"
             ),
         )?;
-        ip(&format!("-n {space} link set {DEVICE} up"))?;
-        ip(&format!("-n {space} rule add iif {DEVICE} lookup {TABLE}"))?;
-        ip(&format!("-n {space} route add {net} dev uplink table {TABLE}"))?;
+        ip(&format!("-n {namespace} link set {DEVICE} up"))?;
+        ip(&format!("-n {namespace} rule add iif {DEVICE} lookup {TABLE}"))?;
+        ip(&format!("-n {namespace} route add {net} dev uplink table {TABLE}"))?;
         for peer in peers {
-            ip(&format!("-n {space} route add {peer}/32 dev {DEVICE} src {own}"))?;
+            ip(&format!("-n {namespace} route add {peer}/32 dev {DEVICE} src {own_address}"))?;
         }
         Ok(forwarder)
     }
@@ -83,11 +83,11 @@ impl Forwarder {
 
 impl Drop for Forwarder {
     fn drop(&mut self) {
-        let space = &self.space;
+        let namespace = &self.namespace;
         // Deleting the device also removes its routes and wakes the reader thread.
-        let _ = ip(&format!("-n {space} link delete {DEVICE}"));
-        let _ = ip(&format!("-n {space} rule delete iif {DEVICE} lookup {TABLE}"));
-        let _ = ip(&format!("-n {space} route flush table {TABLE}"));
+        let _ = ip(&format!("-n {namespace} link delete {DEVICE}"));
+        let _ = ip(&format!("-n {namespace} rule delete iif {DEVICE} lookup {TABLE}"));
+        let _ = ip(&format!("-n {namespace} route flush table {TABLE}"));
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
@@ -95,11 +95,12 @@ impl Drop for Forwarder {
 }
 
 /// Opens the device from a helper thread that enters the namespace.
-fn open(space: &str) -> Result<Iface, TestError> {
-    let failed = |said: String| TestError::Tool { command: format!("opening a TUN device in {space}"), said };
+fn open(namespace: &str) -> Result<Iface, TestError> {
+    let failed =
+        |said: String| TestError::Tool { command: format!("opening a TUN device in {namespace}"), said };
     let opened = std::thread::scope(|scope| {
         let opening = scope.spawn(|| {
-            let entered = NamespaceGuard::new(space)?;
+            let entered = NamespaceGuard::new(namespace)?;
             let device = Iface::without_packet_info(DEVICE, Mode::Tun);
             drop(entered);
             device.map_err(|e| failed(e.to_string()))
@@ -109,7 +110,8 @@ fn open(space: &str) -> Result<Iface, TestError> {
     opened.unwrap_or_else(|_| Err(failed("the thread failed".into())))
 }
 
-fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<ScheduledPacket>) {
+/// Reads packets from the device, and passes each to the writer thread with its departure times.
+fn read_packets(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, to_writer: &Sender<ScheduledPacket>) {
     let mut packet = vec![0; PACKET_MAX];
     loop {
         let length = match device.recv(&mut packet) {
@@ -119,26 +121,27 @@ fn read(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, line: &Sender<Sc
             Err(_) => return,
         };
         let times = shaper.lock().unwrap_or_else(PoisonError::into_inner).schedule(began.elapsed());
-        for leaves in times {
-            if line.send((leaves, packet[..length].to_vec())).is_err() {
+        for departure in times {
+            if to_writer.send((departure, packet[..length].to_vec())).is_err() {
                 return;
             }
         }
     }
 }
 
-fn write(device: &Iface, began: Instant, coming: &Receiver<ScheduledPacket>) {
-    let mut line = DelayQueue::default();
+/// Queues packets, and writes each back to the device at its departure time.
+fn release_packets(device: &Iface, began: Instant, from_reader: &Receiver<ScheduledPacket>) {
+    let mut queue = DelayQueue::default();
     loop {
-        let pause = line.next().map_or(Duration::from_secs(1), |next| next.saturating_sub(began.elapsed()));
-        match coming.recv_timeout(pause) {
+        let pause = queue.next().map_or(Duration::from_secs(1), |next| next.saturating_sub(began.elapsed()));
+        match from_reader.recv_timeout(pause) {
             // Drop the packet if the queue is full.
-            Ok((leaves, packet)) => drop(line.put(leaves, packet)),
+            Ok((departure, packet)) => drop(queue.put(departure, packet)),
             Err(RecvTimeoutError::Timeout) => {}
             // Queued packets are lost when the link is removed.
             Err(RecvTimeoutError::Disconnected) => return,
         }
-        while let Some(packet) = line.take(began.elapsed()) {
+        while let Some(packet) = queue.take(began.elapsed()) {
             // A failed send is just packet loss.
             let _ = device.send(&packet);
         }

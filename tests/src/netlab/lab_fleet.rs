@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::tools::NamespaceGuard;
 use super::{Lab, Place, Process};
 use crate::fleet::kill;
-use crate::{Fleet, FleetShape, TestError, mentioning};
+use crate::{Fleet, FleetShape, TestError, processes_mentioning};
 
 /// Size of a small disk in KiB: enough for a run without faults.
 const SMALL_DISK_KIB: u32 = 16 << 10;
@@ -35,7 +35,7 @@ pub struct LabPlan {
 pub struct LabFleet {
     /// The fleet.
     pub fleet: Fleet,
-    clocks: PathBuf,
+    clock_folder: PathBuf,
     _entered: NamespaceGuard,
     /// The machines.
     pub lab: Lab,
@@ -50,21 +50,22 @@ impl LabFleet {
         let mut lab = Lab::new(plan.seed)?;
         lab.add(Place::Hub)?;
         let agents = plan.shape.clusters * plan.shape.nodes;
-        for at in 0..usize::try_from(agents).unwrap_or_default() {
-            if plan.behind_nat.contains(&at) {
-                lab.add_behind_nat(Place::Agent(at))?;
+        for agent in 0..usize::try_from(agents).unwrap_or_default() {
+            if plan.behind_nat.contains(&agent) {
+                lab.add_behind_nat(Place::Agent(agent))?;
             } else {
-                lab.add(Place::Agent(at))?;
+                lab.add(Place::Agent(agent))?;
             }
         }
         let entered = lab.enter(Place::Hub)?;
-        let (mut clocks, mut prepared) = (PathBuf::new(), Ok(()));
+        // The closure cannot return anything, so it reports through these variables.
+        let (mut clock_folder, mut prepared) = (PathBuf::new(), Ok(()));
         let fleet = Fleet::start_placed(plan.shape, false, |local| {
-            clocks = local.hub_state().with_file_name("clocks");
-            prepared = prepare(&lab, plan, &clocks, local);
+            clock_folder = local.hub_state().with_file_name("clocks");
+            prepared = prepare(&lab, plan, &clock_folder, local);
         });
         prepared?;
-        Ok(Self { fleet: fleet?, clocks, _entered: entered, lab })
+        Ok(Self { fleet: fleet?, clock_folder, _entered: entered, lab })
     }
 
     /// Process id, if it runs.
@@ -73,11 +74,11 @@ impl LabFleet {
         let local = &self.fleet.local;
         match process {
             Process::Hub => local.hub_pid(),
-            Process::Agent(at) => local.agents()[at].pid(),
-            Process::Guard(at) => {
-                let folder = local.agents()[at].state.display().to_string();
-                let of_guard = |line: &str| line.contains("/guard ");
-                mentioning(&folder).into_iter().find(|(_, line)| of_guard(line)).map(|(pid, _)| pid)
+            Process::Agent(agent) => local.agents()[agent].pid(),
+            Process::Guard(agent) => {
+                let folder = local.agents()[agent].state.display().to_string();
+                let is_guard = |line: &str| line.contains("/guard ");
+                processes_mentioning(&folder).into_iter().find(|(_, line)| is_guard(line)).map(|(pid, _)| pid)
             }
         }
     }
@@ -90,7 +91,7 @@ impl LabFleet {
         let died = self.fleet.local.reap();
         for member in &died {
             match member.agent {
-                Some(at) => self.fleet.local.start_agent(at)?,
+                Some(agent) => self.fleet.local.start_agent(agent)?,
                 None => self.fleet.local.start_hub()?,
             }
         }
@@ -103,16 +104,16 @@ impl LabFleet {
     /// [`TestError::Fleet`].
     pub fn wait_ready(&mut self) -> Result<(), TestError> {
         self.fleet.local.wait_hub()?;
-        for at in 0..self.fleet.local.agents().len() {
-            self.fleet.local.wait_agent(at)?;
+        for agent in 0..self.fleet.local.agents().len() {
+            self.fleet.local.wait_agent(agent)?;
         }
         Ok(())
     }
 
     /// The log of an agent.
     #[must_use]
-    pub fn log_of(&self, at: usize) -> String {
-        let agent = &self.fleet.local.agents()[at];
+    pub fn log_of(&self, index: usize) -> String {
+        let agent = &self.fleet.local.agents()[index];
         let path = self.fleet.local.log_path(&format!("{}-{}", agent.cluster, agent.name));
         String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
     }
@@ -121,8 +122,8 @@ impl LabFleet {
     ///
     /// # Errors
     /// [`TestError::File`].
-    pub fn set_clock(&self, at: usize, by_seconds: i64) -> Result<(), TestError> {
-        write_clock(&self.clocks, at, by_seconds)
+    pub fn set_clock(&self, agent: usize, by_seconds: i64) -> Result<(), TestError> {
+        write_clock(&self.clock_folder, agent, by_seconds)
     }
 }
 
@@ -135,37 +136,39 @@ impl Drop for LabFleet {
     }
 }
 
+/// Gives each member its lab address, and each agent its launch command, clock and disk according to `plan`.
 fn prepare(
     lab: &Lab,
     plan: &LabPlan,
-    clocks: &Path,
+    clock_folder: &Path,
     local: &mut codeco_console::local::LocalFleet,
 ) -> Result<(), TestError> {
-    fs::create_dir_all(clocks).map_err(TestError::file(clocks))?;
+    fs::create_dir_all(clock_folder).map_err(TestError::file(clock_folder))?;
     local.set_host(lab.address(Place::Hub));
-    for at in 0..local.agents().len() {
-        let place = Place::Agent(at);
+    for agent in 0..local.agents().len() {
+        let place = Place::Agent(agent);
         let mut launcher = lab.launcher(place);
-        if plan.own_clock.contains(&at) {
-            write_clock(clocks, at, 0)?;
-            launcher.extend(clock_of(&clocks.join(at.to_string())));
+        if plan.own_clock.contains(&agent) {
+            write_clock(clock_folder, agent, 0)?;
+            launcher.extend(faketime_prefix(&clock_folder.join(agent.to_string())));
         }
-        if plan.behind_nat.contains(&at) {
+        if plan.behind_nat.contains(&agent) {
+            // A launcher is only a prefix, so a shell appends the flag after the agent's arguments.
             launcher.extend(["sh", "-c", "exec \"$@\" --dial-out-only", "sh"].map(OsString::from));
         }
-        if plan.small_disk.contains(&at) {
-            lab.mount(&local.agents()[at].state, SMALL_DISK_KIB)?;
+        if plan.small_disk.contains(&agent) {
+            lab.mount(&local.agents()[agent].state, SMALL_DISK_KIB)?;
         }
-        local.set_agent_launcher(at, launcher, lab.address(place));
+        local.set_agent_launcher(agent, launcher, lab.address(place));
     }
     Ok(())
 }
 
 /// Writes the clock offset to a temporary file and renames it, so that readers never see a partial value.
-fn write_clock(clocks: &Path, at: usize, by_seconds: i64) -> Result<(), TestError> {
-    let (path, beside) = (clocks.join(at.to_string()), clocks.join(format!("{at}.new")));
-    fs::write(&beside, format!("{by_seconds:+}\n")).map_err(TestError::file(&beside))?;
-    fs::rename(&beside, &path).map_err(TestError::file(&path))
+fn write_clock(clock_folder: &Path, agent: usize, by_seconds: i64) -> Result<(), TestError> {
+    let (path, temporary) = (clock_folder.join(agent.to_string()), clock_folder.join(format!("{agent}.new")));
+    fs::write(&temporary, format!("{by_seconds:+}\n")).map_err(TestError::file(&temporary))?;
+    fs::rename(&temporary, &path).map_err(TestError::file(&path))
 }
 
 /// Path of libfaketime, which gives a process its own wall clock, if it is installed.
@@ -177,17 +180,17 @@ pub fn faketime() -> Option<PathBuf> {
 
 /// Command prefix that offsets a program's wall clock by the value in `file`. Monotonic clocks, which leases
 /// use, are not affected.
-fn clock_of(file: &Path) -> Vec<OsString> {
-    let mut words = vec![OsString::from("env")];
+fn faketime_prefix(file: &Path) -> Vec<OsString> {
+    let mut arguments = vec![OsString::from("env")];
     let mut set = |name: &str, value: &Path| {
-        let mut word = OsString::from(format!("{name}="));
-        word.push(value);
-        words.push(word);
+        let mut assignment = OsString::from(format!("{name}="));
+        assignment.push(value);
+        arguments.push(assignment);
     };
     set("LD_PRELOAD", &faketime().unwrap_or_default());
     set("FAKETIME_TIMESTAMP_FILE", file);
     for name in ["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"] {
         set(name, Path::new("1"));
     }
-    words
+    arguments
 }

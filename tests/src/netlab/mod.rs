@@ -24,7 +24,7 @@ pub use forwarder::Forwarder;
 pub use lab_fleet::{LabFleet, LabPlan, faketime};
 pub use shaper::{DelayQueue, Impairment, PacketStats, Shaper};
 pub use tools::missing;
-use tools::{NamespaceGuard, PREFIX, ip, load, run, script};
+use tools::{NamespaceGuard, PREFIX, ip, load_nft, run, script};
 
 /// The subnet of a lab. Labs are isolated from each other, so all use the same one.
 const NET: &str = "10.99.0.0/24";
@@ -41,9 +41,9 @@ pub enum Place {
 #[derive(Debug)]
 struct Machine {
     place: Place,
-    space: String,
+    namespace: String,
     /// The machine's own address.
-    own: Ipv4Addr,
+    own_address: Ipv4Addr,
     /// The bridge port of its link.
     port: String,
     /// The address that others see: its own, or its router's.
@@ -60,7 +60,7 @@ pub struct Lab {
     machines: Vec<Machine>,
     disks: RefCell<Vec<PathBuf>>,
     /// Counter for unique names.
-    next: Cell<u64>,
+    counter: Cell<u64>,
 }
 
 impl Lab {
@@ -69,30 +69,31 @@ impl Lab {
     /// # Errors
     /// [`TestError::Tool`].
     pub fn new(seed: u64) -> Result<Self, TestError> {
-        static MADE: AtomicU32 = AtomicU32::new(0);
-        let prefix = format!("{PREFIX}{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
+        static LABS_CREATED: AtomicU32 = AtomicU32::new(0);
+        let prefix =
+            format!("{PREFIX}{}-{}", std::process::id(), LABS_CREATED.fetch_add(1, Ordering::Relaxed));
         let (machines, disks) = (Vec::new(), RefCell::default());
-        let lab = Self { seed, prefix, machines, disks, next: Cell::new(0) };
-        let bridge = lab.bridge();
+        let lab = Self { seed, prefix, machines, disks, counter: Cell::new(0) };
+        let bridge = lab.bridge_namespace();
         ip(&format!("netns add {bridge}"))?;
         ip(&format!("-n {bridge} link add name lab type bridge"))?;
         ip(&format!("-n {bridge} link set lab up"))?;
         Ok(lab)
     }
 
-    fn bridge(&self) -> String {
+    fn bridge_namespace(&self) -> String {
         format!("{}-bridge", self.prefix)
     }
 
     /// Returns a number that is unique within this lab.
-    fn number(&self) -> u64 {
-        self.next.set(self.next.get() + 1);
-        self.next.get()
+    fn next_number(&self) -> u64 {
+        self.counter.set(self.counter.get() + 1);
+        self.counter.get()
     }
 
     /// Returns a seed that is unique within this lab.
-    fn seed(&self) -> u64 {
-        self.seed.wrapping_mul(1_000).wrapping_add(self.number())
+    fn next_seed(&self) -> u64 {
+        self.seed.wrapping_mul(1_000).wrapping_add(self.next_number())
     }
 
     /// Adds a machine on the bridge.
@@ -100,13 +101,20 @@ impl Lab {
     /// # Errors
     /// [`TestError::Tool`].
     pub fn add(&mut self, place: Place) -> Result<(), TestError> {
-        let last = last_byte(place);
-        let (space, port) = (format!("{}-{last}", self.prefix), format!("port{last}"));
-        let own = Ipv4Addr::new(10, 99, 0, last);
-        self.machines.push(Machine { place, space, own, port, public_address: Cell::new(own), router: None });
+        let host_byte = last_byte(place);
+        let (namespace, port) = (format!("{}-{host_byte}", self.prefix), format!("port{host_byte}"));
+        let own_address = Ipv4Addr::new(10, 99, 0, host_byte);
+        self.machines.push(Machine {
+            place,
+            namespace,
+            own_address,
+            port,
+            public_address: Cell::new(own_address),
+            router: None,
+        });
         let machine = self.machine(place);
-        ip(&format!("netns add {}", machine.space))?;
-        self.plug(&machine.space, &machine.port, own)
+        ip(&format!("netns add {}", machine.namespace))?;
+        self.plug(&machine.namespace, &machine.port, own_address)
     }
 
     /// Adds a machine behind its own NAT router. All outgoing connections work. Incoming UDP is limited to
@@ -116,47 +124,49 @@ impl Lab {
     /// # Errors
     /// [`TestError::Tool`].
     pub fn add_behind_nat(&mut self, place: Place) -> Result<(), TestError> {
-        let last = last_byte(place);
-        let (space, router) = (format!("{}-{last}", self.prefix), format!("{}-{last}-router", self.prefix));
-        let (own, outside) = (Ipv4Addr::new(192, 168, last, 2), Ipv4Addr::new(10, 99, 0, last));
-        let port = format!("port{last}");
-        let (seen, router) = (Cell::new(outside), Some(router));
-        self.machines.push(Machine { place, space, own, port, public_address: seen, router });
-        let Machine { space, router, port, .. } = self.machine(place);
+        let host_byte = last_byte(place);
+        let (namespace, router) =
+            (format!("{}-{host_byte}", self.prefix), format!("{}-{host_byte}-router", self.prefix));
+        let (own_address, outside) =
+            (Ipv4Addr::new(192, 168, host_byte, 2), Ipv4Addr::new(10, 99, 0, host_byte));
+        let port = format!("port{host_byte}");
+        let (public_address, router) = (Cell::new(outside), Some(router));
+        self.machines.push(Machine { place, namespace, own_address, port, public_address, router });
+        let Machine { namespace, router, port, .. } = self.machine(place);
         let router = router.as_deref().unwrap_or_default();
         ip(&format!("netns add {router}"))?;
-        ip(&format!("netns add {space}"))?;
+        ip(&format!("netns add {namespace}"))?;
         self.plug(router, port, outside)?;
-        ip(&format!("-n {router} link add inside type veth peer name uplink netns {space}"))?;
-        ip(&format!("-n {router} addr add 192.168.{last}.1/24 dev inside"))?;
+        ip(&format!("-n {router} link add inside type veth peer name uplink netns {namespace}"))?;
+        ip(&format!("-n {router} addr add 192.168.{host_byte}.1/24 dev inside"))?;
         ip(&format!("-n {router} link set inside up"))?;
-        ip(&format!("-n {space} link set lo up"))?;
-        ip(&format!("-n {space} addr add {own}/24 dev uplink"))?;
-        ip(&format!("-n {space} link set uplink up"))?;
-        ip(&format!("-n {space} route add default via 192.168.{last}.1"))?;
+        ip(&format!("-n {namespace} link set lo up"))?;
+        ip(&format!("-n {namespace} addr add {own_address}/24 dev uplink"))?;
+        ip(&format!("-n {namespace} link set uplink up"))?;
+        ip(&format!("-n {namespace} route add default via 192.168.{host_byte}.1"))?;
         script(router, "echo 1 >/proc/sys/net/ipv4/ip_forward")?;
         let rules = "table inet router {\nchain leaving {\ntype nat hook postrouting priority srcnat\n\
                      oifname \"uplink\" masquerade\n}\nchain passing {\ntype filter hook forward priority filter\n\
                      ct state established,related accept\niifname \"uplink\" meta l4proto udp drop\n}\n}\n";
-        load(router, rules)?;
-        let hub = &self.machine(Place::Hub).space;
-        ip(&format!("-n {hub} route add 192.168.{last}.0/24 via {outside}")).map(drop)
+        load_nft(router, rules)?;
+        let hub = &self.machine(Place::Hub).namespace;
+        ip(&format!("-n {hub} route add 192.168.{host_byte}.0/24 via {outside}")).map(drop)
     }
 
     /// Joins a namespace to the bridge.
-    fn plug(&self, space: &str, port: &str, address: Ipv4Addr) -> Result<(), TestError> {
-        let bridge = self.bridge();
-        ip(&format!("-n {bridge} link add {port} type veth peer name uplink netns {space}"))?;
+    fn plug(&self, namespace: &str, port: &str, address: Ipv4Addr) -> Result<(), TestError> {
+        let bridge = self.bridge_namespace();
+        ip(&format!("-n {bridge} link add {port} type veth peer name uplink netns {namespace}"))?;
         ip(&format!("-n {bridge} link set {port} master lab"))?;
         ip(&format!("-n {bridge} link set {port} up"))?;
-        ip(&format!("-n {space} link set lo up"))?;
-        ip(&format!("-n {space} addr add {address}/24 dev uplink"))?;
-        ip(&format!("-n {space} link set uplink up")).map(drop)
+        ip(&format!("-n {namespace} link set lo up"))?;
+        ip(&format!("-n {namespace} addr add {address}/24 dev uplink"))?;
+        ip(&format!("-n {namespace} link set uplink up")).map(drop)
     }
 
     fn machine(&self, place: Place) -> &Machine {
         let mut machines = self.machines.iter();
-        machines.find(|machine| machine.place == place).expect("a machine is added before it is spoken of")
+        machines.find(|machine| machine.place == place).expect("a machine is added before it is used")
     }
 
     /// All machines.
@@ -167,13 +177,13 @@ impl Lab {
     /// A machine's own address, before any NAT.
     #[must_use]
     pub fn address(&self, place: Place) -> IpAddr {
-        IpAddr::V4(self.machine(place).own)
+        IpAddr::V4(self.machine(place).own_address)
     }
 
     /// Command prefix that runs a program on a machine.
     #[must_use]
     pub fn launcher(&self, place: Place) -> Vec<OsString> {
-        ["ip", "netns", "exec", &self.machine(place).space].map(OsString::from).to_vec()
+        ["ip", "netns", "exec", &self.machine(place).namespace].map(OsString::from).to_vec()
     }
 
     /// Mounts a tmpfs of `kib` KiB on a folder.
@@ -196,7 +206,7 @@ impl Lab {
     }
 
     fn enter(&self, place: Place) -> Result<NamespaceGuard, TestError> {
-        NamespaceGuard::new(&self.machine(place).space)
+        NamespaceGuard::new(&self.machine(place).namespace)
     }
 }
 
@@ -205,11 +215,11 @@ impl Drop for Lab {
     fn drop(&mut self) {
         self.unmount();
         for machine in &self.machines {
-            for space in std::iter::once(&machine.space).chain(&machine.router) {
-                let _ = ip(&format!("netns delete {space}"));
+            for namespace in std::iter::once(&machine.namespace).chain(&machine.router) {
+                let _ = ip(&format!("netns delete {namespace}"));
             }
         }
-        let _ = ip(&format!("netns delete {}", self.bridge()));
+        let _ = ip(&format!("netns delete {}", self.bridge_namespace()));
     }
 }
 
@@ -217,6 +227,6 @@ impl Drop for Lab {
 fn last_byte(place: Place) -> u8 {
     match place {
         Place::Hub => 1,
-        Place::Agent(at) => u8::try_from(10 + at).unwrap_or(u8::MAX),
+        Place::Agent(agent) => u8::try_from(10 + agent).unwrap_or(u8::MAX),
     }
 }

@@ -40,9 +40,9 @@ pub struct PacketStats {
 #[derive(Debug)]
 pub struct Shaper {
     impairment: Impairment,
-    random: fastrand::Rng,
+    rng: fastrand::Rng,
     /// Departure time of the last in-order packet.
-    last: Duration,
+    last_departure: Duration,
     stats: PacketStats,
 }
 
@@ -50,33 +50,33 @@ impl Shaper {
     /// Creates a shaper; the same seed gives the same decisions.
     #[must_use]
     pub fn new(impairment: Impairment, seed: u64) -> Self {
-        let random = fastrand::Rng::with_seed(seed);
-        Self { impairment, random, last: Duration::ZERO, stats: PacketStats::default() }
+        let rng = fastrand::Rng::with_seed(seed);
+        Self { impairment, rng, last_departure: Duration::ZERO, stats: PacketStats::default() }
     }
 
     /// Returns the departure times of a packet that arrives `now`: none, one or two.
     pub fn schedule(&mut self, now: Duration) -> Vec<Duration> {
         // Draw the same number of random values for every packet, so that changing one rate does not affect
         // the other decisions.
-        let [lost, overtakes, doubled] = [(); 3].map(|()| self.random.u8(0..100));
-        let [late, later] = [(); 2].map(|()| self.impairment.jitter.mul_f64(self.random.f64()));
+        let [loss_roll, overtake_roll, duplicate_roll] = [(); 3].map(|()| self.rng.u8(0..100));
+        let [jitter, duplicate_gap] = [(); 2].map(|()| self.impairment.jitter.mul_f64(self.rng.f64()));
         self.stats.received += 1;
-        if lost < self.impairment.lost_percent {
+        if loss_roll < self.impairment.lost_percent {
             self.stats.lost += 1;
             return Vec::new();
         }
-        let leaves = if overtakes < self.impairment.overtaking_percent {
+        let departure = if overtake_roll < self.impairment.overtaking_percent {
             self.stats.overtook += 1;
             now
         } else {
-            self.last = self.last.max(now + self.impairment.delay + late);
-            self.last
+            self.last_departure = self.last_departure.max(now + self.impairment.delay + jitter);
+            self.last_departure
         };
-        if doubled < self.impairment.doubled_percent {
+        if duplicate_roll < self.impairment.doubled_percent {
             self.stats.doubled += 1;
-            return vec![leaves, leaves + later];
+            return vec![departure, departure + duplicate_gap];
         }
-        vec![leaves]
+        vec![departure]
     }
 
     /// Packet counters so far.
@@ -89,25 +89,26 @@ impl Shaper {
 /// Packets in flight, ordered by departure time.
 #[derive(Debug, Default)]
 pub struct DelayQueue {
+    // Departure time, sequence number (which breaks ties) and payload.
     packets: BinaryHeap<Reverse<(Duration, u64, Vec<u8>)>>,
-    taken: u64,
+    sequence: u64,
 }
 
 impl DelayQueue {
-    /// Queues a packet to depart at `leaves`. Returns `false` if the queue is full.
-    pub fn put(&mut self, leaves: Duration, packet: Vec<u8>) -> bool {
+    /// Queues a packet with its departure time. Returns `false` if the queue is full.
+    pub fn put(&mut self, departure: Duration, packet: Vec<u8>) -> bool {
         if self.packets.len() >= WAITING_MAX {
             return false;
         }
-        self.taken += 1;
-        self.packets.push(Reverse((leaves, self.taken, packet)));
+        self.sequence += 1;
+        self.packets.push(Reverse((departure, self.sequence, packet)));
         true
     }
 
     /// Departure time of the next packet.
     #[must_use]
     pub fn next(&self) -> Option<Duration> {
-        self.packets.peek().map(|Reverse((leaves, ..))| *leaves)
+        self.packets.peek().map(|Reverse((departure, ..))| *departure)
     }
 
     /// Removes the next packet if it is due by `now`. Packets with equal times keep their arrival order.
@@ -124,7 +125,7 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
-    const PLAIN: Impairment = Impairment {
+    const DELAY_ONLY: Impairment = Impairment {
         delay: Duration::from_millis(40),
         jitter: Duration::ZERO,
         overtaking_percent: 0,
@@ -136,8 +137,8 @@ mod tests {
     /// Returns the departure times of packets that arrive once per millisecond.
     fn run(impairment: Impairment, seed: u64) -> (Vec<Vec<Duration>>, PacketStats) {
         let mut shaper = Shaper::new(impairment, seed);
-        let fates = (0..COUNT).map(|at| shaper.schedule(MS * at)).collect();
-        (fates, shaper.stats())
+        let departures = (0..COUNT).map(|index| shaper.schedule(MS * index)).collect();
+        (departures, shaper.stats())
     }
 
     /// Returns `true` if `found` is about `percent` per cent of [`COUNT`].
@@ -147,72 +148,78 @@ mod tests {
     }
 
     #[test]
-    fn packet_on_a_plain_line_is_late_by_the_delay() {
-        let (fates, counted) = run(PLAIN, 1);
-        for (at, fate) in (0..).zip(fates) {
-            assert_eq!(fate, [MS * at + PLAIN.delay]);
+    fn every_packet_gets_the_base_delay() {
+        let (departures, stats) = run(DELAY_ONLY, 1);
+        for (index, times) in (0..).zip(departures) {
+            assert_eq!(times, [MS * index + DELAY_ONLY.delay]);
         }
-        assert_eq!(counted, PacketStats { received: u64::from(COUNT), ..PacketStats::default() });
+        assert_eq!(stats, PacketStats { received: u64::from(COUNT), ..PacketStats::default() });
     }
 
     #[test]
-    fn packets_with_jitter_spread_and_keep_their_order() {
-        let (fates, _) = run(Impairment { jitter: MS * 30, ..PLAIN }, 2);
-        let times: Vec<Duration> = fates.into_iter().flatten().collect();
+    fn jitter_varies_delays_without_reordering() {
+        let (departures, _) = run(Impairment { jitter: MS * 30, ..DELAY_ONLY }, 2);
+        let times: Vec<Duration> = departures.into_iter().flatten().collect();
         assert!(times.is_sorted());
-        let late: Vec<Duration> = (0..).zip(&times).map(|(at, leaves)| *leaves - MS * at).collect();
-        assert!(late.iter().all(|late| (MS * 40..=MS * 70).contains(late)));
-        assert!(*late.iter().max().unwrap() > MS * 65 && *late.iter().min().unwrap() < MS * 60, "{late:?}");
+        let delays: Vec<Duration> =
+            (0..).zip(&times).map(|(index, departure)| *departure - MS * index).collect();
+        assert!(delays.iter().all(|delays| (MS * 40..=MS * 70).contains(delays)));
+        assert!(
+            *delays.iter().max().unwrap() > MS * 65 && *delays.iter().min().unwrap() < MS * 60,
+            "{delays:?}"
+        );
     }
 
     #[test]
     fn packets_that_overtake_leave_before_earlier_ones() {
-        let (fates, counted) = run(Impairment { overtaking_percent: 20, ..PLAIN }, 3);
-        let times: Vec<Duration> = fates.into_iter().flatten().collect();
-        let at_once = (0..).zip(&times).filter(|(at, leaves)| **leaves == MS * *at).count() as u64;
-        assert_eq!(at_once, counted.overtook);
-        assert!(is_about(at_once, 20), "{at_once}");
+        let (departures, stats) = run(Impairment { overtaking_percent: 20, ..DELAY_ONLY }, 3);
+        let times: Vec<Duration> = departures.into_iter().flatten().collect();
+        let undelayed =
+            (0..).zip(&times).filter(|(index, departure)| **departure == MS * *index).count() as u64;
+        assert_eq!(undelayed, stats.overtook);
+        assert!(is_about(undelayed, 20), "{undelayed}");
         assert!(!times.is_sorted());
     }
 
     #[test]
-    fn packets_are_lost_and_doubled_as_often_as_asked() {
-        let (fates, counted) = run(Impairment { lost_percent: 20, doubled_percent: 10, ..PLAIN }, 4);
-        let of = |copies: usize| fates.iter().filter(|fate| fate.len() == copies).count() as u64;
-        assert_eq!((of(0), of(2)), (counted.lost, counted.doubled));
-        assert!(is_about(of(0), 20) && is_about(of(2), 8), "{counted:?}");
+    fn packets_are_lost_and_duplicated_at_the_configured_rates() {
+        let (departures, stats) = run(Impairment { lost_percent: 20, doubled_percent: 10, ..DELAY_ONLY }, 4);
+        let count_sent = |times: usize| departures.iter().filter(|sent| sent.len() == times).count() as u64;
+        assert_eq!((count_sent(0), count_sent(2)), (stats.lost, stats.doubled));
+        // Only the 80 % that are not lost can be duplicated.
+        assert!(is_about(count_sent(0), 20) && is_about(count_sent(2), 8), "{stats:?}");
     }
 
     #[test]
-    fn same_seed_repeats_every_fate_and_another_does_not() {
-        let rough = Impairment {
+    fn shaper_decisions_depend_on_the_seed() {
+        let impairment = Impairment {
             jitter: MS * 30,
             overtaking_percent: 10,
             doubled_percent: 10,
             lost_percent: 10,
-            ..PLAIN
+            ..DELAY_ONLY
         };
-        assert_eq!(run(rough, 5), run(rough, 5));
-        assert_ne!(run(rough, 5), run(rough, 6));
+        assert_eq!(run(impairment, 5), run(impairment, 5));
+        assert_ne!(run(impairment, 5), run(impairment, 6));
     }
 
     #[test]
-    fn line_gives_packets_by_time_then_as_they_came_and_none_early() {
-        let mut line = DelayQueue::default();
-        for (leaves, packet) in [(30, 1), (10, 2), (30, 3), (20, 4)] {
-            assert!(line.put(MS * leaves, vec![packet]));
+    fn delay_queue_releases_due_packets_by_time_then_by_arrival() {
+        let mut queue = DelayQueue::default();
+        for (departure, packet) in [(30, 1), (10, 2), (30, 3), (20, 4)] {
+            assert!(queue.put(MS * departure, vec![packet]));
         }
-        assert_eq!((line.next(), line.take(MS * 9)), (Some(MS * 10), None));
-        let taken: Vec<u8> = std::iter::from_fn(|| line.take(MS * 30)).flatten().collect();
+        assert_eq!((queue.next(), queue.take(MS * 9)), (Some(MS * 10), None));
+        let taken: Vec<u8> = std::iter::from_fn(|| queue.take(MS * 30)).flatten().collect();
         assert_eq!(taken, [2, 4, 1, 3]);
-        assert_eq!(line.next(), None);
+        assert_eq!(queue.next(), None);
     }
 
     #[test]
-    fn line_that_is_full_takes_no_more() {
-        let mut line = DelayQueue::default();
-        let taken = (0..WAITING_MAX + 5).filter(|_| line.put(MS, Vec::new())).count();
-        assert_eq!(taken, WAITING_MAX);
-        assert!(line.take(MS).is_some() && line.put(MS, Vec::new()));
+    fn full_delay_queue_rejects_packets() {
+        let mut queue = DelayQueue::default();
+        let accepted = (0..WAITING_MAX + 5).filter(|_| queue.put(MS, Vec::new())).count();
+        assert_eq!(accepted, WAITING_MAX);
+        assert!(queue.take(MS).is_some() && queue.put(MS, Vec::new()));
     }
 }

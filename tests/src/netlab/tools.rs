@@ -15,6 +15,7 @@ use crate::fleet::kill;
 /// Every namespace and mount of a lab is named `codeco-lab-PID-…`, after the process that created it.
 pub(super) const PREFIX: &str = "codeco-lab-";
 
+/// Returns a command's standard output, or its error output as an error.
 fn stdout_of(command: &str, output: std::io::Result<Output>) -> Result<String, TestError> {
     let failed = |said: String| TestError::Tool { command: command.to_owned(), said };
     let output = output.map_err(|e| failed(e.to_string()))?;
@@ -37,49 +38,49 @@ pub(super) fn ip(line: &str) -> Result<String, TestError> {
 }
 
 /// Runs a shell script in a namespace.
-pub(super) fn script(space: &str, text: &str) -> Result<String, TestError> {
+pub(super) fn script(namespace: &str, text: &str) -> Result<String, TestError> {
     let mut command = Command::new("ip");
-    command.args(["netns", "exec", space, "sh", "-c", text]).stdin(Stdio::null());
+    command.args(["netns", "exec", namespace, "sh", "-c", text]).stdin(Stdio::null());
     stdout_of(text, command.output())
 }
 
 /// Loads nft rules into a namespace.
-pub(super) fn load(space: &str, rules: &str) -> Result<(), TestError> {
+pub(super) fn load_nft(namespace: &str, rules: &str) -> Result<(), TestError> {
     let mut command = Command::new("ip");
-    command.args(["netns", "exec", space, "nft", "-f", "-"]).stdin(Stdio::piped());
+    command.args(["netns", "exec", namespace, "nft", "-f", "-"]).stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let fed = command.spawn().and_then(|mut child| {
+    let output = command.spawn().and_then(|mut child| {
         // Ignore write errors: if nft exits early, its own output gives the reason.
         let _ = child.stdin.take().map(|mut input| input.write_all(rules.as_bytes()));
         child.wait_with_output()
     });
-    stdout_of(&format!("nft -f - with {rules}"), fed).map(drop)
+    stdout_of(&format!("nft -f - with {rules}"), output).map(drop)
 }
 
 /// Keeps this thread in a network namespace until dropped. Processes started meanwhile stay in it.
 #[derive(Debug)]
 pub(super) struct NamespaceGuard {
-    back: File,
+    original: File,
 }
 
 impl NamespaceGuard {
-    pub(super) fn new(space: &str) -> Result<Self, TestError> {
+    pub(super) fn new(namespace: &str) -> Result<Self, TestError> {
         let open = |path: &Path| File::open(path).map_err(TestError::file(path));
-        let back = open(Path::new("/proc/thread-self/ns/net"))?;
-        enter_namespace(&open(&Path::new("/run/netns").join(space))?)
-            .map_err(|e| TestError::Tool { command: format!("entering {space}"), said: e.to_string() })?;
-        Ok(Self { back })
+        let original = open(Path::new("/proc/thread-self/ns/net"))?;
+        enter_namespace(&open(&Path::new("/run/netns").join(namespace))?)
+            .map_err(|e| TestError::Tool { command: format!("entering {namespace}"), said: e.to_string() })?;
+        Ok(Self { original })
     }
 }
 
 impl Drop for NamespaceGuard {
     fn drop(&mut self) {
-        let _ = enter_namespace(&self.back);
+        let _ = enter_namespace(&self.original);
     }
 }
 
-fn enter_namespace(space: &File) -> rustix::io::Result<()> {
-    move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))
+fn enter_namespace(namespace: &File) -> rustix::io::Result<()> {
+    move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
 }
 
 /// Describes a missing prerequisite of labs, if any. Checked once, after cleaning up the leftovers of dead
@@ -93,35 +94,38 @@ fn check_prerequisites() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("network namespaces need root".into());
     }
-    for (tool, question, package) in [
+    for (tool, version_flag, package) in [
         ("ip", "-V", "iproute2"),
         ("tc", "-V", "iproute2"),
         ("nft", "-v", "nftables"),
         ("mount", "-V", "mount"),
     ] {
-        if run(&format!("{tool} {question}")).is_err() {
+        if run(&format!("{tool} {version_flag}")).is_err() {
             return Some(format!("{tool} is missing: apt-get install {package}"));
         }
     }
     if !Path::new("/dev/net/tun").exists() {
         return Some("/dev/net/tun is missing: this kernel, or this container, has no TUN devices".into());
     }
-    clean();
-    let space = format!("{PREFIX}{}-try", std::process::id());
-    let tried = try_out(&space);
-    let _ = ip(&format!("netns delete {space}"));
-    tried.err().map(|trouble| trouble.to_string())
+    remove_leftovers();
+    let namespace = format!("{PREFIX}{}-try", std::process::id());
+    let result = try_out(&namespace);
+    let _ = ip(&format!("netns delete {namespace}"));
+    result.err().map(|error| error.to_string())
 }
 
 /// Tries each kind of operation that labs use.
-fn try_out(space: &str) -> Result<(), TestError> {
-    ip(&format!("netns add {space}"))?;
-    ip(&format!("-n {space} link add name lab type bridge"))?;
-    ip(&format!("-n {space} link add left type veth peer name right"))?;
-    run(&format!("tc -n {space} qdisc add dev left root tbf rate 1mbit burst 16kb latency 50ms"))?;
-    load(space, &forward_table("try", "ip saddr 10.0.0.1 numgen random mod 100 < 10 counter drop\n"))?;
-    load(
-        space,
+fn try_out(namespace: &str) -> Result<(), TestError> {
+    ip(&format!("netns add {namespace}"))?;
+    ip(&format!("-n {namespace} link add name lab type bridge"))?;
+    ip(&format!("-n {namespace} link add left type veth peer name right"))?;
+    run(&format!("tc -n {namespace} qdisc add dev left root tbf rate 1mbit burst 16kb latency 50ms"))?;
+    load_nft(
+        namespace,
+        &forward_table("try", "ip saddr 10.0.0.1 numgen random mod 100 < 10 counter drop\n"),
+    )?;
+    load_nft(
+        namespace,
         "table inet try {\nchain post {\ntype nat hook postrouting priority srcnat\nmasquerade\n}\n}\n",
     )
 }
@@ -135,22 +139,22 @@ pub(super) fn forward_table(name: &str, rules: &str) -> String {
 
 /// Removes the processes, namespaces and mounts that dead runs left behind. This process has no lab yet, so
 /// names with its own pid are leftovers too.
-fn clean() {
-    let is_dead = |name: &str| {
-        let number = name.strip_prefix(PREFIX)?.split('-').next()?.parse::<u32>().ok()?;
-        (number == std::process::id() || !Path::new(&format!("/proc/{number}")).exists()).then_some(())
+fn remove_leftovers() {
+    let as_leftover = |name: &str| {
+        let owner_pid = name.strip_prefix(PREFIX)?.split('-').next()?.parse::<u32>().ok()?;
+        (owner_pid == std::process::id() || !Path::new(&format!("/proc/{owner_pid}")).exists()).then_some(())
     };
     for entry in std::fs::read_dir("/run/netns").into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
-        if is_dead(&name).is_some() {
-            let inside = ip(&format!("netns pids {name}")).unwrap_or_default();
-            inside.split_whitespace().filter_map(|pid| pid.parse().ok()).for_each(kill);
+        if as_leftover(&name).is_some() {
+            let pids = ip(&format!("netns pids {name}")).unwrap_or_default();
+            pids.split_whitespace().filter_map(|pid| pid.parse().ok()).for_each(kill);
             let _ = ip(&format!("netns delete {name}"));
         }
     }
     for line in std::fs::read_to_string("/proc/self/mounts").unwrap_or_default().lines() {
         if let Some((source, rest)) = line.split_once(' ')
-            && is_dead(source).is_some()
+            && as_leftover(source).is_some()
         {
             let _ = run(&format!("umount -l {}", rest.split(' ').next().unwrap_or_default()));
         }

@@ -17,15 +17,15 @@ use crate::fleet::PROGRAM_VARIABLE;
 use crate::polling::capture_poll_panics;
 
 /// Environment variable with the name of the story that the child runs.
-pub(super) const STORY: &str = "CODECO_STORY";
+pub(super) const STORY_VARIABLE: &str = "CODECO_STORY";
 /// Environment variable with a slot number that no other running story on this machine has.
-const NUMBER: &str = "CODECO_STORY_NUMBER";
+const SLOT_VARIABLE: &str = "CODECO_STORY_NUMBER";
 /// Exit code of a story that violated a safety invariant.
 const EXIT_VIOLATION: i32 = 3;
 /// Time limit of a story; only a story that hangs reaches it.
 const DEADLINE: Duration = Duration::from_secs(900);
 /// Maximum output lines shown on failure; the story's folder has all of them.
-const LINES: usize = 160;
+const TAIL_LINES: usize = 160;
 
 /// Outcome of a run.
 pub(super) struct RunResult {
@@ -38,13 +38,13 @@ pub(super) struct RunResult {
 #[must_use]
 pub fn host() -> IpAddr {
     static FLEETS: AtomicU8 = AtomicU8::new(1);
-    let number = std::env::var(NUMBER).ok().and_then(|text| text.parse().ok()).unwrap_or(255);
-    IpAddr::V4(Ipv4Addr::new(127, 32, number, FLEETS.fetch_add(1, Ordering::Relaxed)))
+    let slot = std::env::var(SLOT_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(255);
+    IpAddr::V4(Ipv4Addr::new(127, 32, slot, FLEETS.fetch_add(1, Ordering::Relaxed)))
 }
 
 /// Returns `true` in a story's child process.
 pub(crate) fn is_story() -> bool {
-    std::env::var_os(STORY).is_some()
+    std::env::var_os(STORY_VARIABLE).is_some()
 }
 
 /// Runs a story in this child process and returns the exit code.
@@ -54,26 +54,28 @@ pub(super) fn run_here(story: &Story) -> i32 {
     capture_poll_panics();
     let passed = std::panic::catch_unwind(story.run).is_ok();
     match (invariant::violation(), passed) {
-        (Some(what), _) => {
-            eprintln!("BROKEN PROMISE: {what}");
+        (Some(violation), _) => {
+            eprintln!("BROKEN PROMISE: {violation}");
             EXIT_VIOLATION
         }
         (None, true) => 0,
+        // The exit code of a Rust panic.
         (None, false) => 101,
     }
 }
 
 /// Runs a story in a child process and waits for it. Cleans up afterwards, but keeps the folder of a failed
-/// story.
-pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::Result<RunResult> {
+/// story. With `show_output`, the story prints to the terminal instead of a log file.
+pub(super) fn run(name: &str, program: &str, slot: usize, show_output: bool) -> io::Result<RunResult> {
     let folder = Folder::new()?;
     let log = folder.path().join("said");
-    let from = PORTS as usize / slots::all() * number;
+    // Each slot has its own range of ports.
+    let port_offset = PORTS as usize / slots::total() * slot;
     let mut command = Command::new(std::env::current_exe()?);
     command
-        .env(STORY, name)
-        .env(NUMBER, number.to_string())
-        .env(PORTS_FROM, from.to_string())
+        .env(STORY_VARIABLE, name)
+        .env(SLOT_VARIABLE, slot.to_string())
+        .env(PORTS_FROM, port_offset.to_string())
         .env("TMPDIR", folder.path());
     if std::env::var_os(PROGRAM_VARIABLE).is_none() {
         command.env(PROGRAM_VARIABLE, program);
@@ -82,7 +84,7 @@ pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::
     // instead.
     command.env("GOGC", "300").env("GOMEMLIMIT", "768MiB");
     command.stdin(Stdio::null());
-    if !shown {
+    if !show_output {
         let file = File::create(&log)?;
         command.stdout(file.try_clone()?).stderr(file);
     }
@@ -100,21 +102,23 @@ pub(super) fn run(name: &str, program: &str, number: usize, shown: bool) -> io::
         }
     };
     folder.sweep();
-    let end = match code {
+    let outcome = match code {
         Some(0) => StoryOutcome::Passed,
         Some(EXIT_VIOLATION) => StoryOutcome::Violated,
         _ => StoryOutcome::Failed,
     };
-    let late =
+    let killed_note =
         if code.is_none() { format!("ended after {} s\n", began.elapsed().as_secs()) } else { String::new() };
-    let said = if end == StoryOutcome::Passed { String::new() } else { late + &keep_logs(folder, &log) };
-    Ok(RunResult { outcome: end, output_tail: said })
+    let output_tail =
+        if outcome == StoryOutcome::Passed { String::new() } else { killed_note + &keep_logs(folder, &log) };
+    Ok(RunResult { outcome, output_tail })
 }
 
+/// Keeps the folder, and returns the tail of `log` with the folder's path.
 fn keep_logs(folder: Folder, log: &Path) -> String {
     let text = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
-    let skip = text.lines().count().saturating_sub(LINES);
+    let skip = text.lines().count().saturating_sub(TAIL_LINES);
     let lines: Vec<&str> = text.lines().skip(skip).collect();
     let folder: PathBuf = folder.keep();
     format!("{}\nall logs: {}", lines.join("\n"), folder.display())

@@ -16,13 +16,13 @@ pub fn never<T: Debug>(what: &str, found: impl IntoIterator<Item = T>) {
     let found: Vec<T> = found.into_iter().collect();
     if !found.is_empty() {
         record_violation(format!("{what}: {found:#?}"));
-        check();
+        panic_on_violation();
     }
 }
 
 /// Records a violation from a thread that cannot end the story. The story's next poll ends it.
-pub(crate) fn record_violation(what: String) {
-    VIOLATION.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(what);
+pub(crate) fn record_violation(violation: String) {
+    VIOLATION.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(violation);
 }
 
 /// The violation that this process has recorded, if any.
@@ -32,8 +32,8 @@ pub(super) fn violation() -> Option<String> {
 
 /// Panics if a violation was recorded.
 #[track_caller]
-pub(crate) fn check() {
-    if let Some(what) = violation() {
-        panic!("BROKEN PROMISE: {what}");
+pub(crate) fn panic_on_violation() {
+    if let Some(violation) = violation() {
+        panic!("BROKEN PROMISE: {violation}");
     }
 }

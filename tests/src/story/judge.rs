@@ -12,13 +12,13 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 /// Below this share of time in which processes waited for a CPU, the machine counts as quiet.
-const QUIET: f64 = 0.1;
+const QUIET_PRESSURE: f64 = 0.1;
 /// Number of solo reruns that a story must pass to be excused.
 pub(super) const RERUNS: u32 = 3;
 /// Maximum unlisted stories that one run may excuse.
-const UNKNOWN_MAX: usize = 2;
+const UNLISTED_MAX: usize = 2;
 /// Maximum runs in which the same unlisted story is excused.
-const TIMES_MAX: u32 = 2;
+const EXCUSES_MAX: u32 = 2;
 
 /// The outcome of one run of a story.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,9 +31,9 @@ pub(super) enum StoryOutcome {
     Failed,
 }
 
-/// Returns `true` if a first failure is final. `waited` comes from [`super::pressure::Pressure::since`].
-pub(super) fn is_final(end: &StoryOutcome, waited: Option<f64>) -> bool {
-    *end == StoryOutcome::Violated || waited.is_some_and(|share| share < QUIET)
+/// Returns `true` if a first failure is final. `pressure` comes from [`super::pressure::Pressure::since`].
+pub(super) fn is_final(outcome: &StoryOutcome, pressure: Option<f64>) -> bool {
+    *outcome == StoryOutcome::Violated || pressure.is_some_and(|share| share < QUIET_PRESSURE)
 }
 
 /// The list of stories known to fail under load: `tests/under-load.toml`.
@@ -59,8 +59,8 @@ impl UnderLoad {
         if list.story.len() > list.most {
             return Err(format!("it has {} stories, and may have {}", list.story.len(), list.most));
         }
-        let without = list.story.iter().find(|known| known.cause.trim().is_empty());
-        without.map_or(Ok(()), |known| Err(format!("{} has no cause", known.name)))?;
+        let without_cause = list.story.iter().find(|listed| listed.cause.trim().is_empty());
+        without_cause.map_or(Ok(()), |listed| Err(format!("{} has no cause", listed.name)))?;
         Ok(list)
     }
 
@@ -70,33 +70,39 @@ impl UnderLoad {
         known.filter(|name| !names.iter().any(|story| story == name))
     }
 
-    /// Returns the reason to fail a run despite its excused stories, if any. `before` counts each story's
-    /// earlier excuses.
-    pub(super) fn refusal(&self, excused: &[String], before: &BTreeMap<String, u32>) -> Option<String> {
-        let unknown: Vec<&String> =
-            excused.iter().filter(|name| !self.story.iter().any(|known| known.name == **name)).collect();
-        if unknown.len() > UNKNOWN_MAX {
+    /// Returns the reason to fail a run despite its excused stories, if any. `earlier_excuses` counts them by
+    /// story.
+    pub(super) fn refusal(
+        &self,
+        excused: &[String],
+        earlier_excuses: &BTreeMap<String, u32>,
+    ) -> Option<String> {
+        let unlisted: Vec<&String> =
+            excused.iter().filter(|name| !self.story.iter().any(|listed| listed.name == **name)).collect();
+        if unlisted.len() > UNLISTED_MAX {
             return Some(format!(
-                "{} stories failed under load, and {UNKNOWN_MAX} may: this is more than chance",
-                unknown.len()
+                "{} stories failed under load, but only {UNLISTED_MAX} may: too many for chance",
+                unlisted.len()
             ));
         }
-        let again = unknown.iter().find(|name| before.get(**name).is_some_and(|times| *times >= TIMES_MAX));
-        again.map(|name| format!("{name} failed under load for the {}rd time: mend it", TIMES_MAX + 1))
+        let repeated = unlisted
+            .iter()
+            .find(|name| earlier_excuses.get(**name).is_some_and(|times| *times >= EXCUSES_MAX));
+        repeated.map(|name| format!("{name} failed under load for the {}rd time: fix it", EXCUSES_MAX + 1))
     }
 }
 
 /// Results of earlier runs, stored in the file that `CODECO_STORY_NOTES` names, if set.
 #[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-pub(super) struct Notes {
+pub(super) struct RunHistory {
     /// Runs in which each story was excused.
     pub(super) excused: BTreeMap<String, u32>,
     /// Duration of each story's last run.
     pub(super) seconds: BTreeMap<String, u64>,
 }
 
-impl Notes {
+impl RunHistory {
     fn path() -> Option<PathBuf> {
         std::env::var_os("CODECO_STORY_NOTES").map(PathBuf::from)
     }
@@ -124,20 +130,20 @@ mod tests {
     }
 
     #[test]
-    fn failure_is_final_if_a_promise_broke_or_the_machine_was_quiet() {
-        for (end, waited, wanted) in [
+    fn failure_is_final_after_a_violation_or_on_a_quiet_machine() {
+        for (outcome, pressure, expected) in [
             (StoryOutcome::Violated, Some(0.9), true),
             (StoryOutcome::Violated, None, true),
             (StoryOutcome::Failed, Some(0.05), true),
             (StoryOutcome::Failed, Some(0.4), false),
             (StoryOutcome::Failed, None, false),
         ] {
-            assert_eq!(is_final(&end, waited), wanted, "{end:?} {waited:?}");
+            assert_eq!(is_final(&outcome, pressure), expected, "{outcome:?} {pressure:?}");
         }
     }
 
     #[test]
-    fn excuses_are_refused_when_they_are_many_or_come_again_unless_the_cause_is_known() {
+    fn excuses_for_unlisted_stories_are_limited_in_number_and_repeats() {
         let list =
             UnderLoad::read("most = 1\n[[story]]\nname = \"known\"\ncause = \"a short lease\"").unwrap();
         let none = BTreeMap::new();
@@ -150,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn list_that_grows_or_names_no_cause_is_refused() {
+    fn under_load_list_needs_causes_and_respects_its_limit() {
         let entry = "[[story]]\nname = \"a\"\ncause = \"\"";
         assert!(UnderLoad::read(&format!("most = 0\n{entry}")).unwrap_err().contains("may have 0"));
         assert!(UnderLoad::read(&format!("most = 1\n{entry}")).unwrap_err().contains("a has no cause"));

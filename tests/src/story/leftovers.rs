@@ -9,18 +9,18 @@ use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 
 use crate::fleet::kill;
-use crate::process_table::{children, mentioning};
+use crate::process_table::{children, processes_mentioning};
 
 const PREFIX: &str = "story-";
 /// Lock file that a runner holds in the folder of each running story. The kernel releases the lock when the
 /// runner dies.
-const RUNS: &str = "runs";
+const LOCK_FILE: &str = "runs";
 
 /// The folder for all files that a story writes.
 #[derive(Debug)]
 pub(super) struct Folder {
     dir: TempDir,
-    _runs: File,
+    _lock: File,
 }
 
 impl Folder {
@@ -32,11 +32,11 @@ impl Folder {
         let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
         // Lock the file before giving it its final name, so that no other runner mistakes the folder for
         // abandoned.
-        let begins = dir.path().join("begins");
-        let runs = File::create(&begins)?;
-        flock(&runs, FlockOperation::LockExclusive)?;
-        fs::rename(begins, dir.path().join(RUNS))?;
-        Ok(Self { dir, _runs: runs })
+        let provisional = dir.path().join("begins");
+        let lock = File::create(&provisional)?;
+        flock(&lock, FlockOperation::LockExclusive)?;
+        fs::rename(provisional, dir.path().join(LOCK_FILE))?;
+        Ok(Self { dir, _lock: lock })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -50,7 +50,7 @@ impl Folder {
 
     /// Keeps the folder for inspection and returns its path.
     pub(super) fn keep(self) -> PathBuf {
-        let _ = fs::remove_file(self.path().join(RUNS));
+        let _ = fs::remove_file(self.path().join(LOCK_FILE));
         self.dir.keep()
     }
 }
@@ -63,8 +63,9 @@ pub(super) fn clean() {
 fn clean_in(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_story = entry.file_name().to_string_lossy().starts_with(PREFIX);
-        let runs = File::open(entry.path().join(RUNS)).ok().filter(|_| is_story);
-        if runs.is_some_and(|runs| flock(&runs, FlockOperation::NonBlockingLockExclusive).is_ok()) {
+        // The lock can be taken only if its runner has died.
+        let lock = File::open(entry.path().join(LOCK_FILE)).ok().filter(|_| is_story);
+        if lock.is_some_and(|lock| flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()) {
             sweep(&entry.path());
             if let Err(error) = fs::remove_dir_all(entry.path()) {
                 eprintln!("left by a run that was killed: {}: {error}", entry.path().display());
@@ -77,7 +78,8 @@ fn clean_in(parent: &Path) {
 /// disks in it.
 fn sweep(folder: &Path) {
     let mut found: Vec<u32> =
-        mentioning(&folder.display().to_string()).into_iter().map(|(pid, _)| pid).collect();
+        processes_mentioning(&folder.display().to_string()).into_iter().map(|(pid, _)| pid).collect();
+    // Collect the descendants breadth first.
     let mut next = 0;
     while let Some(parent) = found.get(next).copied() {
         found.extend(children(parent).filter(|child| !found.contains(child)).collect::<Vec<_>>());
@@ -85,8 +87,8 @@ fn sweep(folder: &Path) {
     }
     found.into_iter().for_each(kill);
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let inside = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-    for mount in inside.filter(|mount| Path::new(mount).starts_with(folder)) {
+    let mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+    for mount in mount_points.filter(|mount| Path::new(mount).starts_with(folder)) {
         // The mount may already be gone.
         let _ = Command::new("umount").args(["-l", mount]).stderr(Stdio::null()).status();
     }
@@ -99,8 +101,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leftovers_of_a_killed_runner_end_with_all_they_started_and_those_of_others_go_on() {
+    fn cleanup_kills_only_the_processes_of_a_dead_runner() {
         let parent = tempfile::tempdir().unwrap();
+        // Starts a shell that names the folder; returns it and the `/proc` path of its child.
         let run = |folder: &Folder| {
             let script = "sleep 600 & echo $!; wait";
             let mut shell = Command::new("sh");
@@ -110,19 +113,19 @@ mod tests {
             BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
             (child, PathBuf::from("/proc").join(line.trim()))
         };
-        let (killed, runs) = (Folder::new_in(parent.path()).unwrap(), Folder::new_in(parent.path()).unwrap());
-        let ((mut left, left_below), (mut other, other_below)) = (run(&killed), run(&runs));
+        let (killed, live) = (Folder::new_in(parent.path()).unwrap(), Folder::new_in(parent.path()).unwrap());
+        let ((mut leftover, leftover_child), (mut other, other_child)) = (run(&killed), run(&live));
         // Release the lock, as the kernel does when a process dies.
         let killed = { killed }.dir.keep();
         clean_in(parent.path());
-        assert!(!left.wait().unwrap().success());
+        assert!(!leftover.wait().unwrap().success());
         let state = |process: &Path| fs::read_to_string(process.join("stat")).unwrap_or_default();
-        assert!(!killed.exists() && !state(&left_below).contains(" S "));
-        assert!(runs.path().exists() && other.try_wait().unwrap().is_none());
+        assert!(!killed.exists() && !state(&leftover_child).contains(" S "));
+        assert!(live.path().exists() && other.try_wait().unwrap().is_none());
         // The child may not have called `exec` yet, so check only its state.
-        let below = state(&other_below);
-        assert!(!below.is_empty() && !below.contains(") Z "), "{below}");
-        runs.sweep();
+        let child_state = state(&other_child);
+        assert!(!child_state.is_empty() && !child_state.contains(") Z "), "{child_state}");
+        live.sweep();
         other.wait().unwrap();
     }
 }

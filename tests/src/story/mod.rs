@@ -15,7 +15,7 @@ mod slots;
 pub use child::host;
 pub(crate) use child::is_story;
 pub use invariant::never;
-pub(crate) use invariant::{check, record_violation};
+pub(crate) use invariant::{panic_on_violation, record_violation};
 pub use runner::main;
 
 /// A prerequisite of a story on the machine.
@@ -31,7 +31,7 @@ pub struct Need {
 impl Need {
     /// A prerequisite that needs no preparation.
     #[must_use]
-    pub const fn of(missing: fn() -> Option<String>) -> Self {
+    pub const fn without_preparation(missing: fn() -> Option<String>) -> Self {
         Self { missing, prepare: || Ok(()) }
     }
 }
@@ -45,7 +45,7 @@ pub struct Story {
     /// Number of hub and agent processes. Each takes one of the machine's slots while the story runs.
     members: usize,
     /// True if `cargo test` runs the story, not only `.ci/run`.
-    first: bool,
+    is_first_tier: bool,
     needs: Option<&'static Need>,
 }
 
@@ -53,13 +53,13 @@ impl Story {
     /// Used by [`story!`](crate::story!).
     #[must_use]
     pub const fn new(module: &'static str, function: &'static str, members: usize, run: fn()) -> Self {
-        Self { module, function, run, members, first: false, needs: None }
+        Self { module, function, run, members, is_first_tier: false, needs: None }
     }
 
     /// Puts the story in the first tier, which `cargo test` runs too.
     #[must_use]
-    pub const fn first(self) -> Self {
-        Self { first: true, ..self }
+    pub const fn in_first_tier(self) -> Self {
+        Self { is_first_tier: true, ..self }
     }
 
     /// Adds a prerequisite.
@@ -76,7 +76,7 @@ impl Story {
     }
 }
 
-/// Declares a function as a [`Story`] whose fleet has the given number of members.
+/// Declares a function as a [`Story`]. The second argument is its number of members (hub and agents).
 #[macro_export]
 macro_rules! story {
     ($function:ident, $members:expr) => {

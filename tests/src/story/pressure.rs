@@ -14,7 +14,7 @@ pub(super) struct Pressure {
 impl Pressure {
     pub(super) fn now() -> Self {
         let text = fs::read_to_string("/proc/pressure/cpu").unwrap_or_default();
-        Self { at: Instant::now(), waited_us: total(&text) }
+        Self { at: Instant::now(), waited_us: parse_total(&text) }
     }
 
     /// Share of the time since this reading in which some process waited; `None` if the kernel does not count
@@ -28,7 +28,7 @@ impl Pressure {
 }
 
 /// Microseconds in which some process waited.
-fn total(text: &str) -> Option<u64> {
+fn parse_total(text: &str) -> Option<u64> {
     let some = text.lines().find(|line| line.starts_with("some "))?;
     some.split_whitespace().find_map(|field| field.strip_prefix("total="))?.parse().ok()
 }
@@ -38,10 +38,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn total_of_some_is_read_and_that_of_full_is_not() {
+    fn pressure_total_comes_from_the_some_line() {
         let text = "some avg10=68.47 avg60=23.62 avg300=6.04 total=20628837\nfull avg10=0.00 total=7\n";
-        assert_eq!(total(text), Some(20_628_837));
-        assert_eq!(total("full avg10=0.00 total=7\n"), None);
-        assert_eq!(total(""), None);
+        assert_eq!(parse_total(text), Some(20_628_837));
+        assert_eq!(parse_total("full avg10=0.00 total=7\n"), None);
+        assert_eq!(parse_total(""), None);
     }
 }

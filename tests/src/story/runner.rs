@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
-use super::judge::{Notes, RERUNS, StoryOutcome, UnderLoad, is_final};
+use super::judge::{RERUNS, RunHistory, StoryOutcome, UnderLoad, is_final};
 use super::pressure::Pressure;
 use super::slots::{self, Slots};
 use super::{Need, Story, child, leftovers};
@@ -30,15 +30,16 @@ struct RunSummary {
 #[derive(Debug)]
 struct Excused {
     name: String,
-    waited: Option<f64>,
+    pressure: Option<f64>,
     output_tail: String,
 }
 
 /// Runs the stories that the command line selects. They test `program`, unless `CODECO_PROGRAM` overrides it.
 #[must_use]
-pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
-    let mut stories: Vec<&'static Story> = themes.iter().flat_map(|theme| theme.iter()).collect();
-    if let Ok(wanted) = std::env::var(child::STORY) {
+pub fn main(program: &'static str, modules: &[&'static [Story]]) -> ExitCode {
+    let mut stories: Vec<&'static Story> = modules.iter().flat_map(|theme| theme.iter()).collect();
+    // In a child process, run only the story that the runner named.
+    if let Ok(wanted) = std::env::var(child::STORY_VARIABLE) {
         let story = stories.into_iter().find(|story| story.name() == wanted).expect("a story of that name");
         std::process::exit(child::run_here(story));
     }
@@ -46,31 +47,32 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     let names: Vec<String> = stories.iter().map(|story| story.name()).collect();
     let list = match UnderLoad::read(UNDER_LOAD) {
         Ok(list) => list,
-        Err(error) => return refused(&format!("tests/under-load.toml: {error}")),
+        Err(error) => return fail_run(&format!("tests/under-load.toml: {error}")),
     };
-    if let Some(stranger) = list.unknown_names(&names).next() {
-        return refused(&format!("tests/under-load.toml names {stranger}, which no story is called"));
+    if let Some(unknown) = list.unknown_names(&names).next() {
+        return fail_run(&format!("tests/under-load.toml names {unknown}, but no story has that name"));
     }
     // Start the longest stories first, and those without a recorded time. Otherwise a long one would run
     // alone at the end.
-    let mut notes = Notes::read();
-    stories.sort_by_key(|story| std::cmp::Reverse(*notes.seconds.get(&story.name()).unwrap_or(&u64::MAX)));
+    let mut history = RunHistory::read();
+    stories.sort_by_key(|story| std::cmp::Reverse(*history.seconds.get(&story.name()).unwrap_or(&u64::MAX)));
     // Each thread waits for slots, so the slots limit how many stories run at a time.
-    let shown = arguments.nocapture;
-    arguments.test_threads.get_or_insert(if shown { 1 } else { slots::all() });
+    let show_output = arguments.nocapture;
+    arguments.test_threads.get_or_insert(if show_output { 1 } else { slots::total() });
     let summary = Arc::new(Mutex::new(RunSummary::default()));
     let trial = |story: &'static Story| {
-        let told = Arc::clone(&summary);
-        Trial::ignorable_test(story.name(), move || run_story(story, program, shown, &told))
-            .with_ignored_flag(!story.first)
+        let trial_summary = Arc::clone(&summary);
+        Trial::ignorable_test(story.name(), move || run_story(story, program, show_output, &trial_summary))
+            .with_ignored_flag(!story.is_first_tier)
     };
     let trials: Vec<Trial> = stories.iter().map(|story| trial(story)).collect();
     if !arguments.list {
         leftovers::clean();
-        let runs = |trial: &Trial| !arguments.is_ignored(trial) && !arguments.is_filtered_out(trial);
-        let chosen = stories.iter().zip(&trials).filter(|(_, trial)| runs(trial)).map(|(story, _)| *story);
+        let is_selected = |trial: &Trial| !arguments.is_ignored(trial) && !arguments.is_filtered_out(trial);
+        let chosen =
+            stories.iter().zip(&trials).filter(|(_, trial)| is_selected(trial)).map(|(story, _)| *story);
         if let Err(error) = prepare(chosen) {
-            return refused(&error);
+            return fail_run(&error);
         }
     }
     let conclusion = libtest_mimic::run(&arguments, trials);
@@ -82,31 +84,31 @@ pub fn main(program: &'static str, themes: &[&'static [Story]]) -> ExitCode {
     if !arguments.include_ignored && !arguments.ignored && arguments.filter.is_none() {
         print_left_out(&stories);
     }
-    for Excused { name, waited, output_tail: said } in &summary.excused {
+    for Excused { name, pressure: waited, output_tail } in &summary.excused {
         let share = waited.map_or("?".into(), |share| format!("{:.0}", share * 100.0));
         println!(
-            "failed under load, passed alone: {name} (processes waited {share} % of the time)\n{said}\n"
+            "failed under load, passed alone: {name} (processes waited {share} % of the time)\n{output_tail}\n"
         );
     }
     let excused: Vec<String> = summary.excused.into_iter().map(|excused| excused.name).collect();
-    let refusal = list.refusal(&excused, &notes.excused);
+    let refusal = list.refusal(&excused, &history.excused);
     for name in excused {
-        *notes.excused.entry(name).or_default() += 1;
+        *history.excused.entry(name).or_default() += 1;
     }
-    notes.seconds.extend(summary.seconds.into_iter().map(|(seconds, name)| (name, seconds)));
-    notes.write();
+    history.seconds.extend(summary.seconds.into_iter().map(|(seconds, name)| (name, seconds)));
+    history.write();
     match refusal {
-        Some(why) => refused(&why),
+        Some(reason) => fail_run(&reason),
         None => conclusion.exit_code(),
     }
 }
 
 /// Prepares the available prerequisites of these stories before any of them runs.
 fn prepare(stories: impl Iterator<Item = &'static Story>) -> Result<(), String> {
-    let mut ready: Vec<&Need> = Vec::new();
+    let mut visited: Vec<&Need> = Vec::new();
     for need in stories.filter_map(|story| story.needs) {
-        if !ready.iter().any(|known| std::ptr::eq(*known, need)) {
-            ready.push(need);
+        if !visited.iter().any(|known| std::ptr::eq(*known, need)) {
+            visited.push(need);
             if (need.missing)().is_none() {
                 (need.prepare)()?;
             }
@@ -119,7 +121,8 @@ fn percent(share: Option<f64>) -> String {
     share.map_or("an unknown part".into(), |share| format!("{:.0} %", share * 100.0))
 }
 
-fn refused(why: &str) -> ExitCode {
+/// Prints the reason why the run fails, and returns the exit code of a failed test.
+fn fail_run(why: &str) -> ExitCode {
     println!("refused: {why}");
     ExitCode::from(101)
 }
@@ -135,10 +138,10 @@ fn print_slowest(seconds: &[(u64, String)]) {
 
 /// Prints how many stories this run left out, and the prerequisites that this machine lacks for them.
 fn print_left_out(stories: &[&'static Story]) {
-    let left: Vec<_> = stories.iter().filter(|story| !story.first).collect();
-    println!("left out: {} stories of the full tier, which `.ci/run stories` runs", left.len());
+    let skipped: Vec<_> = stories.iter().filter(|story| !story.is_first_tier).collect();
+    println!("left out: {} stories of the full tier, which `.ci/run stories` runs", skipped.len());
     let mut lacking: BTreeMap<String, usize> = BTreeMap::new();
-    for missing in left.iter().filter_map(|story| (story.needs?.missing)()) {
+    for missing in skipped.iter().filter_map(|story| (story.needs?.missing)()) {
         *lacking.entry(missing).or_default() += 1;
     }
     if !lacking.is_empty() {
@@ -151,7 +154,7 @@ fn print_left_out(stories: &[&'static Story]) {
 fn run_story(
     story: &'static Story,
     program: &str,
-    shown: bool,
+    show_output: bool,
     summary: &Mutex<RunSummary>,
 ) -> Result<Completion, Failed> {
     if let Some(missing) = story.needs.and_then(|need| (need.missing)()) {
@@ -162,34 +165,34 @@ fn run_story(
     let slots = {
         // Stories request slots in order. If all requested at once, small ones would overtake large and long
         // ones, and each would block the others while it measures the load.
-        let _first = QUEUE.blocking_lock();
+        let _queue_head = QUEUE.blocking_lock();
         Slots::acquire(story.members)?
     };
     let (began, pressure) = (Instant::now(), Pressure::now());
-    let first = child::run(&name, program, slots.number(), shown)?;
+    let first_run = child::run(&name, program, slots.number(), show_output)?;
     let waited = pressure.since();
     drop(slots);
     let seconds = began.elapsed().as_secs();
     summary.lock().unwrap_or_else(PoisonError::into_inner).seconds.push((seconds, name.clone()));
-    if first.outcome == StoryOutcome::Passed {
+    if first_run.outcome == StoryOutcome::Passed {
         return Ok(Completion::Completed);
     }
-    if is_final(&first.outcome, waited) {
-        return Err(first.output_tail.into());
+    if is_final(&first_run.outcome, waited) {
+        return Err(first_run.output_tail.into());
     }
     println!("{name} failed while processes waited {} of the time; it runs again alone", percent(waited));
-    let alone = Slots::acquire(slots::all())?;
+    let alone = Slots::acquire(slots::total())?;
     for time in 1..=RERUNS {
-        let again = child::run(&name, program, alone.number(), shown)?;
-        if again.outcome != StoryOutcome::Passed {
+        let rerun = child::run(&name, program, alone.number(), show_output)?;
+        if rerun.outcome != StoryOutcome::Passed {
             return Err(format!(
-                "{}\n\nand alone, the {time}. time:\n{}",
-                first.output_tail, again.output_tail
+                "{}\n\nand in solo rerun {time}:\n{}",
+                first_run.output_tail, rerun.output_tail
             )
             .into());
         }
     }
-    let excused = Excused { name, waited, output_tail: first.output_tail };
+    let excused = Excused { name, pressure: waited, output_tail: first_run.output_tail };
     summary.lock().unwrap_or_else(PoisonError::into_inner).excused.push(excused);
     Ok(Completion::Completed)
 }

@@ -16,9 +16,10 @@ use super::pressure::Pressure;
 const PER_CORE: usize = 8;
 /// Members per core on an otherwise idle machine.
 const PER_IDLE_CORE: usize = 24;
-/// CPU pressure, sampled over `MOMENT`, at which the machine counts as busy and the limit is [`PER_CORE`].
-const BUSY: f64 = 0.5;
-const MOMENT: Duration = Duration::from_secs(1);
+/// CPU pressure, sampled over `SAMPLE_TIME`, at which the machine counts as busy and the limit is
+/// [`PER_CORE`].
+const BUSY_PRESSURE: f64 = 0.5;
+const SAMPLE_TIME: Duration = Duration::from_secs(1);
 /// Pause between two attempts to get slots.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -31,22 +32,23 @@ pub(super) struct Slots {
 
 /// Number of slots, and how many of them may be taken on a busy machine. `CODECO_SLOTS` sets both.
 fn limits() -> (usize, usize) {
-    let set = std::env::var("CODECO_SLOTS").ok().and_then(|text| text.parse().ok());
+    let configured = std::env::var("CODECO_SLOTS").ok().and_then(|text| text.parse().ok());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let (all, busy) = set.map_or((PER_IDLE_CORE * cores, PER_CORE * cores), |slots| (slots, slots));
+    let (all, busy) = configured.map_or((PER_IDLE_CORE * cores, PER_CORE * cores), |slots| (slots, slots));
+    // A slot number becomes one byte of a loopback address.
     (all.clamp(1, 250), busy.clamp(1, 250))
 }
 
 /// Number of slots.
-pub(super) fn all() -> usize {
+pub(super) fn total() -> usize {
     limits().0
 }
 
-/// Returns `true` if CPU pressure is low. Blocks for `MOMENT` to measure it.
+/// Returns `true` if CPU pressure is low. Blocks for `SAMPLE_TIME` to measure it.
 fn is_idle() -> bool {
     let pressure = Pressure::now();
-    std::thread::sleep(MOMENT);
-    pressure.since().is_some_and(|share| share < BUSY)
+    std::thread::sleep(SAMPLE_TIME);
+    pressure.since().is_some_and(|share| share < BUSY_PRESSURE)
 }
 
 fn folder() -> PathBuf {
@@ -62,28 +64,30 @@ impl Slots {
 
     fn acquire_in(
         folder: &Path,
-        (all, busy): (usize, usize),
+        (total, busy_limit): (usize, usize),
         count: usize,
         is_idle: fn() -> bool,
     ) -> io::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let open = |name: &str| File::options().create(true).append(true).open(folder.join(name));
-        let count = count.min(all);
+        let count = count.min(total);
         loop {
             // Only one process tries at a time, and it keeps no slots unless it gets all. This prevents
             // deadlocks.
             let turn = open("turn")?;
             flock(&turn, FlockOperation::LockExclusive)?;
             let (mut numbers, mut locks) = (Vec::new(), Vec::new());
-            for number in 0..all {
+            for number in 0..total {
                 let lock = open(&number.to_string())?;
                 if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
                     numbers.push(number);
                     locks.push(lock);
                 }
             }
-            let taken = all - numbers.len();
-            if numbers.len() >= count && (taken == 0 || taken + count <= busy || is_idle()) {
+            let taken = total - numbers.len();
+            // Enough slots must be free. Beyond the limit for a busy machine, the story must be the only one,
+            // or the machine must be idle.
+            if numbers.len() >= count && (taken == 0 || taken + count <= busy_limit || is_idle()) {
                 numbers.truncate(count);
                 locks.truncate(count);
                 return Ok(Self { numbers, _locks: locks });
@@ -106,34 +110,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_taken_at_once_are_never_more_than_there_are_and_each_has_its_number() {
+    fn slots_in_use_never_exceed_the_total() {
         let folder = tempfile::tempdir().unwrap();
-        let (taken, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let (taken, peak) = (AtomicUsize::new(0), AtomicUsize::new(0));
         std::thread::scope(|scope| {
             for count in [1, 3, 2, 9, 1, 2] {
-                let (taken, most, folder) = (&taken, &most, folder.path());
+                let (taken, peak, folder) = (&taken, &peak, folder.path());
                 scope.spawn(move || {
                     let slots = Slots::acquire_in(folder, (4, 4), count, || true).unwrap();
-                    assert_eq!(slots.numbers.len(), count.min(4), "one that wants more than all gets all");
+                    assert_eq!(slots.numbers.len(), count.min(4), "a request is capped at the total");
                     let now = taken.fetch_add(slots.numbers.len(), Ordering::SeqCst) + slots.numbers.len();
-                    most.fetch_max(now, Ordering::SeqCst);
+                    peak.fetch_max(now, Ordering::SeqCst);
                     std::thread::yield_now();
                     taken.fetch_sub(slots.numbers.len(), Ordering::SeqCst);
                 });
             }
         });
-        assert_eq!((taken.into_inner(), most.into_inner()), (0, 4));
+        assert_eq!((taken.into_inner(), peak.into_inner()), (0, 4));
     }
 
     #[test]
-    fn slots_that_a_busy_machine_cannot_bear_are_given_once_others_are_free() {
+    fn slots_beyond_the_busy_limit_wait_until_all_are_free() {
         let folder = tempfile::tempdir().unwrap();
         let take = |count, is_idle: fn() -> bool| Slots::acquire_in(folder.path(), (8, 2), count, is_idle);
         let (first, second) = (take(2, || false).unwrap(), take(2, || true).unwrap());
         std::thread::scope(|scope| {
             let third = scope.spawn(|| take(3, || false).unwrap().numbers.len());
             drop((first, second));
-            assert_eq!(third.join().unwrap(), 3, "alone, a story gets what it wants");
+            assert_eq!(third.join().unwrap(), 3, "a story that runs alone gets all its slots");
         });
     }
 }

@@ -17,10 +17,9 @@ use super::pods::{Program, object};
 use super::stage::{Addresses, deploy, node};
 use codeco_tests::{KUBERNETES, Story, program, story};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says, 8)
-        .needs(&KUBERNETES)];
+pub(crate) const STORIES: &[Story] = &[story!(install_guide_commands_work_in_order, 8).needs(&KUBERNETES)];
 
+/// Name and node count of each cluster.
 const CLUSTERS: [(&str, u8); 3] = [("management", 1), ("edge-1", 2), ("edge-2", 2)];
 /// The address at which the guide reaches the hub through `kubectl port-forward`.
 const FORWARDED: &str = "127.0.0.1:7443";
@@ -43,6 +42,7 @@ fn commands(text: &str) -> String {
     blocks.map(|(block, _)| format!("{block}\n")).collect()
 }
 
+/// Writes an executable file atomically.
 fn write_program(path: &Path, text: &str) {
     let draft = path.with_extension("new");
     std::fs::write(&draft, text).unwrap();
@@ -59,40 +59,48 @@ struct Kubelets<'a> {
 }
 
 impl Kubelets<'_> {
-    fn run(mut self, ended: &AtomicBool) {
-        while !ended.load(Ordering::Relaxed) {
+    fn run(mut self, should_stop: &AtomicBool) {
+        while !should_stop.load(Ordering::Relaxed) {
             self.sync_programs();
             std::thread::sleep(Duration::from_millis(300));
         }
     }
 
     fn sync_programs(&mut self) {
+        // By pod uid: the index of its cluster, and the pod.
         let mut found: BTreeMap<String, (usize, Value)> = BTreeMap::new();
-        for (at, cluster) in self.clusters.iter().enumerate() {
+        for (cluster_index, cluster) in self.clusters.iter().enumerate() {
             let ours = ["-n", "codeco", "pods", "-l", "app.kubernetes.io/part-of=codeco"];
             for pod in object(cluster, &ours)["items"].as_array().unwrap() {
                 let is_leaving = !pod["metadata"]["deletionTimestamp"].is_null();
                 if pod["status"]["phase"] == "Running" && !is_leaving {
-                    found.insert(pod["metadata"]["uid"].as_str().unwrap().to_owned(), (at, pod.clone()));
+                    found.insert(
+                        pod["metadata"]["uid"].as_str().unwrap().to_owned(),
+                        (cluster_index, pod.clone()),
+                    );
                 }
             }
         }
         // Stop the programs of deleted pods first, because their successors use the same folders.
         self.programs.retain(|uid, _| found.contains_key(uid));
-        for (uid, (at, pod)) in found {
+        for (uid, (cluster_index, pod)) in found {
             if self.programs.contains_key(&uid) {
                 continue;
             }
             let node = pod["spec"]["nodeName"].as_str().unwrap().to_owned();
+            // The number in `node-N.edge.internal`. Addresses count the nodes through all clusters.
             let node: u8 = node.split(['-', '.']).nth(1).unwrap().parse().unwrap();
-            let before: u8 = CLUSTERS[..at].iter().map(|(_, nodes)| nodes).sum();
-            let (cluster, address) = (&self.clusters[at], self.addresses.of(before + node - 1));
-            let subcommand = if at == 0 { "hub" } else { "agent" };
+            let earlier_nodes: u8 = CLUSTERS[..cluster_index].iter().map(|(_, nodes)| nodes).sum();
+            let (cluster, address) =
+                (&self.clusters[cluster_index], self.addresses.for_pod(earlier_nodes + node - 1));
+            // The first cluster is the management cluster, which runs the hub.
+            let subcommand = if cluster_index == 0 { "hub" } else { "agent" };
             let mut program =
-                Program::of(cluster, pod, subcommand, address, &self.folder.join(cluster.name()));
+                Program::for_pod(cluster, pod, subcommand, address, &self.folder.join(cluster.name()));
             program.start();
-            if at == 0 {
+            if cluster_index == 0 {
                 program.wait();
+                // The fake `kubectl exec` runs this script, which has the hub's environment.
                 let mut script = "#!/bin/sh\nexec env -i".to_owned();
                 for (name, value) in &program.environment {
                     write!(script, " '{name}={value}'").unwrap();
@@ -110,12 +118,12 @@ impl Kubelets<'_> {
     }
 }
 
-fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() {
+fn install_guide_commands_work_in_order() {
     let tools = kubernetes();
     let folder = codeco_tests::folder("codeco-guide-").unwrap();
     let start = |(name, nodes): (&str, u8)| {
         let mut cluster = Cluster::start(&tools, &folder.path().join("clusters").join(name), name).unwrap();
-        cluster.start_part(KubernetesComponent::Scheduler).unwrap();
+        cluster.start_component(KubernetesComponent::Scheduler).unwrap();
         cluster.add_nodes(&(1..=nodes.into()).map(node).collect::<Vec<_>>()).unwrap();
         cluster
     };
@@ -131,7 +139,7 @@ fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() 
 
     let addresses = Addresses::default();
     let guide = std::fs::read_to_string(deploy("../docs/install.md")).unwrap();
-    let guide = commands(&guide).replace(FORWARDED, &format!("{}:7443", addresses.of(0)));
+    let guide = commands(&guide).replace(FORWARDED, &format!("{}:7443", addresses.for_pod(0)));
     let guide = guide.replace("--timeout=5m", "--timeout=90s");
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
     let mut shell = Command::new("bash");
@@ -141,19 +149,20 @@ fn every_command_of_the_guide_works_in_its_order_and_leaves_only_what_it_says() 
     for variable in ["CODECO_CONFIG", "CODECO_CONTEXT", "XDG_CONFIG_HOME"] {
         shell.env_remove(variable);
     }
-    let ended = AtomicBool::new(false);
+    let should_stop = AtomicBool::new(false);
     let kubelets =
         Kubelets { clusters: &clusters, addresses, folder: folder.path(), programs: BTreeMap::new() };
     let output = std::thread::scope(|scope| {
-        scope.spawn(|| kubelets.run(&ended));
+        scope.spawn(|| kubelets.run(&should_stop));
         let output = shell.stdin(Stdio::null()).output();
-        ended.store(true, Ordering::Relaxed);
+        should_stop.store(true, Ordering::Relaxed);
         output.unwrap()
     });
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{printed}\n{}", logs(folder.path()));
     for cluster in &clusters {
-        let left = cluster.kubectl(&["get", "clusterroles,pods,ds,sts", "-A", "-l", PART, "-o", "name"], "");
+        let left = cluster
+            .kubectl(&["get", "clusterroles,pods,ds,sts", "-A", "-l", PART_OF_CODECO, "-o", "name"], "");
         assert_eq!(left.unwrap(), "", "in {}", cluster.name());
     }
     clusters[0].kubectl(&["get", "crd", "codecoapps.codeco.he-codeco.eu"], "").unwrap();
@@ -173,4 +182,4 @@ fn logs(folder: &Path) -> String {
 }
 
 /// Label selector for all CODECO objects.
-const PART: &str = "app.kubernetes.io/part-of=codeco";
+const PART_OF_CODECO: &str = "app.kubernetes.io/part-of=codeco";

@@ -13,8 +13,8 @@ use super::stage::{Stage, deploy};
 use codeco_tests::{KUBERNETES, Story, program, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_every_change_and_at_its_end, 8).needs(&KUBERNETES),
-    story!(cluster_joins_by_one_command_without_helm_and_its_second_token_founds_nothing, 8).needs(&KUBERNETES),
+    story!(helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods, 8).needs(&KUBERNETES),
+    story!(cluster_joins_with_one_command_which_can_be_repeated, 8).needs(&KUBERNETES),
 ];
 
 const NODES: u32 = 3;
@@ -37,7 +37,7 @@ spec:
 
 /// Foreign pods that name our scheduler: one with an existing volume, one whose volume is provisioned once
 /// its node is chosen, and one that is too big.
-const OTHERS: &str = "
+const FOREIGN_PODS: &str = "
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: there}
@@ -103,12 +103,12 @@ fn pods(stage: &Stage) -> Vec<String> {
     uids
 }
 
-fn ready(stage: &Stage) {
+fn wait_ready(stage: &Stage) {
     let wait = ["wait", "--for=condition=Ready", "codecoapp/web", "--timeout=90s"];
     if let Err(error) = stage.cluster.kubectl(&wait, "") {
         // Add details that the condition lacks.
         let details =
-            ["describe", "explain"].map(|word| stage.codeco(&[word, "app/web"]).unwrap_or_else(|e| e));
+            ["describe", "explain"].map(|verb| stage.codeco(&[verb, "app/web"]).unwrap_or_else(|e| e));
         panic!("{error}\n{}", details.join("\n"));
     }
 }
@@ -129,13 +129,14 @@ fn nodes(stage: &Stage) -> Vec<String> {
 
 fn start_hub(stage: &Stage) -> Program {
     let pod = object(&stage.cluster, &["-n", "codeco", "pod", "codeco-hub-0"]);
-    let mut hub = Program::of(&stage.cluster, pod, "hub", stage.addresses.of(0), stage.folder.path());
+    let mut hub =
+        Program::for_pod(&stage.cluster, pod, "hub", stage.addresses.for_pod(0), stage.folder.path());
     hub.start();
     hub.wait();
     // As in the chart's notes: the pod prints its access data, and the user supplies the server address.
-    let mut asked = std::process::Command::new(program());
-    asked.args(["hub", "--print-access"]).env_clear().envs(hub.environment.iter().cloned());
-    let printed = asked.output().unwrap();
+    let mut print_access = std::process::Command::new(program());
+    print_access.args(["hub", "--print-access"]).env_clear().envs(hub.environment.iter().cloned());
+    let printed = print_access.output().unwrap();
     assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
     let server = format!("https://{}:7443", hub.address);
     let mut import = stage.command(&["context", "import", "-", "--server", &server]);
@@ -146,8 +147,8 @@ fn start_hub(stage: &Stage) -> Program {
 }
 
 fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
-    let ours = "app.kubernetes.io/name=codeco-node-agent";
-    let listed = object(&stage.cluster, &["-n", namespace, "pods", "-l", ours]);
+    let selector = "app.kubernetes.io/name=codeco-node-agent";
+    let listed = object(&stage.cluster, &["-n", namespace, "pods", "-l", selector]);
     let all = listed["items"].as_array().unwrap();
     assert_eq!(all.len(), NODES as usize, "one on each node");
     let number = |pod: &serde_json::Value| {
@@ -155,11 +156,11 @@ fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
         name.split(['-', '.']).nth(1).unwrap().parse::<u8>().unwrap()
     };
     let program = |pod: &serde_json::Value| {
-        Program::of(
+        Program::for_pod(
             &stage.cluster,
             pod.clone(),
             "agent",
-            stage.addresses.of(number(pod)),
+            stage.addresses.for_pod(number(pod)),
             stage.folder.path(),
         )
     };
@@ -170,7 +171,7 @@ fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
     agents
 }
 
-fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_every_change_and_at_its_end() {
+fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     let stage = Stage::start(NODES);
     stage.add_disk();
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
@@ -205,11 +206,11 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
     assert_eq!(listed.items.len(), NODES as usize, "{listed:?}");
 
     kubectl(&["apply", "-f", "-"], WEB);
-    ready(&stage);
+    wait_ready(&stage);
     let running = pods(&stage);
     assert_eq!(running.len(), 3);
-    let why = stage.plugin(&["explain", "app/web"]).unwrap();
-    assert!(why.contains("node-1.edge.internal"), "{why}");
+    let explanation = stage.plugin(&["explain", "app/web"]).unwrap();
+    assert!(explanation.contains("node-1.edge.internal"), "{explanation}");
 
     // An upgrade: the new pods reuse the state that the old ones left on their nodes, and need no join token.
     kubectl(&["-n", "agents", "delete", "secret", "codeco-join"], "");
@@ -225,14 +226,15 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
     let mut hub = start_hub(&stage);
     let mut agents = start_agents(&stage, "agents");
     assert!(agents[0].environment.iter().any(|(name, _)| name == "CODECO_CLUSTER_LABELS"));
-    ready(&stage);
-    assert_eq!(pods(&stage), running, "users' pods are not ours to touch");
+    wait_ready(&stage);
+    assert_eq!(pods(&stage), running, "the upgrade disturbs no user pod");
 
     ordinary_work(&stage);
     schedule_foreign_pods(&stage);
     for (chart, namespace) in [("hub", "codeco"), ("node-agent", "agents")] {
         let account = format!("codeco-{chart}");
         let granted = granted(&stage.cluster, namespace, &account);
+        // No rule may use a wildcard.
         assert!(
             !granted
                 .iter()
@@ -248,27 +250,27 @@ fn installation_by_helm_runs_with_exactly_its_rights_and_leaves_users_pods_at_ev
     hub.stop();
     stage.helm(&["uninstall", "codeco-node-agent", "-n", "agents", "--wait"]).unwrap();
     stage.helm(&["uninstall", "codeco-hub", "-n", "codeco", "--wait"]).unwrap();
-    assert_eq!(pods(&stage), running, "they run on");
+    assert_eq!(pods(&stage), running, "user pods keep running");
     kubectl(&["get", "codecoapp", "web"], "");
     let volumes = kubectl(&["-n", "codeco", "get", "pvc", "-o", "name"], "");
-    assert!(volumes.contains("state-codeco-hub-0"), "who the fleet trusts is not thrown away: {volumes}");
+    assert!(volumes.contains("state-codeco-hub-0"), "the volume with the fleet's CA is kept: {volumes}");
     let left = kubectl(
         &["get", "clusterroles,clusterrolebindings", "-l", "app.kubernetes.io/part-of=codeco", "-o", "name"],
         "",
     );
-    assert_eq!(left, "", "nothing of ours is left to be misused");
+    assert_eq!(left, "", "no cluster role or binding is left");
 }
 
-fn cluster_joins_by_one_command_without_helm_and_its_second_token_founds_nothing() {
+fn cluster_joins_with_one_command_which_can_be_repeated() {
     let stage = Stage::start(NODES);
     stage.add_disk();
     let kubeconfig = stage.cluster.kubeconfig().display().to_string();
     stage.codeco(&["install", "hub", "--kubeconfig", &kubeconfig]).unwrap();
     let hub = start_hub(&stage);
-    let at = format!("{}:7300", hub.address);
-    let join = ["join", "edge", "--hub", &at, "--kubeconfig", &kubeconfig];
-    let said = stage.codeco(&join).unwrap();
-    assert!(said.contains("a token for 3 nodes") && said.contains("edge has joined"), "{said}");
+    let hub_address = format!("{}:7300", hub.address);
+    let join = ["join", "edge", "--hub", &hub_address, "--kubeconfig", &kubeconfig];
+    let output = stage.codeco(&join).unwrap();
+    assert!(output.contains("a token for 3 nodes") && output.contains("edge has joined"), "{output}");
     let agents = start_agents(&stage, "codeco");
     let joined: Vec<String> = (1..=NODES).map(|number| format!("edge/node-{number}.edge.internal")).collect();
     assert_eq!(nodes(&stage), joined);
@@ -281,15 +283,15 @@ fn cluster_joins_by_one_command_without_helm_and_its_second_token_founds_nothing
 fn ordinary_work(stage: &Stage) {
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     let before = pods(stage);
-    let other_form = WEB.replace("1.29", "1.30").replace("containerPort: 80", "containerPort: 8080");
-    kubectl(&["apply", "-f", "-"], &other_form);
-    let changed = until("every pod is of the new form", || {
+    let new_version = WEB.replace("1.29", "1.30").replace("containerPort: 80", "containerPort: 8080");
+    kubectl(&["apply", "-f", "-"], &new_version);
+    let changed = until("every pod has the new version", || {
         let now = pods(stage);
         let is_new = now.len() == 3 && !now.iter().any(|uid| before.contains(uid));
         if is_new { Ok(()) } else { Err(format!("{now:?}")) }
     });
     changed.unwrap();
-    ready(stage);
+    wait_ready(stage);
     stage.codeco(&["drain", "edge/node-1.edge.internal", "--timeout", "90"]).unwrap();
     stage.codeco(&["uncordon", "edge/node-1.edge.internal"]).unwrap();
     // kwok has no containers and no logs, so check only that the request was authorised.
@@ -305,7 +307,7 @@ fn ordinary_work(stage: &Stage) {
     kubectl(&[&service[..], &["--for=create"]].concat(), "");
     stage.codeco(&["delete", "app/shop", "-n", "retail"]).unwrap();
     kubectl(&[&service[..], &["--for=delete"]].concat(), "");
-    ready(stage);
+    wait_ready(stage);
 }
 
 /// Exercises each permission that is granted for scheduling foreign pods.
@@ -313,18 +315,18 @@ fn schedule_foreign_pods(stage: &Stage) {
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     let allow = r#"{"spec":{"authority":"place"}}"#;
     kubectl(&["patch", "edgecluster", "edge", "--type=merge", "-p", allow], "");
-    kubectl(&["apply", "-f", "-"], OTHERS);
+    kubectl(&["apply", "-f", "-"], FOREIGN_PODS);
     kubectl(&["wait", "--for=condition=Ready", "pod/there", "--timeout=60s"], "");
     let chosen = r"--for=jsonpath={.metadata.annotations.volume\.kubernetes\.io/selected-node}";
     kubectl(&["wait", chosen, "pvc/made", "--timeout=60s"], "");
     // A repeated message updates the existing event.
-    let await_message = |word: &str| {
+    let await_message = |expected: &str| {
         let path = "jsonpath={.status.conditions[0].message}";
-        let said = until(word, || {
+        let result = until(expected, || {
             let message = kubectl(&["get", "pod", "big", "-o", path], "");
-            if message.contains(word) { Ok(()) } else { Err(message) }
+            if message.contains(expected) { Ok(()) } else { Err(message) }
         });
-        said.unwrap();
+        result.unwrap();
     };
     await_message("3 Insufficient cpu");
     kubectl(&["cordon", "node-2.edge.internal"], "");

@@ -25,16 +25,11 @@ use serde_json::Value;
 use stage::{Stage, deploy};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(charts_pass_lint_and_the_api_server_takes_what_three_sets_of_values_make_of_each, 3)
-        .needs(&KUBERNETES),
-    story!(charts_refuse_wrong_values_with_a_sentence_that_names_them, 3).needs(&KUBERNETES),
-    story!(manifests_of_codeco_install_are_what_helm_makes_of_the_charts, 3).needs(&KUBERNETES),
-    story!(kubectl_runs_codeco_as_a_plugin_that_calls_itself_so, 3).needs(&KUBERNETES),
-    story!(
-        install_command_makes_the_objects_of_the_charts_says_how_far_it_is_and_changes_nothing_when_repeated,
-        3
-    )
-    .needs(&KUBERNETES),
+    story!(charts_pass_lint_and_render_valid_objects, 3).needs(&KUBERNETES),
+    story!(charts_reject_invalid_values_and_name_them, 3).needs(&KUBERNETES),
+    story!(manifests_of_codeco_install_match_the_rendered_charts, 3).needs(&KUBERNETES),
+    story!(kubectl_plugin_shows_its_plugin_name_in_help, 3).needs(&KUBERNETES),
+    story!(install_command_reports_progress_and_is_idempotent, 3).needs(&KUBERNETES),
 ];
 
 const CHARTS: [&str; 2] = ["hub", "node-agent"];
@@ -46,7 +41,7 @@ fn documents(text: &str) -> Vec<Value> {
     all.filter(|document| !document.is_null()).collect()
 }
 
-fn charts_pass_lint_and_the_api_server_takes_what_three_sets_of_values_make_of_each() {
+fn charts_pass_lint_and_render_valid_objects() {
     let stage = Stage::start(1);
     for chart in CHARTS {
         let folder = deploy("helm").join(chart);
@@ -57,13 +52,16 @@ fn charts_pass_lint_and_the_api_server_takes_what_three_sets_of_values_make_of_e
         for values in sets {
             let (folder, values) = (folder.to_str().unwrap(), values.to_str().unwrap());
             stage.helm(&["lint", "--strict", folder, "--values", values]).unwrap();
-            let made = stage.helm(&["template", "x", folder, "--values", values]).unwrap();
-            stage.cluster.kubectl(&["apply", "--dry-run=server", "--server-side", "-f", "-"], &made).unwrap();
+            let rendered = stage.helm(&["template", "x", folder, "--values", values]).unwrap();
+            stage
+                .cluster
+                .kubectl(&["apply", "--dry-run=server", "--server-side", "-f", "-"], &rendered)
+                .unwrap();
         }
     }
 }
 
-fn charts_refuse_wrong_values_with_a_sentence_that_names_them() {
+fn charts_reject_invalid_values_and_name_them() {
     let stage = Stage::start(0);
     let hub = "hubs={203.0.113.7:7300}";
     for (chart, values, expected) in [
@@ -90,7 +88,7 @@ fn charts_refuse_wrong_values_with_a_sentence_that_names_them() {
 
 /// To regenerate the files:
 /// `CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test stories manifests -- --include-ignored`.
-fn manifests_of_codeco_install_are_what_helm_makes_of_the_charts() {
+fn manifests_of_codeco_install_match_the_rendered_charts() {
     let stage = Stage::start(0);
     let definition = std::fs::read_to_string(deploy("crds/codecoapps.yaml")).unwrap();
     let definition = documents(&definition).remove(0);
@@ -101,24 +99,25 @@ fn manifests_of_codeco_install_are_what_helm_makes_of_the_charts() {
         let placeholder: &[&str] = if chart == "hub" { &[] } else { &["--set", "hubs={192.0.2.1:7300}"] };
         let name = format!("codeco-{chart}");
         let arguments = ["template", &name, folder.to_str().unwrap(), "--namespace", "codeco"];
-        let made = stage.helm(&[&arguments[..], placeholder].concat()).unwrap();
+        let rendered = stage.helm(&[&arguments[..], placeholder].concat()).unwrap();
         let head = "# Made from the chart in deploy/helm: CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test \
                     stories manifests -- --include-ignored\n";
-        let wanted = head.to_owned() + &made;
+        let wanted = head.to_owned() + &rendered;
         if std::env::var_os("CODECO_RENEW_MANIFESTS").is_some() {
             std::fs::write(&path, &wanted).unwrap();
         }
         let found = std::fs::read_to_string(&path).unwrap_or_default();
         assert!(found == wanted, "{} differs: see above this test how it is renewed", path.display());
         if chart == "hub" {
-            let made = documents(&made);
-            let made = made.iter().find(|object| object["kind"] == "CustomResourceDefinition").unwrap();
-            assert_eq!(made["spec"], definition["spec"], "the chart brings the one definition there is");
+            let rendered = documents(&rendered);
+            let rendered =
+                rendered.iter().find(|object| object["kind"] == "CustomResourceDefinition").unwrap();
+            assert_eq!(rendered["spec"], definition["spec"], "the chart's CRD equals the one in deploy/crds");
         }
     }
 }
 
-fn kubectl_runs_codeco_as_a_plugin_that_calls_itself_so() {
+fn kubectl_plugin_shows_its_plugin_name_in_help() {
     let stage = Stage::start(0);
     let help = stage.plugin(&["explain", "--help"]).unwrap();
     assert!(help.contains("Usage: kubectl codeco explain"), "{help}");
@@ -126,22 +125,22 @@ fn kubectl_runs_codeco_as_a_plugin_that_calls_itself_so() {
     assert!(error.contains("no context is in use"), "{error}");
 }
 
-fn install_command_makes_the_objects_of_the_charts_says_how_far_it_is_and_changes_nothing_when_repeated() {
+fn install_command_reports_progress_and_is_idempotent() {
     let stage = Stage::start(3);
     let kubeconfig = stage.cluster.kubeconfig().display().to_string();
     let install = |arguments: &[&str]| {
         stage.codeco(&[&["install"], arguments, &["--kubeconfig", &kubeconfig]].concat())
     };
     let agent = ["agent", "--hub", "203.0.113.7:7300"];
-    let trial = install(&[&agent[..], &["--dry-run"]].concat()).unwrap();
+    let dry_run = install(&[&agent[..], &["--dry-run"]].concat()).unwrap();
     assert!(
-        trial.contains("daemonset/codeco-node-agent is new") && trial.contains("nothing was changed"),
-        "{trial}"
+        dry_run.contains("daemonset/codeco-node-agent is new") && dry_run.contains("nothing was changed"),
+        "{dry_run}"
     );
     stage.cluster.kubectl(&["get", "namespace", "codeco"], "").unwrap_err();
 
-    let said = install(&agent).unwrap();
-    assert!(said.contains("3 of 3 pods ready") && said.contains("codeco get nodes"), "{said}");
+    let output = install(&agent).unwrap();
+    assert!(output.contains("3 of 3 pods ready") && output.contains("codeco get nodes"), "{output}");
     let pods = || {
         stage.cluster.kubectl(&["-n", "codeco", "get", "pods", "-o", "jsonpath={.items[*].metadata.uid}"], "")
     };
@@ -151,8 +150,8 @@ fn install_command_makes_the_objects_of_the_charts_says_how_far_it_is_and_change
     assert_eq!(pods().unwrap(), before);
 
     stage.add_disk();
-    let said = install(&["hub", "--expose", "node-port"]).unwrap();
-    assert!(said.contains("1 of 1 pods ready") && said.contains("--print-access"), "{said}");
+    let output = install(&["hub", "--expose", "node-port"]).unwrap();
+    assert!(output.contains("1 of 1 pods ready") && output.contains("--print-access"), "{output}");
     let kind = ["-n", "codeco", "get", "service", "codeco-hub", "-o", "jsonpath={.spec.type}"];
     assert_eq!(stage.cluster.kubectl(&kind, "").unwrap(), "NodePort");
 
@@ -162,8 +161,8 @@ fn install_command_makes_the_objects_of_the_charts_says_how_far_it_is_and_change
             .iter()
             .any(|object| object["kind"] == "DaemonSet" && object["metadata"]["namespace"] == "fleet")
     );
-    let wrong = install(&["hub", "--context", "edge-9"]).unwrap_err();
-    assert!(wrong.contains("--kube-context edge-9"), "{wrong}");
-    let wrong = install(&["hub", "--kube-context", "edge-9"]).unwrap_err();
-    assert!(wrong.contains("edge-9") && wrong.contains("--kubeconfig FILE"), "{wrong}");
+    let error = install(&["hub", "--context", "edge-9"]).unwrap_err();
+    assert!(error.contains("--kube-context edge-9"), "{error}");
+    let error = install(&["hub", "--kube-context", "edge-9"]).unwrap_err();
+    assert!(error.contains("edge-9") && error.contains("--kubeconfig FILE"), "{error}");
 }

@@ -29,7 +29,7 @@ pub(crate) fn object(cluster: &Cluster, arguments: &[&str]) -> Value {
 }
 
 /// Writes a kubeconfig that authenticates as a pod's service account.
-fn access(cluster: &Cluster, namespace: &str, account: &str, folder: &Path) -> PathBuf {
+fn write_kubeconfig(cluster: &Cluster, namespace: &str, account: &str, folder: &Path) -> PathBuf {
     let path = folder.join(format!("{account}.kubeconfig"));
     let token = cluster.kubectl(&["-n", namespace, "create", "token", account, "--duration=2h"], "").unwrap();
     let mut config: Value = serde_json::from_slice(&std::fs::read(cluster.kubeconfig()).unwrap()).unwrap();
@@ -39,14 +39,14 @@ fn access(cluster: &Cluster, namespace: &str, account: &str, folder: &Path) -> P
     path
 }
 
-fn read(log: &Path) -> String {
+fn read_log(log: &Path) -> String {
     std::fs::read_to_string(log).unwrap_or_default()
 }
 
 impl Program {
     /// Prepares the program of a pod's first container: `codeco hub` or `codeco agent`. Its state is kept
     /// below `folder`: per node for an agent, and per volume claim for a hub, so that it follows the pod.
-    pub(crate) fn of(
+    pub(crate) fn for_pod(
         cluster: &Cluster,
         pod: Value,
         subcommand: &'static str,
@@ -57,45 +57,50 @@ impl Program {
             |pointer: &str| pod.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
         let (name, namespace) = (text("/metadata/name"), text("/metadata/namespace"));
         let volumes = pod["spec"]["volumes"].as_array();
-        let claim = volumes
-            .and_then(|all| all.iter().find_map(|of| of["persistentVolumeClaim"]["claimName"].as_str()));
+        let claim = volumes.and_then(|all| {
+            all.iter().find_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str())
+        });
         let folder =
             folder.join(subcommand).join(claim.map_or_else(|| text("/spec/nodeName"), str::to_owned));
         std::fs::create_dir_all(&folder).unwrap();
-        let account = access(cluster, &namespace, &text("/spec/serviceAccountName"), &folder);
+        let account = write_kubeconfig(cluster, &namespace, &text("/spec/serviceAccountName"), &folder);
         let mut environment: Vec<(String, String)> = Vec::new();
+        // Resolve the variables as the kubelet does: from a field of the pod, a secret, or a literal.
         for variable in pod["spec"]["containers"][0]["env"].as_array().unwrap() {
-            let from = &variable["valueFrom"];
-            let value = if let Some(field) = from["fieldRef"]["fieldPath"].as_str() {
+            let source = &variable["valueFrom"];
+            let value = if let Some(field) = source["fieldRef"]["fieldPath"].as_str() {
                 match field {
                     "status.podIP" => address.to_string(),
                     field => text(&format!("/{}", field.replace('.', "/"))),
                 }
-            } else if let Some(key) = from["secretKeyRef"]["key"].as_str() {
-                let secret = from["secretKeyRef"]["name"].as_str().unwrap();
+            } else if let Some(key) = source["secretKeyRef"]["key"].as_str() {
+                let secret = source["secretKeyRef"]["name"].as_str().unwrap();
                 let template = format!("go-template={{{{.data.{key} | base64decode}}}}");
                 let read = ["-n", &namespace, "get", "secret", secret, "-o", &template];
                 match cluster.kubectl(&read, "") {
                     Ok(value) => value,
-                    Err(_) if from["secretKeyRef"]["optional"] == true => continue,
+                    Err(_) if source["secretKeyRef"]["optional"] == true => continue,
                     Err(error) => panic!("{name} would not start: {error}"),
                 }
             } else {
                 variable["value"].as_str().unwrap_or_default().to_owned()
             };
-            let known =
-                environment.iter().fold(value, |value, (name, of)| value.replace(&format!("$({name})"), of));
+            // Expand `$(NAME)` references to earlier variables.
+            let expanded = environment
+                .iter()
+                .fold(value, |value, (name, earlier)| value.replace(&format!("$({name})"), earlier));
             // Substitute the pod's own address, state folder and service account for their in-cluster values.
-            let known = known.replace("0.0.0.0", &address.to_string());
-            let known = known.replace("/var/lib/codeco", folder.to_str().unwrap());
-            let known = known.replace("in-cluster", account.to_str().unwrap());
-            environment.push((variable["name"].as_str().unwrap().to_owned(), known));
+            let expanded = expanded.replace("0.0.0.0", &address.to_string());
+            let expanded = expanded.replace("/var/lib/codeco", folder.to_str().unwrap());
+            let expanded = expanded.replace("in-cluster", account.to_str().unwrap());
+            environment.push((variable["name"].as_str().unwrap().to_owned(), expanded));
         }
+        // Defaults for variables that the pod does not set.
         for (name, value) in [
             ("CODECO_KUBECONFIG", account.display().to_string()),
             ("CODECO_API", SocketAddr::from((address, 7402)).to_string()),
         ] {
-            if !environment.iter().any(|(known, _)| known == name) {
+            if !environment.iter().any(|(existing, _)| existing == name) {
                 environment.push((name.to_owned(), value));
             }
         }
@@ -119,19 +124,19 @@ impl Program {
         let container = &self.pod["spec"]["containers"][0];
         let child = self.child.as_mut().unwrap();
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
-            let asked = &container[probe]["httpGet"];
+            let http_get = &container[probe]["httpGet"];
             let ports = container["ports"].as_array().unwrap();
-            let port = ports.iter().find(|port| port["name"] == asked["port"]).unwrap();
+            let port = ports.iter().find(|port| port["name"] == http_get["port"]).unwrap();
             let port = u16::try_from(port["containerPort"].as_u64().unwrap()).unwrap();
-            let path = asked["path"].as_str().unwrap();
+            let path = http_get["path"].as_str().unwrap();
             let answered = until(&format!("{} answers its {probe}", self.subcommand), || {
-                assert!(matches!(child.try_wait(), Ok(None)), "it has ended: {}", read(&self.log));
+                assert!(matches!(child.try_wait(), Ok(None)), "it has ended: {}", read_log(&self.log));
                 match get((self.address, port).into(), path) {
                     Ok((200, _)) => Ok(()),
                     other => Err(format!("{other:?}")),
                 }
             });
-            answered.unwrap_or_else(|error| panic!("{error}\n{}", read(&self.log)));
+            answered.unwrap_or_else(|error| panic!("{error}\n{}", read_log(&self.log)));
         }
     }
 

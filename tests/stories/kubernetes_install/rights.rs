@@ -10,12 +10,13 @@ use serde_json::Value;
 use super::pods::object;
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(rules_missing_and_superfluous_are_each_told, 1).first()];
+pub(crate) const STORIES: &[Story] =
+    &[story!(missing_and_superfluous_rules_are_both_reported, 1).in_first_tier()];
 
 /// A permission as in RBAC rules: API group, resource with subresource, and verb.
 type Right = (String, String, String);
 
-fn words(value: &Value) -> impl Iterator<Item = String> {
+fn strings(value: &Value) -> impl Iterator<Item = String> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned)
 }
 
@@ -30,11 +31,11 @@ pub(crate) fn granted(cluster: &Cluster, namespace: &str, account: &str) -> BTre
         }
         let role = &binding["roleRef"];
         let (kind, name) = (role["kind"].as_str().unwrap(), role["name"].as_str().unwrap());
-        let within = binding["metadata"]["namespace"].as_str().unwrap_or("default");
-        for rule in object(cluster, &["-n", within, kind, name])["rules"].as_array().unwrap() {
-            for group in words(&rule["apiGroups"]) {
-                for resource in words(&rule["resources"]) {
-                    let all = words(&rule["verbs"]).map(|verb| (group.clone(), resource.clone(), verb));
+        let role_namespace = binding["metadata"]["namespace"].as_str().unwrap_or("default");
+        for rule in object(cluster, &["-n", role_namespace, kind, name])["rules"].as_array().unwrap() {
+            for group in strings(&rule["apiGroups"]) {
+                for resource in strings(&rule["resources"]) {
+                    let all = strings(&rule["verbs"]).map(|verb| (group.clone(), resource.clone(), verb));
                     rights.extend(all);
                 }
             }
@@ -50,20 +51,23 @@ pub(crate) fn used(cluster: &Cluster, namespace: &str, account: &str) -> BTreeSe
     let mut rights = BTreeSet::new();
     // The last line may still be being written.
     for event in log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
-        let about = &event["objectRef"];
-        let (Some(resource), true) = (about["resource"].as_str(), event["user"]["username"] == user.as_str())
+        let target = &event["objectRef"];
+        // Skip other users, and requests that concern no resource.
+        let (Some(resource), true) =
+            (target["resource"].as_str(), event["user"]["username"] == user.as_str())
         else {
             continue;
         };
-        let part = about["subresource"].as_str().map(|part| format!("/{part}")).unwrap_or_default();
-        let group = about["apiGroup"].as_str().unwrap_or_default().to_owned();
-        let mut right =
-            |verb: &str| rights.insert((group.clone(), format!("{resource}{part}"), verb.to_owned()));
+        let subresource =
+            target["subresource"].as_str().map(|subresource| format!("/{subresource}")).unwrap_or_default();
+        let group = target["apiGroup"].as_str().unwrap_or_default().to_owned();
+        let mut add_right =
+            |verb: &str| rights.insert((group.clone(), format!("{resource}{subresource}"), verb.to_owned()));
         let verb = event["verb"].as_str().unwrap();
-        right(verb);
+        add_right(verb);
         // A server-side apply that creates the object also needs `create`.
         if verb == "patch" && event["responseStatus"]["code"] == 201 {
-            right("create");
+            add_right("create");
         }
     }
     rights
@@ -76,26 +80,29 @@ pub(crate) fn compare(chart: &str, granted: &BTreeSet<Right>, used: &BTreeSet<Ri
         format!("  apiGroups: [{group}], resources: [{resource}], verbs: [{verb}]")
     };
     let missing: Vec<String> = used.difference(granted).map(rule).collect();
-    let idle: Vec<String> = granted.difference(used).map(rule).collect();
+    let unused: Vec<String> = granted.difference(used).map(rule).collect();
     let mut report = String::new();
     if !missing.is_empty() {
         report += &format!("asked for, but not granted; add:\n{}\n", missing.join("\n"));
     }
-    if !idle.is_empty() {
+    if !unused.is_empty() {
         report += &format!(
             "granted, but never asked for; take out, or have `life.rs` do what needs it:\n{}\n",
-            idle.join("\n")
+            unused.join("\n")
         );
     }
     if report.is_empty() { Ok(()) } else { Err(format!("deploy/helm/{chart}/templates/rbac.yaml\n{report}")) }
 }
 
-fn rules_missing_and_superfluous_are_each_told() {
+fn missing_and_superfluous_rules_are_both_reported() {
     let right = |verb: &str| (String::new(), "pods".to_owned(), verb.to_owned());
-    let both = BTreeSet::from([right("get"), right("list")]);
-    let other = BTreeSet::from([right("get"), right("watch")]);
-    compare("hub", &both, &both).unwrap();
-    let report = compare("hub", &both, &other).unwrap_err();
-    let (missing, idle) = report.split_once("never asked for").unwrap();
-    assert!(missing.contains("[watch]") && idle.contains("[list]") && !report.contains("[get]"), "{report}");
+    let granted_rights = BTreeSet::from([right("get"), right("list")]);
+    let used_rights = BTreeSet::from([right("get"), right("watch")]);
+    compare("hub", &granted_rights, &granted_rights).unwrap();
+    let report = compare("hub", &granted_rights, &used_rights).unwrap_err();
+    let (missing, unused) = report.split_once("never asked for").unwrap();
+    assert!(
+        missing.contains("[watch]") && unused.contains("[list]") && !report.contains("[get]"),
+        "{report}"
+    );
 }

@@ -41,10 +41,11 @@ impl Default for Addresses {
 }
 
 impl Addresses {
-    pub(crate) fn of(&self, pod: u8) -> Ipv4Addr {
+    pub(crate) fn for_pod(&self, pod: u8) -> Ipv4Addr {
         assert!(pod < PODS_MAX);
-        let of_process = std::process::id().to_be_bytes();
-        Ipv4Addr::new(127, 64 | (of_process[2] & 63), of_process[3], self.0 * PODS_MAX + pod + 1)
+        // The middle bytes come from the process id, so that parallel stories get different addresses.
+        let pid_bytes = std::process::id().to_be_bytes();
+        Ipv4Addr::new(127, 64 | (pid_bytes[2] & 63), pid_bytes[3], self.0 * PODS_MAX + pod + 1)
     }
 }
 
@@ -60,7 +61,7 @@ impl Stage {
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
         if nodes > 0 {
             // The pods of DaemonSets and StatefulSets need kube-scheduler.
-            cluster.start_part(KubernetesComponent::Scheduler).unwrap();
+            cluster.start_component(KubernetesComponent::Scheduler).unwrap();
             cluster.add_nodes(&(1..=nodes).map(node).collect::<Vec<_>>()).unwrap();
         }
         Self { cluster, tools, folder, addresses: Addresses::default() }

@@ -11,12 +11,12 @@ use super::{agents, all_but};
 use codeco_tests::{FAKETIME, Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered, 7).needs(&FAKETIME)];
+    &[story!(storm_of_all_faults_duplicates_nothing_and_converges, 7).needs(&FAKETIME)];
 
 /// Duration of the storm.
-const LENGTH: Duration = Duration::from_secs(60);
+const STORM_DURATION: Duration = Duration::from_secs(60);
 /// Maximum simultaneous faults.
-const AT_ONCE: usize = 3;
+const SIMULTANEOUS_MAX: usize = 3;
 /// Indices of the agents with a special setup.
 const WITH_CLOCK: usize = 1;
 const WITH_SMALL_DISK: usize = 2;
@@ -25,38 +25,38 @@ const BEHIND_NAT: usize = 5;
 const KINDS: u32 = 17;
 
 /// Builds a fault of the given kind, with a random target and parameters.
-fn choose(random: &mut fastrand::Rng, kind: u32) -> Fault {
-    let one = random.usize(0..6);
+fn random_fault(rng: &mut fastrand::Rng, kind: u32) -> Fault {
+    let target = rng.usize(0..6);
     // A machine behind a router cannot have its link slowed.
-    let on_bridge = random.usize(0..5);
+    let on_bridge = rng.usize(0..5);
     match kind {
-        0 => Fault::Loss { of: agents(&[one]), with: all_but(&[]), percent: random.u8(10..50) },
-        1 => Fault::OneWayCut { from: agents(&[one]), to: all_but(&[one]) },
-        2 => Fault::OneWayCut { from: all_but(&[one]), to: agents(&[one]) },
-        3 => Fault::Cut { of: agents(&[one]), with: all_but(&[one]) },
+        0 => Fault::Loss { of: agents(&[target]), with: all_but(&[]), percent: rng.u8(10..50) },
+        1 => Fault::OneWayCut { from: agents(&[target]), to: all_but(&[target]) },
+        2 => Fault::OneWayCut { from: all_but(&[target]), to: agents(&[target]) },
+        3 => Fault::Cut { of: agents(&[target]), with: all_but(&[target]) },
         4 => Fault::Cut { of: agents(&[3, 4, 5]), with: all_but(&[3, 4, 5]) },
-        5 => Fault::NoUdp { of: agents(&[one]) },
-        6 => Fault::Rate { of: agents(&[one]), kbit: random.u32(16..128) },
+        5 => Fault::NoUdp { of: agents(&[target]) },
+        6 => Fault::Rate { of: agents(&[target]), kbit: rng.u32(16..128) },
         7 => Fault::Down { of: Place::Agent(on_bridge) },
-        8 => Fault::Slow { of: agents(&[on_bridge]), impairment: random_impairment(random) },
+        8 => Fault::Slow { of: agents(&[on_bridge]), impairment: random_impairment(rng) },
         9 => Fault::Renumbered { of: BEHIND_NAT },
         10 => Fault::FullDisk { of: WITH_SMALL_DISK },
-        11 => Fault::Clock { of: WITH_CLOCK, by_seconds: random.i64(-100_000..7_200) },
+        11 => Fault::Clock { of: WITH_CLOCK, by_seconds: rng.i64(-100_000..7_200) },
         12 => Fault::Kill(Process::Hub),
-        13 => Fault::Kill(Process::Agent(one)),
-        14 => Fault::Kill(Process::Guard(one)),
+        13 => Fault::Kill(Process::Agent(target)),
+        14 => Fault::Kill(Process::Guard(target)),
         15 => Fault::Pause(Process::Hub),
-        _ => Fault::Pause(Process::Agent(one)),
+        _ => Fault::Pause(Process::Agent(target)),
     }
 }
 
-fn random_impairment(random: &mut fastrand::Rng) -> Impairment {
+fn random_impairment(rng: &mut fastrand::Rng) -> Impairment {
     Impairment {
-        delay: Duration::from_millis(random.u64(5..150)),
-        jitter: Duration::from_millis(random.u64(0..100)),
-        overtaking_percent: random.u8(0..20),
-        doubled_percent: random.u8(0..20),
-        lost_percent: random.u8(0..5),
+        delay: Duration::from_millis(rng.u64(5..150)),
+        jitter: Duration::from_millis(rng.u64(0..100)),
+        overtaking_percent: rng.u8(0..20),
+        doubled_percent: rng.u8(0..20),
+        lost_percent: rng.u8(0..5),
     }
 }
 
@@ -66,7 +66,7 @@ fn resource_of(fault: &Fault) -> String {
     match fault {
         Fault::Kill(process) | Fault::Pause(process) => match process {
             Process::Hub => "hub".into(),
-            Process::Agent(at) | Process::Guard(at) => format!("node {at}"),
+            Process::Agent(agent) | Process::Guard(agent) => format!("node {agent}"),
         },
         Fault::Slow { of, .. } => format!("routes of {of:?}"),
         Fault::Down { of } => format!("routes of {:?}", [of]),
@@ -84,7 +84,7 @@ fn resource_of(fault: &Fault) -> String {
 /// Active faults and their end times, by the resource that they change.
 type ActiveFaults = BTreeMap<String, (Instant, ActiveFault)>;
 
-fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
+fn storm_of_all_faults_duplicates_nothing_and_converges() {
     let plan = trial::LabPlan {
         behind_nat: vec![BEHIND_NAT],
         own_clock: vec![WITH_CLOCK],
@@ -92,39 +92,40 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
         ..plan()
     };
     println!("seed {}; another one: CODECO_TEST_SEED=N", plan.seed);
-    let mut random = fastrand::Rng::with_seed(plan.seed);
+    let mut rng = fastrand::Rng::with_seed(plan.seed);
     let mut trial = Trial::start(&plan);
-    let (began, mut lasting) = (Instant::now(), ActiveFaults::new());
+    let (began, mut active) = (Instant::now(), ActiveFaults::new());
     let mut kinds: Vec<u32> = Vec::new();
-    while began.elapsed() < LENGTH {
-        if lasting.len() < AT_ONCE {
+    while began.elapsed() < STORM_DURATION {
+        if active.len() < SIMULTANEOUS_MAX {
             if kinds.is_empty() {
                 // Every kind occurs once before any repeats.
                 kinds = (0..KINDS).collect();
-                random.shuffle(&mut kinds);
+                rng.shuffle(&mut kinds);
             }
-            let length = Duration::from_millis(random.u64(2_000..10_000));
+            let length = Duration::from_millis(rng.u64(2_000..10_000));
             if let Some(kind) = kinds.pop() {
-                let fault = choose(&mut random, kind);
-                if lasting.contains_key(&resource_of(&fault)) {
+                let fault = random_fault(&mut rng, kind);
+                // If the fault's resource is in use, retry its kind after all others.
+                if active.contains_key(&resource_of(&fault)) {
                     kinds.insert(0, kind);
                 } else {
-                    begin(&mut trial, &mut lasting, began, &fault, length);
+                    inject(&mut trial, &mut active, began, &fault, length);
                 }
             }
         }
         // Send no commands to a stopped or dead hub; they would only block.
-        if !lasting.contains_key("hub") {
-            trial.order_anything(&mut random);
+        if !active.contains_key("hub") {
+            trial.order_at_random(&mut rng);
         }
-        std::thread::sleep(Duration::from_millis(random.u64(200..800)));
-        let due: Vec<String> = lasting
+        std::thread::sleep(Duration::from_millis(rng.u64(200..800)));
+        let due: Vec<String> = active
             .iter()
             .filter(|(_, (end, _))| *end <= Instant::now())
-            .map(|(what, _)| what.clone())
+            .map(|(resource, _)| resource.clone())
             .collect();
-        for what in &due {
-            let (_, fault) = lasting.remove(what).unwrap();
+        for resource in &due {
+            let (_, fault) = active.remove(resource).unwrap();
             fault.heal(&mut trial.lab_fleet).unwrap();
         }
         trial.check_processes();
@@ -132,7 +133,7 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
             trial.check_journals();
         }
     }
-    for (_, (_, fault)) in lasting {
+    for (_, (_, fault)) in active {
         fault.heal(&mut trial.lab_fleet).unwrap();
     }
     let healed = Instant::now();
@@ -141,17 +142,24 @@ fn storm_of_all_faults_doubles_nothing_and_leaves_what_was_ordered() {
     trial.end();
 }
 
-fn begin(trial: &mut Trial, lasting: &mut ActiveFaults, began: Instant, fault: &Fault, length: Duration) {
-    let what = resource_of(fault);
-    let at = began.elapsed().as_secs_f64();
+/// Injects a fault, and records it as active for `length`.
+fn inject(
+    trial: &mut Trial,
+    active_faults: &mut ActiveFaults,
+    began: Instant,
+    fault: &Fault,
+    length: Duration,
+) {
+    let resource = resource_of(fault);
+    let seconds = began.elapsed().as_secs_f64();
     trial.mark_affected(fault);
     match fault.clone().apply(&mut trial.lab_fleet) {
         Ok(active) => {
-            println!("{at:5.1} s: {fault:?} for {:.1} s", length.as_secs_f64());
-            lasting.insert(what, (Instant::now() + length, active));
+            println!("{seconds:5.1} s: {fault:?} for {:.1} s", length.as_secs_f64());
+            active_faults.insert(resource, (Instant::now() + length, active));
         }
         // A guard that is being restarted cannot be killed.
-        Err(trouble) if matches!(fault, Fault::Kill(Process::Guard(_))) => println!("{at:5.1} s: {trouble}"),
-        Err(trouble) => panic!("{fault:?}: {trouble:?}"),
+        Err(error) if matches!(fault, Fault::Kill(Process::Guard(_))) => println!("{seconds:5.1} s: {error}"),
+        Err(error) => panic!("{fault:?}: {error:?}"),
     }
 }

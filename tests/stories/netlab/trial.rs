@@ -15,13 +15,15 @@ use codeco_tests::{
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Short };
 /// Fenced and autonomous replicas, each, of the long-lived application.
-const EACH: u32 = 6;
-/// The same for the short-lived applications. An «order» replaces one of these with the next.
-const EACH_ORDERED: u32 = 2;
+const REPLICAS_PER_KIND: u32 = 6;
+/// The same for the short-lived applications. An order is a change that a user requests; outside the storm,
+/// it replaces one of these applications with the next.
+const ORDERED_REPLICAS_PER_KIND: u32 = 2;
 /// Maximum orders given to provoke a fault's effect, and the pause between them.
 const ORDERS_MAX: u32 = 40;
 const BETWEEN_ORDERS: Duration = Duration::from_millis(1_500);
 
+/// The default setup: no agent has a router, clock or disk of its own.
 pub(crate) fn plan() -> LabPlan {
     let seed = std::env::var("CODECO_TEST_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     LabPlan { seed, shape: SHAPE, behind_nat: Vec::new(), own_clock: Vec::new(), small_disk: Vec::new() }
@@ -32,15 +34,16 @@ pub(crate) struct Trial {
     pub(crate) lab_fleet: LabFleet,
     watch: Watch,
     /// The journals as last read.
-    books: FleetJournals,
+    last_journals: FleetJournals,
     /// Processes of the long-lived application, by machine.
-    work: BTreeMap<Place, Vec<WorkloadProcess>>,
+    initial_processes: BTreeMap<Place, Vec<WorkloadProcess>>,
     /// Machines that a fault has affected.
     affected: BTreeSet<Place>,
     /// The wanted applications, with their replica counts.
     wanted: BTreeMap<String, u32>,
     /// Uids of the deleted applications.
     deleted: Vec<String>,
+    // Number of short-lived applications so far; the current one is `order-N`.
     orders: u32,
     /// The outcome of the last order for each application during the storm.
     storm: BTreeMap<String, OrderOutcome>,
@@ -62,38 +65,42 @@ fn is_fenced(process: &WorkloadProcess) -> bool {
 impl Trial {
     pub(crate) fn start(plan: &LabPlan) -> Self {
         let began = Instant::now();
-        let field = LabFleet::start(plan).unwrap();
-        let watch = Watch::start(field.fleet.state());
+        let lab_fleet = LabFleet::start(plan).unwrap();
+        let watch = Watch::start(lab_fleet.fleet.state());
         let first = "order-1".to_owned();
-        for (name, each) in [("alpha", EACH), (&first, EACH_ORDERED)] {
-            let file = field.fleet.write_manifest(name, &app(name, each, each)).unwrap();
-            field.fleet.codeco(&["apply", "-f", &file]).unwrap();
+        for (name, per_kind) in [("alpha", REPLICAS_PER_KIND), (&first, ORDERED_REPLICAS_PER_KIND)] {
+            let file = lab_fleet.fleet.write_manifest(name, &app(name, per_kind, per_kind)).unwrap();
+            lab_fleet.fleet.codeco(&["apply", "-f", &file]).unwrap();
         }
-        let wanted = BTreeMap::from([("alpha".to_owned(), 2 * EACH), (first, 2 * EACH_ORDERED)]);
-        let books = field.fleet.settle(&wanted.clone().into_iter().collect::<Vec<_>>()).unwrap();
-        let alpha = field.fleet.apps().unwrap().into_iter().find(|app| app.name.as_str() == "alpha").unwrap();
-        let of_alpha = format!("{}/", alpha.uid);
-        let mut work: BTreeMap<Place, Vec<WorkloadProcess>> = BTreeMap::new();
-        for process in workloads(|mark| books.node_of(mark).is_some()) {
-            let (node, _) = books.node_of(&process.guard).unwrap();
-            let named = |at: &usize| {
-                let agent = &field.fleet.local.agents()[*at];
+        let wanted = BTreeMap::from([
+            ("alpha".to_owned(), 2 * REPLICAS_PER_KIND),
+            (first, 2 * ORDERED_REPLICAS_PER_KIND),
+        ]);
+        let last_journals = lab_fleet.fleet.settle(&wanted.clone().into_iter().collect::<Vec<_>>()).unwrap();
+        let alpha =
+            lab_fleet.fleet.apps().unwrap().into_iter().find(|app| app.name.as_str() == "alpha").unwrap();
+        let alpha_prefix = format!("{}/", alpha.uid);
+        let mut initial_processes: BTreeMap<Place, Vec<WorkloadProcess>> = BTreeMap::new();
+        for process in workloads(|guard_id| last_journals.node_of(guard_id).is_some()) {
+            let (node, _) = last_journals.node_of(&process.guard).unwrap();
+            let is_that_node = |index: &usize| {
+                let agent = &lab_fleet.fleet.local.agents()[*index];
                 node == format!("{}-{}", agent.cluster, agent.name)
             };
-            let at = (0..field.fleet.local.agents().len()).find(named).unwrap();
+            let index = (0..lab_fleet.fleet.local.agents().len()).find(is_that_node).unwrap();
             // Keep only group leaders: the script's `sleep` processes come and go.
-            if process.pid == process.group && process.replica.starts_with(&of_alpha) {
-                work.entry(Place::Agent(at)).or_default().push(process);
+            if process.pid == process.group && process.replica.starts_with(&alpha_prefix) {
+                initial_processes.entry(Place::Agent(index)).or_default().push(process);
             }
         }
         println!("ready with work after {:.1} s", began.elapsed().as_secs_f64());
-        let (struck, deleted) = (BTreeSet::new(), Vec::new());
+        let (affected, deleted) = (BTreeSet::new(), Vec::new());
         Self {
-            lab_fleet: field,
+            lab_fleet,
             watch,
-            books,
-            work,
-            affected: struck,
+            last_journals,
+            initial_processes,
+            affected,
             wanted,
             deleted,
             orders: 1,
@@ -106,43 +113,52 @@ impl Trial {
     }
 
     /// Waits until no fenced replica runs on that agent's machine.
-    pub(crate) fn fenced_have_ended(&self, at: usize) {
-        let mine =
-            self.work.get(&Place::Agent(at)).into_iter().flatten().filter(|process| is_fenced(process));
-        let mine: Vec<_> = mine.collect();
+    pub(crate) fn await_fenced_ended(&self, agent: usize) {
+        let fenced = self
+            .initial_processes
+            .get(&Place::Agent(agent))
+            .into_iter()
+            .flatten()
+            .filter(|process| is_fenced(process));
+        let fenced: Vec<_> = fenced.collect();
         let poll = || {
             self.check_processes();
-            let left: Vec<_> = mine.iter().filter(|process| is_alive(process)).collect();
+            let left: Vec<_> = fenced.iter().filter(|process| is_alive(process)).collect();
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
         };
         until("what needs a lease has ended with it", poll).unwrap();
     }
 
     /// Waits until all replicas of the long-lived application are ready on machines other than this agent's.
-    pub(crate) fn replaced(&self, at: usize) {
-        let agent = &self.lab_fleet.fleet.local.agents()[at];
+    pub(crate) fn await_replaced(&self, index: usize) {
+        let agent = &self.lab_fleet.fleet.local.agents()[index];
         let (cluster, node) = (agent.cluster.clone(), agent.name.clone());
         self.until("all that ran there is ready elsewhere", |fleet| {
             let rows = fleet.replicas().map_err(|e| e.to_string())?;
-            let is_there = |row: &ReplicaView| {
+            let is_on_node = |row: &ReplicaView| {
                 row.cluster.as_ref().is_some_and(|name| name.as_str() == cluster)
                     && row.node.as_ref().is_some_and(|name| name.as_str() == node)
             };
-            let ready = rows.iter().filter(|row| row.app.as_str() == "alpha" && row.ready && !is_there(row));
+            let ready =
+                rows.iter().filter(|row| row.app.as_str() == "alpha" && row.ready && !is_on_node(row));
             let ready: BTreeSet<String> = ready.map(|row| format!("{}-{}", row.service, row.index)).collect();
-            if ready.len() == 2 * EACH as usize { Ok(()) } else { Err(format!("only {ready:?}")) }
+            if ready.len() == 2 * REPLICAS_PER_KIND as usize {
+                Ok(())
+            } else {
+                Err(format!("only {ready:?}"))
+            }
         });
     }
 
     /// Number of the initial processes that have exited.
-    pub(crate) fn moved(&self) -> usize {
-        self.work.values().flatten().filter(|process| !is_alive(process)).count()
+    pub(crate) fn exited_count(&self) -> usize {
+        self.initial_processes.values().flatten().filter(|process| !is_alive(process)).count()
     }
 
     /// Asserts that the autonomous replicas on the selected machines still have their original processes.
-    fn assert_autonomous_alive(&self, on: impl Fn(Place) -> bool, when: &str) {
-        for (place, processes) in &self.work {
-            for process in processes.iter().filter(|process| on(*place) && !is_fenced(process)) {
+    fn assert_autonomous_alive(&self, is_selected: impl Fn(Place) -> bool, when: &str) {
+        for (place, processes) in &self.initial_processes {
+            for process in processes.iter().filter(|process| is_selected(*place) && !is_fenced(process)) {
                 assert!(
                     is_alive(process),
                     "{process:?} on {place:?} was ended {when}; events:\n{}",
@@ -163,36 +179,38 @@ impl Trial {
         self.wanted.remove(&name);
         self.orders += 1;
         let name = format!("order-{}", self.orders);
-        let file = fleet.write_manifest(&name, &app(&name, EACH_ORDERED, EACH_ORDERED)).unwrap();
+        let file = fleet
+            .write_manifest(&name, &app(&name, ORDERED_REPLICAS_PER_KIND, ORDERED_REPLICAS_PER_KIND))
+            .unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
-        self.wanted.insert(name, 2 * EACH_ORDERED);
+        self.wanted.insert(name, 2 * ORDERED_REPLICAS_PER_KIND);
     }
 
     /// Waits until the fleet has converged to all orders, and checks the journals.
     fn settle(&mut self) {
         self.lab_fleet.wait_ready().unwrap();
         let wanted: Vec<(String, u32)> = self.wanted.clone().into_iter().collect();
-        self.until("every node is as good as any", |fleet| {
+        self.until("every node is ready", |fleet| {
             let nodes: Vec<NodeView> = fleet.nodes().map_err(|e| e.to_string())?;
-            let well = nodes.iter().filter(|node| node.ready && node.status == NodeStatus::Ready).count();
-            if well == self.lab_fleet.fleet.local.agents().len() {
+            let ready = nodes.iter().filter(|node| node.ready && node.status == NodeStatus::Ready).count();
+            if ready == self.lab_fleet.fleet.local.agents().len() {
                 Ok(())
             } else {
                 Err(format!("{nodes:#?}"))
             }
         });
-        let books = self.lab_fleet.fleet.settle(&wanted).unwrap();
-        TestError::unless_empty(lost_records(&self.books, &books)).unwrap();
-        TestError::unless_empty(unexplained_closes(&books)).unwrap();
-        self.books = books;
+        let journals = self.lab_fleet.fleet.settle(&wanted).unwrap();
+        TestError::from_violations(lost_records(&self.last_journals, &journals)).unwrap();
+        TestError::from_violations(unexplained_closes(&journals)).unwrap();
+        self.last_journals = journals;
     }
 
-    /// Runs `cordon` or `uncordon`, as given by `what`, on all nodes except one.
-    pub(crate) fn cordon_all_but(&self, at: usize, what: &str) {
+    /// Runs `command`, which is `cordon` or `uncordon`, on all nodes except one.
+    pub(crate) fn run_on_all_nodes_but(&self, except: usize, command: &str) {
         for (_, agent) in
-            self.lab_fleet.fleet.local.agents().iter().enumerate().filter(|(other, _)| *other != at)
+            self.lab_fleet.fleet.local.agents().iter().enumerate().filter(|(other, _)| *other != except)
         {
-            self.lab_fleet.fleet.codeco(&[what, &format!("{}/{}", agent.cluster, agent.name)]).unwrap();
+            self.lab_fleet.fleet.codeco(&[command, &format!("{}/{}", agent.cluster, agent.name)]).unwrap();
         }
     }
 
@@ -200,8 +218,8 @@ impl Trial {
     /// journal or send.
     pub(crate) fn order_until<T>(&mut self, what: &str, poll: impl Fn(&Self) -> Result<T, String>) -> T {
         for _ in 0..ORDERS_MAX {
-            let soon = Instant::now() + BETWEEN_ORDERS;
-            while Instant::now() < soon {
+            let next_order = Instant::now() + BETWEEN_ORDERS;
+            while Instant::now() < next_order {
                 match poll(self) {
                     Ok(found) => return found,
                     Err(_) => std::thread::sleep(Duration::from_millis(50)),
@@ -222,26 +240,26 @@ impl Trial {
         hold: Duration,
         during: impl FnOnce(&mut Self),
     ) {
-        let strikes_hub = matches!(fault, Fault::Kill(Process::Hub) | Fault::Pause(Process::Hub));
-        if strikes_hub {
+        let hits_hub = matches!(fault, Fault::Kill(Process::Hub) | Fault::Pause(Process::Hub));
+        if hits_hub {
             self.order();
         }
         self.mark_affected(&fault);
-        let all_run_on = fault.leaves_work_alone();
-        let (began, lasting) = (Instant::now(), fault.apply(&mut self.lab_fleet).unwrap());
-        if !strikes_hub {
+        let spares_autonomous = fault.spares_autonomous_copies();
+        let (began, active) = (Instant::now(), fault.apply(&mut self.lab_fleet).unwrap());
+        if !hits_hub {
             self.order();
         }
         // Killing or stopping the hub takes effect at once, so no order is sent to it here.
-        let effect = self.order_until("the fault has an effect", |trial| lasting.evidence(&trial.lab_fleet));
+        let effect = self.order_until("the fault has an effect", |trial| active.evidence(&trial.lab_fleet));
         during(self);
         let hold = hold.max(self.lab_fleet.fleet.lease() + Duration::from_secs(1));
         std::thread::sleep(hold.saturating_sub(began.elapsed()));
         self.check_processes();
-        self.assert_autonomous_alive(|_| all_run_on, &format!("by {name}"));
+        self.assert_autonomous_alive(|_| spares_autonomous, &format!("by {name}"));
         self.check_journals();
         let lasted = began.elapsed();
-        lasting.heal(&mut self.lab_fleet).unwrap();
+        active.heal(&mut self.lab_fleet).unwrap();
         let healed = Instant::now();
         self.settle();
         println!(
@@ -253,36 +271,38 @@ impl Trial {
 
     /// Applies, changes or deletes one of a few applications at random. An order whose response was lost has
     /// an unknown outcome, which [`Self::settle_orders`] resolves.
-    pub(crate) fn order_anything(&mut self, random: &mut fastrand::Rng) {
-        let name = format!("storm-{}", random.u32(0..3));
-        let each = if random.u8(0..3) == 0 { None } else { Some(random.u32(1..=3)) };
-        let done = self.ask_hub(&name, each);
-        self.storm
-            .insert(name.clone(), if done { OrderOutcome::Accepted(each) } else { OrderOutcome::Unknown });
+    pub(crate) fn order_at_random(&mut self, rng: &mut fastrand::Rng) {
+        let name = format!("storm-{}", rng.u32(0..3));
+        let per_kind = if rng.u8(0..3) == 0 { None } else { Some(rng.u32(1..=3)) };
+        let is_accepted = self.ask_hub(&name, per_kind);
+        self.storm.insert(
+            name.clone(),
+            if is_accepted { OrderOutcome::Accepted(per_kind) } else { OrderOutcome::Unknown },
+        );
     }
 
-    /// Sends an order to the hub only, so that no other member becomes the home. Returns `true` if it was
-    /// accepted.
-    fn ask_hub(&mut self, name: &str, each: Option<u32>) -> bool {
+    /// Applies `name` with `per_kind` replicas of each kind, or deletes it for `None`. The order goes to the
+    /// hub only, so that no other member becomes the home. Returns `true` if it was accepted.
+    fn ask_hub(&mut self, name: &str, per_kind: Option<u32>) -> bool {
         let fleet = &self.lab_fleet.fleet;
-        if let Some(each) = each {
-            let file = fleet.write_manifest(name, &app(name, each, each)).unwrap();
+        if let Some(per_kind) = per_kind {
+            let file = fleet.write_manifest(name, &app(name, per_kind, per_kind)).unwrap();
             return fleet.codeco_at_hub(&["apply", "-f", &file]).is_ok();
         }
         let listed = fleet.codeco_at_hub(&["get", "apps", "-o", "json"]).unwrap_or_default();
         let apps = serde_json::from_str::<List<AppView>>(&listed).map(|list| list.items).unwrap_or_default();
         let uid = apps.iter().find(|app| app.name.as_str() == name).map(|app| app.uid.to_string());
-        let done = fleet.codeco_at_hub(&["delete", "app", name]).is_ok();
-        self.deleted.extend(uid.filter(|_| done));
-        done
+        let is_accepted = fleet.codeco_at_hub(&["delete", "app", name]).is_ok();
+        self.deleted.extend(uid.filter(|_| is_accepted));
+        is_accepted
     }
 
     /// Replaces each order of unknown outcome with a new one, and waits until the fleet has converged.
     pub(crate) fn settle_orders(&mut self) {
         self.lab_fleet.wait_ready().unwrap();
-        for (name, known) in std::mem::take(&mut self.storm) {
-            let each = match known {
-                OrderOutcome::Accepted(each) => each,
+        for (name, outcome) in std::mem::take(&mut self.storm) {
+            let per_kind = match outcome {
+                OrderOutcome::Accepted(per_kind) => per_kind,
                 OrderOutcome::Unknown => {
                     let again = until("the hub takes an order", || {
                         if self.ask_hub(&name, Some(2)) { Ok(()) } else { Err(name.clone()) }
@@ -291,8 +311,8 @@ impl Trial {
                     Some(2)
                 }
             };
-            if let Some(each) = each {
-                self.wanted.insert(name, 2 * each);
+            if let Some(per_kind) = per_kind {
+                self.wanted.insert(name, 2 * per_kind);
             }
         }
         self.settle();
@@ -315,20 +335,20 @@ impl Trial {
 
     /// Checks the invariants on journals: every running process was promised, and no record is lost.
     pub(crate) fn check_journals(&mut self) {
-        let (books, found) = audit(self.lab_fleet.fleet.state()).unwrap();
-        TestError::unless_empty(found).unwrap();
-        TestError::unless_empty(lost_records(&self.books, &books)).unwrap();
-        self.books = books;
+        let (journals, violations) = audit(self.lab_fleet.fleet.state()).unwrap();
+        TestError::from_violations(violations).unwrap();
+        TestError::from_violations(lost_records(&self.last_journals, &journals)).unwrap();
+        self.last_journals = journals;
     }
 
     /// Checks that the fleet still accepts an order, and runs the final checks.
     pub(crate) fn end(mut self) {
-        let at_rest = self.books.clone();
+        let settled_journals = self.last_journals.clone();
         let gone = self.deleted.clone();
         self.order();
         self.settle();
         for uid in gone {
-            TestError::unless_empty(resurrected(&at_rest, &self.books, &uid)).unwrap();
+            TestError::from_violations(resurrected(&settled_journals, &self.last_journals, &uid)).unwrap();
         }
         self.check_processes();
         self.check_journals();

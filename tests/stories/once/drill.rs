@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use codeco_protocol::api::{ClusterView, EventView, ReplicaView};
-use codeco_tests::{Fleet, FleetShape, Lease, mentioning, never, program};
+use codeco_tests::{Fleet, FleetShape, Lease, never, processes_mentioning, program};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::stage::workspace;
@@ -14,17 +14,18 @@ use crate::stage::workspace;
 pub(super) struct Drill {
     pub(super) fleet: Fleet,
     /// Agents started in addition to the fleet's.
-    others: Vec<Child>,
+    extra_agents: Vec<Child>,
     /// True if the story causes a double run on purpose, by a wrong operator command.
-    pub(super) expects_two: bool,
+    pub(super) expects_double_run: bool,
 }
 
 impl Drill {
     pub(super) fn start(clusters: u32, nodes: u32) -> Self {
         let fleet = Fleet::start_with(FleetShape { clusters, nodes, lease: Lease::Short }, true).unwrap();
-        Self { fleet, others: Vec::new(), expects_two: false }
+        Self { fleet, extra_agents: Vec::new(), expects_double_run: false }
     }
 
+    /// A path in the drill's temporary folder.
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.fleet.state().with_file_name(name)
     }
@@ -34,6 +35,7 @@ impl Drill {
         self.fleet.codeco(&command.split(' ').collect::<Vec<_>>()).unwrap()
     }
 
+    /// Runs a command that must fail, and returns its error.
     #[track_caller]
     pub(super) fn refusal(&self, command: &str) -> String {
         self.fleet.codeco(&command.split(' ').collect::<Vec<_>>()).unwrap_err().to_string()
@@ -69,9 +71,9 @@ spec:
     }
 
     /// Applies an application and waits for its first copy.
-    pub(super) fn run(&self, name: &str, placement: &str) -> ReplicaView {
+    pub(super) fn run_app(&self, name: &str, placement: &str) -> ReplicaView {
         self.codeco(&format!("apply -f {}", self.manifest(name, placement)));
-        self.ready(name, 1)
+        self.await_copy(name, 1)
     }
 
     /// Tokens of all copies that have started, in start order.
@@ -80,17 +82,19 @@ spec:
         text.lines().map(str::to_owned).collect()
     }
 
-    pub(super) fn copies(&self, name: &str) -> usize {
-        mentioning(&format!("{}.lock", self.path(name).display())).len()
+    /// Number of running copies of an application.
+    pub(super) fn running_copies(&self, name: &str) -> usize {
+        processes_mentioning(&format!("{}.lock", self.path(name).display())).len()
     }
 
+    /// Polls until the closure returns `Some`. A copy that found its lock taken fails the story.
     #[track_caller]
     pub(super) fn until<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         let found = self.fleet.until(what, |fleet| {
             let found = poll();
             never(
-                "two copies of one name",
-                fs::read_to_string(self.path("twice")).ok().filter(|_| !self.expects_two),
+                "two copies of one application",
+                fs::read_to_string(self.path("twice")).ok().filter(|_| !self.expects_double_run),
             );
             found.ok_or_else(|| format!("{:#?}", fleet.replicas()))
         });
@@ -100,7 +104,7 @@ spec:
     /// Waits until `starts` copies have started, each under a greater token, and the last one is listed as
     /// ready.
     #[track_caller]
-    pub(super) fn ready(&self, name: &str, starts: usize) -> ReplicaView {
+    pub(super) fn await_copy(&self, name: &str, starts: usize) -> ReplicaView {
         let (row, mut tokens) = self.until(&format!("copy {starts} of {name} is ready"), || {
             let mut tokens = self.tokens(name);
             // A copy whose lease lapsed briefly is restarted under the same token.
@@ -116,38 +120,39 @@ spec:
         row
     }
 
+    /// Deletes an application and waits until it is gone.
     pub(super) fn delete(&self, name: &str) {
         self.codeco(&format!("delete app {name}"));
-        self.gone(name);
+        self.await_gone(name);
     }
 
-    pub(super) fn gone(&self, name: &str) {
+    pub(super) fn await_gone(&self, name: &str) {
         self.until(&format!("{name} is gone"), || {
             let listed = self.fleet.apps().ok()?.iter().any(|app| app.name.as_str() == name);
-            (!listed && self.copies(name) == 0).then_some(())
+            (!listed && self.running_copies(name) == 0).then_some(())
         });
     }
 
     #[track_caller]
-    pub(super) fn event(&self, reason: &str) -> EventView {
+    pub(super) fn await_event(&self, reason: &str) -> EventView {
         self.until(reason, || {
             self.fleet.get::<EventView>("events").ok()?.into_iter().find(|e| e.reason == reason)
         })
     }
 
     pub(super) fn agent_of(&self, row: &ReplicaView) -> usize {
-        self.agent(&format!("{}/{}", row.cluster.as_ref().unwrap(), row.node.as_ref().unwrap()))
+        self.agent_index(&format!("{}/{}", row.cluster.as_ref().unwrap(), row.node.as_ref().unwrap()))
     }
 
-    fn agent(&self, name: &str) -> usize {
+    fn agent_index(&self, name: &str) -> usize {
         self.fleet.local.agents().iter().position(|agent| agent.full_name() == name).unwrap()
     }
 
-    pub(super) fn name(&self, agent: usize) -> String {
+    pub(super) fn agent_name(&self, agent: usize) -> String {
         self.fleet.local.agents()[agent].full_name()
     }
 
-    pub(super) fn folder(&self, agent: usize) -> PathBuf {
+    pub(super) fn state_folder(&self, agent: usize) -> PathBuf {
         self.fleet.local.agents()[agent].state.clone()
     }
 
@@ -155,13 +160,13 @@ spec:
     pub(super) fn run_off_the_lead(&self, placement: &str) -> (usize, usize) {
         let lead = self.until("a lead", || self.fleet.get::<ClusterView>("clusters").ok()?.remove(0).lead);
         self.codeco(&format!("cordon edge-1/{lead}"));
-        let row = self.run("db", placement);
+        let row = self.run_app("db", placement);
         self.codeco(&format!("uncordon edge-1/{lead}"));
-        (self.agent(&format!("edge-1/{lead}")), self.agent_of(&row))
+        (self.agent_index(&format!("edge-1/{lead}")), self.agent_of(&row))
     }
 
     pub(super) fn signal_guard(&self, agent: usize, signal: Signal) {
-        let guards = mentioning(&format!("{}/guard ", self.folder(agent).display()));
+        let guards = processes_mentioning(&format!("{}/guard ", self.state_folder(agent).display()));
         assert_eq!(guards.len(), 1, "{guards:?}");
         kill_process(Pid::from_raw(guards[0].0.cast_signed()).unwrap(), signal).unwrap();
     }
@@ -175,7 +180,7 @@ spec:
     /// Partitions the first agent, or its replacement. Waits for the fault to start, which happens after the
     /// command returns.
     pub(super) fn cut_off(&self, seconds: u64) {
-        self.codeco(&format!("fault partition {} --for {seconds}s", self.name(0)));
+        self.codeco(&format!("fault partition {} --for {seconds}s", self.agent_name(0)));
         self.until("the cut", || {
             let logs = ["edge-1-node-1", "other-0"].map(|name| self.fleet.local.log_path(name));
             let mut logs = logs.iter().filter_map(|path| fs::read_to_string(path).ok());
@@ -183,6 +188,7 @@ spec:
         });
     }
 
+    /// Kills an agent and its guard, as a power cut would.
     pub(super) fn switch_off(&mut self, agent: usize) {
         self.fleet.local.kill(Some(agent));
         self.signal_guard(agent, Signal::KILL);
@@ -205,21 +211,23 @@ spec:
     }
 
     /// Starts an agent from such a command line, with some options changed or added.
-    pub(super) fn start_like(&mut self, mut words: Vec<String>, options: &[(&str, &str)]) {
+    pub(super) fn start_like(&mut self, mut command_line: Vec<String>, options: &[(&str, &str)]) {
         for (option, value) in options {
-            match words.iter().position(|word| word == option) {
-                Some(at) => words[at + 1] = (*value).to_owned(),
-                None => words.extend([(*option).to_owned(), (*value).to_owned()]),
+            match command_line.iter().position(|word| word == option) {
+                Some(index) => command_line[index + 1] = (*value).to_owned(),
+                None => command_line.extend([(*option).to_owned(), (*value).to_owned()]),
             }
         }
-        let log =
-            fs::File::create(self.fleet.local.log_path(&format!("other-{}", self.others.len()))).unwrap();
-        let mut command = Command::new(&words[0]);
-        self.others
-            .push(command.args(&words[1..]).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        let log = fs::File::create(self.fleet.local.log_path(&format!("other-{}", self.extra_agents.len())))
+            .unwrap();
+        let mut command = Command::new(&command_line[0]);
+        self.extra_agents.push(
+            command.args(&command_line[1..]).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(),
+        );
     }
 
-    /// Runs a code block under a heading of docs/restore.md. Returns `None` if a command fails.
+    /// Runs code block number `block` (from 0) under a heading of docs/restore.md. Returns `None` if a
+    /// command fails.
     pub(super) fn run_documented_steps(&self, heading: &str, block: usize) -> Option<()> {
         let page = fs::read_to_string(workspace("docs/restore.md")).unwrap();
         let section =
@@ -239,14 +247,14 @@ spec:
 
 impl Drop for Drill {
     fn drop(&mut self) {
-        for agent in &mut self.others {
+        for agent in &mut self.extra_agents {
             let _ = agent.kill().and_then(|()| agent.wait());
         }
     }
 }
 
-/// Copies an agent's state folder as another machine would find it: without a guard.
-pub(super) fn copy_disk(from: &Path, to: &Path) {
+/// Clones an agent's state folder as another machine would find it: without a guard.
+pub(super) fn clone_disk(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().flatten() {
         // Errors are expected: folders are skipped, and a temporary file may be gone.

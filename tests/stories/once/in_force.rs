@@ -7,41 +7,42 @@ use rustix::process::Signal;
 use super::drill::{Drill, FENCE};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(fence_set_while_a_node_is_away_waits_for_that_node, 3),
+    story!(change_to_fence_waits_for_an_absent_node, 3),
     story!(lease_shortened_node_by_node_is_waited_out_at_its_old_length, 4),
     story!(copy_ends_before_the_next_starts_if_its_guard_hangs_or_dies_with_the_agent, 3),
 ];
 
-fn fence_set_while_a_node_is_away_waits_for_that_node() {
+fn change_to_fence_waits_for_an_absent_node() {
     let mut drill = Drill::start(1, 2);
     let (lead, node) = drill.run_off_the_lead("partitionPolicy: autonomous");
     // Cordon the lead, so that no second autonomous copy starts even if the change arrives late.
-    drill.codeco(&format!("cordon {}", drill.name(lead)));
+    drill.codeco(&format!("cordon {}", drill.agent_name(lead)));
     drill.fleet.local.kill(Some(node));
     drill.codeco(&format!("apply -f {}", drill.manifest("db", FENCE)));
-    drill.event("AwaitsNode");
-    drill.codeco(&format!("uncordon {}", drill.name(lead)));
-    drill.run("other", FENCE);
+    drill.await_event("AwaitsNode");
+    drill.codeco(&format!("uncordon {}", drill.agent_name(lead)));
+    drill.run_app("other", FENCE);
     drill.fleet.local.start_agent(node).unwrap();
-    drill.ready("db", 2);
+    drill.await_copy("db", 2);
 }
 
 fn lease_shortened_node_by_node_is_waited_out_at_its_old_length() {
     let mut drill = Drill::start(1, 3);
     let (lead, node) = drill.run_off_the_lead(FENCE);
-    let (third, short) = (3 - lead - node, (drill.fleet.lease() / 4).as_millis().to_string());
-    let [of_third, of_lead] = [third, lead].map(|agent| drill.command_of(agent));
+    // The three agent indices sum to 3.
+    let (third, short_lease) = (3 - lead - node, (drill.fleet.lease() / 4).as_millis().to_string());
+    let [third_command, lead_command] = [third, lead].map(|agent| drill.command_of(agent));
     drill.fleet.local.kill(Some(third));
-    drill.start_like(of_third, &[("--lease-ms", &short)]);
+    drill.start_like(third_command, &[("--lease-ms", &short_lease)]);
     // A node configured with a shorter lease than its lead's is still granted one.
-    drill.run("other", &format!("{FENCE}, nodeSelector: {{kubernetes.io/hostname: node-{}}}", third + 1));
-    drill.until("all three serve", || {
+    drill.run_app("other", &format!("{FENCE}, nodeSelector: {{kubernetes.io/hostname: node-{}}}", third + 1));
+    drill.until("all three nodes are ready", || {
         drill.fleet.get::<ClusterView>("clusters").ok().filter(|all| all[0].nodes_ready == 3)
     });
     drill.fleet.local.kill(Some(node));
     drill.fleet.local.kill(Some(lead));
-    drill.start_like(of_lead, &[("--lease-ms", &short)]);
-    drill.ready("db", 2);
+    drill.start_like(lead_command, &[("--lease-ms", &short_lease)]);
+    drill.await_copy("db", 2);
 }
 
 fn copy_ends_before_the_next_starts_if_its_guard_hangs_or_dies_with_the_agent() {
@@ -49,8 +50,8 @@ fn copy_ends_before_the_next_starts_if_its_guard_hangs_or_dies_with_the_agent() 
     let (lead, node) = drill.run_off_the_lead(FENCE);
     drill.signal_guard(node, Signal::STOP);
     drill.fleet.local.kill(Some(node));
-    assert_eq!(drill.agent_of(&drill.ready("db", 2)), lead);
+    assert_eq!(drill.agent_of(&drill.await_copy("db", 2)), lead);
     drill.signal_guard(node, Signal::CONT);
     drill.switch_off(lead);
-    drill.until("nothing of it is left", || std::fs::File::open(drill.path("db.lock")).ok()?.try_lock().ok());
+    drill.until("no copy is left", || std::fs::File::open(drill.path("db.lock")).ok()?.try_lock().ok());
 }

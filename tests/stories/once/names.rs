@@ -10,12 +10,12 @@ use super::drill::{Drill, FENCE};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(file_applied_at_two_members_at_once_is_one_application, 3),
-    story!(apply_whose_hub_dies_before_it_answers_goes_to_no_other_member, 3),
+    story!(apply_is_not_retried_elsewhere_if_the_hub_dies_before_answering, 3),
     story!(hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over, 3),
-    story!(name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes, 3),
+    story!(name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed, 3),
 ];
 
-fn one_is_listed(drill: &Drill) {
+fn await_single_application(drill: &Drill) {
     drill.until("one application", || drill.fleet.apps().ok().filter(|apps| apps.len() == 1));
 }
 
@@ -27,19 +27,19 @@ fn file_applied_at_two_members_at_once_is_one_application() {
         let mut at_hub = drill.fleet.spawn_codeco(&apply).unwrap();
         let at_agent = drill.fleet.codeco_at(0, &apply);
         assert!(at_hub.wait().unwrap().success() || at_agent.is_ok(), "{at_agent:?}");
-        one_is_listed(&drill);
-        drill.ready(name, 1);
+        await_single_application(&drill);
+        drill.await_copy(name, 1);
         drill.delete(name);
     }
 }
 
-fn apply_whose_hub_dies_before_it_answers_goes_to_no_other_member() {
+fn apply_is_not_retried_elsewhere_if_the_hub_dies_before_answering() {
     let mut drill = Drill::start(1, 2);
     // The hub responds only once a keeper has the backup, so stopping the agents delays the response.
     drill.signal_agents(Signal::STOP);
     let journal = drill.fleet.local.hub_state().join("home.journal");
     let apply = drill.fleet.spawn_codeco(&["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
-    crate::stage::until("the hub has written it down", || {
+    crate::stage::until("the hub has journalled the application", || {
         let written = String::from_utf8_lossy(&fs::read(&journal).unwrap()).contains("db.lock");
         written.then_some(()).ok_or_else(String::new)
     });
@@ -48,39 +48,40 @@ fn apply_whose_hub_dies_before_it_answers_goes_to_no_other_member() {
     let printed = String::from_utf8(apply.wait_with_output().unwrap().stderr).unwrap();
     assert!(printed.contains("no other member was asked"), "{printed}");
     drill.start_hub();
-    drill.ready("db", 1);
-    one_is_listed(&drill);
+    drill.await_copy("db", 1);
+    await_single_application(&drill);
 }
 
 fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
     let mut drill = Drill::start(1, 2);
-    let before = drill.run("db", FENCE);
+    let before = drill.run_app("db", FENCE);
+    // The hub restarts with only its CA.
     drill.fleet.local.kill(None);
     let (state, lost) = (drill.fleet.local.hub_state(), drill.path("lost"));
     fs::rename(&state, &lost).unwrap();
     fs::create_dir(&state).unwrap();
     fs::rename(lost.join("ca"), state.join("ca")).unwrap();
     drill.start_hub();
-    drill.ready("db", 1);
+    drill.await_copy("db", 1);
     let apply = format!("apply -f {}", drill.manifest("db", FENCE));
     assert!(drill.refusal(&apply).contains("codeco take-over app db"));
     assert!(drill.refusal("take-over app other").contains("keeps a copy of app default/other"));
 
-    drill.until("the old hub is missed", || drill.run_documented_steps("A home that will not return", 0));
+    drill.until("the take-over is accepted", || drill.run_documented_steps("A home that will not return", 0));
     assert!(drill.codeco(&apply).contains("unchanged"));
-    drill.event("Rehomed");
-    assert_eq!(drill.ready("db", 1).token, before.token);
+    drill.await_event("Rehomed");
+    assert_eq!(drill.await_copy("db", 1).token, before.token);
     drill.delete("db");
     drill.codeco(&apply);
-    drill.ready("db", 2);
+    drill.await_copy("db", 2);
 }
 
-fn name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes() {
+fn name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed() {
     let mut drill = Drill::start(2, 1);
-    drill.expects_two = true;
+    drill.expects_double_run = true;
     drill.until("the agent answers", || drill.fleet.codeco_at(1, &["get", "apps"]).ok());
     drill.fleet.local.kill(Some(1));
-    let first = drill.run("db", FENCE).token.unwrap();
+    let first = drill.run_app("db", FENCE).token.unwrap();
     // The guard alone keeps the first copy for only one lease, so cut its agent off instead of killing it.
     drill.cut_off(drill.fleet.lease().as_secs() * 4);
     drill.fleet.local.kill(None);
@@ -96,11 +97,14 @@ fn name_taken_on_both_sides_of_a_cut_is_seen_to_run_twice_and_the_later_one_goes
     });
     let metrics = get(drill.fleet.local.agents()[1].http(), "/metrics").unwrap().1;
     let both = format!("on edge-1/node-1 under token {first} and on edge-2/node-1 under token {second}");
-    for text in [condition, metrics, drill.event("RunsTwice").message] {
+    for text in [condition, metrics, drill.await_event("RunsTwice").message] {
         assert!(text.contains(&both), "{text}");
     }
     drill.start_hub();
-    drill.event("NameTaken");
-    one_is_listed(&drill);
-    assert_eq!((drill.copies("db"), drill.fleet.running().unwrap()[0].token.clone()), (1, Some(first)));
+    drill.await_event("NameTaken");
+    await_single_application(&drill);
+    assert_eq!(
+        (drill.running_copies("db"), drill.fleet.running().unwrap()[0].token.clone()),
+        (1, Some(first))
+    );
 }

@@ -21,13 +21,13 @@ use super::key::{PEM_LEN_MAX, parse_pair};
 use super::spiffe::{IssuerId, SpiffeError, SpiffeId, TrustDomain};
 
 /// Default lifetime of a member's certificate.
-pub const CERTIFICATE_LIFE: Duration = Duration::from_secs(24 * 3600);
+pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Certificates are backdated by this much to tolerate clock skew between edge nodes.
 const BACKDATED_BY: Duration = Duration::from_secs(5 * 60);
 
 /// Lifetime of the authority's own certificate: ten years.
-const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Maximum size of a signing request, in bytes. A normal Ed25519 request has about 150.
 const SIGNING_REQUEST_LEN_MAX: usize = 4096;
@@ -75,14 +75,14 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Returns a period that ends `life` from now. Its start is backdated by five minutes, or less if `life`
-    /// is short.
+    /// Returns a period that ends `lifetime` from now. Its start is backdated by five minutes, or less if
+    /// `lifetime` is short.
     #[must_use]
-    pub fn starting(now: WallTime, life: Duration) -> Self {
+    pub fn starting(now: WallTime, lifetime: Duration) -> Self {
         let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
         Self {
-            not_before: WallTime(now.0.saturating_sub(millis(BACKDATED_BY.min(life / 8)))),
-            not_after: WallTime(now.0.saturating_add(millis(life))),
+            not_before: WallTime(now.0.saturating_sub(millis(BACKDATED_BY.min(lifetime / 8)))),
+            not_after: WallTime(now.0.saturating_add(millis(lifetime))),
         }
     }
 }
@@ -146,7 +146,7 @@ pub struct IssuedCertificate {
 /// The authority of a trust domain: its key and its certificate.
 pub struct Ca {
     trust_domain: TrustDomain,
-    pair: KeyPair,
+    key_pair: KeyPair,
     certificate: CertificateDer<'static>,
     key_hash: KeyHash,
 }
@@ -160,7 +160,7 @@ impl Ca {
         let failed = |e: rcgen::Error| CaError::Crypto { detail: e.to_string() };
         let pair = KeyPair::generate_for(&PKCS_ED25519).map_err(failed)?;
         let mut params = params_of(&trust_domain.uri(), &format!("CODECO authority of {trust_domain}"), {
-            Validity::starting(now, CA_LIFE)
+            Validity::starting(now, CA_LIFETIME)
         })
         .map_err(|detail| CaError::Crypto { detail })?;
         // Allow one intermediate: a cluster's issuer.
@@ -180,7 +180,7 @@ impl Ca {
         if !parsed.is_ca() {
             return Err("the certificate is not an authority's".to_owned());
         }
-        Ok(Self { trust_domain, pair, certificate, key_hash })
+        Ok(Self { trust_domain, key_pair: pair, certificate, key_hash })
     }
 
     /// Writes key and certificate into one file that only its owner may read; atomic and durable.
@@ -188,7 +188,7 @@ impl Ca {
     /// # Errors
     /// [`CaError::File`].
     pub fn save(&self, path: &Path) -> Result<(), CaError> {
-        let text = format!("{}{}", self.pair.serialize_pem(), certificate_pem(&self.certificate));
+        let text = format!("{}{}", self.key_pair.serialize_pem(), certificate_pem(&self.certificate));
         Ok(files::write_private(path, text.as_bytes())?)
     }
 
@@ -219,7 +219,7 @@ impl Ca {
         validity: Validity,
     ) -> Result<IssuedCertificate, IssueError> {
         let id = SpiffeId { trust_domain: self.trust_domain.clone(), identity: identity.clone() };
-        sign_member(&self.certificate, &self.pair, request, &id, validity)
+        sign_member(&self.certificate, &self.key_pair, request, &id, validity)
     }
 
     /// Makes `holder`, the owner of the key in `request`, an issuer for `cluster`. It may certify that
@@ -241,7 +241,7 @@ impl Ca {
     ) -> Result<Vec<u8>, IssueError> {
         let id = IssuerId { trust_domain: self.trust_domain.clone(), cluster: cluster.clone(), holder };
         let name = format!("CODECO issuer {holder}");
-        sign(&self.certificate, &self.pair, request, (&id.to_string(), &name), validity, |params| {
+        sign(&self.certificate, &self.key_pair, request, (&id.to_string(), &name), validity, |params| {
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         })
@@ -258,7 +258,7 @@ impl Ca {
 
     /// Signs a document of the trust domain (Ed25519).
     pub(super) fn sign(&self, document: &[u8]) -> Result<Vec<u8>, IssueError> {
-        SigningKey::sign(&self.pair, document).map_err(|e| IssueError::Crypto { detail: e.to_string() })
+        SigningKey::sign(&self.key_pair, document).map_err(|e| IssueError::Crypto { detail: e.to_string() })
     }
 
     /// The trust domain.
@@ -315,23 +315,25 @@ pub(super) fn sign_member(
     Ok(IssuedCertificate { der, identity: id.identity.clone(), validity })
 }
 
-/// Signs a certificate for the key in `request`, with the given URI and common name.
+/// Signs a certificate for the key in `request`, with the given URI and common name. `set_usage` sets its
+/// constraints and key usages.
 fn sign(
     issuer: &CertificateDer<'_>,
     pair: &KeyPair,
     request: &[u8],
     (uri, common_name): (&str, &str),
     validity: Validity,
-    purpose: impl FnOnce(&mut CertificateParams),
+    set_usage: impl FnOnce(&mut CertificateParams),
 ) -> Result<Vec<u8>, IssueError> {
     let crypto = |detail: String| IssueError::Crypto { detail };
     let key = key_of_request(request)?;
+    // Certificates store whole seconds, so a shorter period would be empty.
     if validity.not_before.0 / 1000 >= validity.not_after.0 / 1000 {
         return Err(IssueError::BadValidity { validity });
     }
     let mut params =
         params_of(uri, common_name, validity).map_err(|_| IssueError::BadValidity { validity })?;
-    purpose(&mut params);
+    set_usage(&mut params);
     params.use_authority_key_identifier_extension = true;
     params.serial_number = Some(random_serial().map_err(|e| crypto(e.to_string()))?);
     let issuer = Issuer::from_ca_cert_der(issuer, pair).map_err(|e| crypto(e.to_string()))?;
@@ -366,7 +368,8 @@ fn key_of_request(request: &[u8]) -> Result<PublicKey, IssueError> {
     Ok(parsed.public_key)
 }
 
-/// Returns 127 random bits: unique without a stored counter, and positive as RFC 5280 §4.1.2.2 requires.
+/// Returns 126 random bits below a fixed `01`: unique without a stored counter, of constant length, and
+/// positive as RFC 5280 §4.1.2.2 requires.
 fn random_serial() -> Result<SerialNumber, getrandom::Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)?;
@@ -406,16 +409,16 @@ mod tests {
     fn ca_file_whose_certificate_belongs_to_another_key_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("ca.pem");
-        let mixed = format!("{}{}", ca().pair.serialize_pem(), certificate_pem(ca().certificate()));
+        let mixed = format!("{}{}", ca().key_pair.serialize_pem(), certificate_pem(ca().certificate()));
         files::write_private(&path, mixed.as_bytes()).unwrap();
         let error = Ca::load(&path).unwrap_err();
         assert!(error.to_string().contains("another key"), "{error}");
     }
 
     #[test]
-    fn certificate_issued_names_the_identity_and_carries_the_requesters_key() {
+    fn issued_certificate_has_the_identity_and_the_requested_key() {
         let (ca, key) = (ca(), MemberKey::generate().unwrap());
-        let validity = Validity::starting(NOW, CERTIFICATE_LIFE);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME);
         let issued = ca.issue(&key.signing_request().unwrap(), &node(), validity).unwrap();
         let id = SpiffeId::of_certificate(&issued.der).unwrap();
         assert_eq!(id.to_string(), format!("spiffe://fleet.example{}", node()));
@@ -427,25 +430,25 @@ mod tests {
     }
 
     #[test]
-    fn signing_request_asking_for_the_hub_role_and_authority_gets_a_node_certificate() {
+    fn signing_request_cannot_choose_its_role() {
         let ca = ca();
         let pair = KeyPair::generate_for(&PKCS_ED25519).unwrap();
         let hub = Identity { role: Role::Hub, id: MemberId(1) };
-        let mut wishes = CertificateParams::default();
-        wishes.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        wishes.subject_alt_names =
+        let mut requested = CertificateParams::default();
+        requested.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        requested.subject_alt_names =
             vec![SanType::URI(format!("spiffe://fleet.example{hub}").as_str().try_into().unwrap())];
-        let request = wishes.serialize_request(&pair).unwrap();
-        let issued = ca.issue(request.der(), &node(), Validity::starting(NOW, CERTIFICATE_LIFE)).unwrap();
+        let request = requested.serialize_request(&pair).unwrap();
+        let issued = ca.issue(request.der(), &node(), Validity::starting(NOW, CERTIFICATE_LIFETIME)).unwrap();
         assert_eq!(SpiffeId::of_certificate(&issued.der).unwrap().identity, node());
         let (_, parsed) = X509Certificate::from_der(&issued.der).unwrap();
         assert!(!parsed.is_ca());
     }
 
     #[test]
-    fn signing_request_forged_oversized_garbled_or_of_another_algorithm_is_refused() {
+    fn invalid_signing_requests_are_refused() {
         let ca = ca();
-        let validity = Validity::starting(NOW, CERTIFICATE_LIFE);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME);
         let good = MemberKey::generate().unwrap().signing_request().unwrap();
         let mut forged = good.clone();
         *forged.last_mut().unwrap() ^= 1;
@@ -461,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn validity_that_ends_before_it_starts_is_refused() {
+    fn validity_within_one_second_is_refused() {
         let request = MemberKey::generate().unwrap().signing_request().unwrap();
         let validity = Validity { not_before: WallTime(9_000), not_after: WallTime(9_500) };
         assert!(matches!(ca().issue(&request, &node(), validity), Err(IssueError::BadValidity { .. })));

@@ -18,7 +18,7 @@ pub(super) enum ChainError {
     #[error(transparent)]
     Name(#[from] SpiffeError),
     /// A cluster issuer signed a subject that is not a node of its cluster.
-    #[error("{issuer} is no issuer for {id}: it may certify the nodes of its own cluster only")]
+    #[error("{issuer} cannot issue for {id}: it may certify the nodes of its own cluster only")]
     Scope {
         /// The issuer.
         issuer: String,
@@ -38,9 +38,10 @@ pub(super) fn check_issuers(
     roots: &[CertificateDer<'_>],
 ) -> Result<(), ChainError> {
     let id = SpiffeId::of_certificate(certificate)?;
-    let is_root = |shown: &CertificateDer<'_>| roots.iter().any(|root| root.as_ref() == shown.as_ref());
-    for above in presented.iter().filter(|above| !is_root(above)) {
-        let issuer = IssuerId::of_certificate(above)?;
+    let is_root =
+        |candidate: &CertificateDer<'_>| roots.iter().any(|root| root.as_ref() == candidate.as_ref());
+    for intermediate in presented.iter().filter(|intermediate| !is_root(intermediate)) {
+        let issuer = IssuerId::of_certificate(intermediate)?;
         if !issuer.may_certify(&id) {
             return Err(ChainError::Scope { issuer: issuer.to_string(), id: id.to_string() });
         }
@@ -77,19 +78,19 @@ impl ChainSummary {
     /// # Errors
     /// [`SpiffeError`] if a certificate cannot be parsed.
     pub fn of(chain: &[CertificateDer<'_>]) -> Result<Self, SpiffeError> {
-        let empty = || SpiffeError::Certificate { detail: "there is none".to_owned() };
-        let (own, above) = chain.split_first().ok_or_else(empty)?;
-        let (_, parsed) =
-            X509Certificate::from_der(own).map_err(|e| SpiffeError::Certificate { detail: e.to_string() })?;
+        let empty = || SpiffeError::Certificate { detail: "the chain is empty".to_owned() };
+        let (leaf, issuers) = chain.split_first().ok_or_else(empty)?;
+        let (_, parsed) = X509Certificate::from_der(leaf)
+            .map_err(|e| SpiffeError::Certificate { detail: e.to_string() })?;
         let serial = serial_of_parsed(&parsed)?;
-        let id = SpiffeId::of_certificate(own)?;
-        let (mut validity, mut issuer) = (validity_of(own)?, None);
-        for above in above.iter().filter(|above| TrustDomain::of_authority(above).is_err()) {
-            let named = IssuerId::of_certificate(above)?;
-            let theirs = validity_of(above)?;
-            validity.not_before = validity.not_before.max(theirs.not_before);
-            validity.not_after = validity.not_after.min(theirs.not_after);
-            issuer = Some(IssuedBy { serial: serial_of(above)?, holder: named.holder });
+        let id = SpiffeId::of_certificate(leaf)?;
+        let (mut validity, mut issuer) = (validity_of(leaf)?, None);
+        for intermediate in issuers.iter().filter(|above| TrustDomain::of_authority(above).is_err()) {
+            let issuer_id = IssuerId::of_certificate(intermediate)?;
+            let issuer_validity = validity_of(intermediate)?;
+            validity.not_before = validity.not_before.max(issuer_validity.not_before);
+            validity.not_after = validity.not_after.min(issuer_validity.not_after);
+            issuer = Some(IssuedBy { serial: serial_of(intermediate)?, holder: issuer_id.holder });
         }
         Ok(Self { id, serial, issuer, validity })
     }

@@ -72,8 +72,8 @@ impl TrustClock {
 
     /// Returns the floor, advanced by the time elapsed since it was set.
     fn advanced(&self, floor: Floor) -> WallTime {
-        let run = if self.floor_advances { floor.since.elapsed() } else { Duration::ZERO };
-        WallTime(floor.at.0.saturating_add(u64::try_from(run.as_millis()).unwrap_or(u64::MAX)))
+        let elapsed = if self.floor_advances { floor.since.elapsed() } else { Duration::ZERO };
+        WallTime(floor.at.0.saturating_add(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)))
     }
 
     fn floor(&self) -> Floor {
@@ -83,7 +83,8 @@ impl TrustClock {
     /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> WallTime {
-        // Use the advancing floor only while the wall clock is wrong; two correct clocks need no comparison.
+        // The wall clock is compared with the floor as it was set, not as advanced, so that drift between two
+        // correct clocks has no effect.
         let (wall, floor) = ((self.wall)(), self.floor());
         if wall >= floor.at { wall } else { self.advanced(floor) }
     }
@@ -141,16 +142,16 @@ impl ClockFile {
                 let text = String::from_utf8_lossy(&content);
                 match text.trim().parse::<u64>() {
                     Ok(millis) => clock.raise_floor(WallTime(millis.saturating_add(1))),
-                    Err(_) => tracing::warn!(path = %path.display(), "holds no time; it is noted anew"),
+                    Err(_) => tracing::warn!(path = %path.display(), "holds no valid time; it is rewritten"),
                 }
             }
             Err(error) if error.is_not_found() => {}
             Err(error) => return Err(error),
         }
         let (path, clock, began) = (path.to_owned(), clock.clone(), clock.now());
-        let note = Self { path, clock, began, persisted: Mutex::new(WallTime(0)) };
-        note.write(began)?;
-        Ok(note)
+        let file = Self { path, clock, began, persisted: Mutex::new(WallTime(0)) };
+        file.write(began)?;
+        Ok(file)
     }
 
     /// Returns the start time of the current life, which is later than that of any earlier one.
@@ -165,9 +166,9 @@ impl ClockFile {
     /// [`FileError`].
     pub fn persist_if_due(&self) -> Result<(), FileError> {
         let now = self.clock.now();
-        let noted = *self.persisted.lock().unwrap_or_else(PoisonError::into_inner);
-        let every = u64::try_from(PERSIST_EVERY.as_millis()).unwrap_or(u64::MAX);
-        if now.0 >= noted.0.saturating_add(every) { self.write(now) } else { Ok(()) }
+        let persisted_at = *self.persisted.lock().unwrap_or_else(PoisonError::into_inner);
+        let interval = u64::try_from(PERSIST_EVERY.as_millis()).unwrap_or(u64::MAX);
+        if now.0 >= persisted_at.0.saturating_add(interval) { self.write(now) } else { Ok(()) }
     }
 
     fn write(&self, now: WallTime) -> Result<(), FileError> {
@@ -182,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clock_behind_its_floor_shows_the_floor_and_says_so() {
+    fn clock_behind_its_floor_returns_the_floor() {
         let clock = TrustClock::with_source(|| WallTime(1_000));
         assert_eq!((clock.now(), clock.is_behind()), (WallTime(1_000), false));
         clock.raise_floor(WallTime(5_000));
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_in_1970_is_unknown_goes_on_from_its_floor_and_believes_a_later_date_of_the_authority() {
+    fn clock_in_1970_advances_from_its_floor_and_trusts_signed_dates() {
         let clock = TrustClock::system_off_by(-4_000_000_000);
         assert!(clock.is_behind());
         let first = clock.now();
@@ -201,18 +202,18 @@ mod tests {
             std::thread::yield_now();
         }
         assert!(clock.now() > first, "time passes");
-        let dated = WallTime(EARLIEST.0 + 1_000_000_000);
-        assert_eq!(clock.validation_time(dated), dated);
-        let right = TrustClock::with_source(|| WallTime(1_000));
+        let not_before = WallTime(EARLIEST.0 + 1_000_000_000);
+        assert_eq!(clock.validation_time(not_before), not_before);
+        let correct = TrustClock::with_source(|| WallTime(1_000));
         assert_eq!(
-            right.validation_time(dated),
+            correct.validation_time(not_before),
             WallTime(1_000),
             "a known clock is not put forward by anybody"
         );
     }
 
     #[test]
-    fn life_that_took_long_to_start_began_before_the_next_one() {
+    fn life_with_a_slow_start_still_precedes_the_next() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("time");
         let first = TrustClock::with_source({
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn each_life_begins_later_than_the_one_before_whatever_the_wall_clock_says() {
+    fn lives_begin_in_order_regardless_of_the_wall_clock() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("time");
         let first = TrustClock::with_source(|| WallTime(9_000));

@@ -34,7 +34,7 @@ pub enum CredentialsError {
     #[error("not a member's certificate: {0}")]
     Name(#[from] SpiffeError),
     /// The file does not hold two or three certificates.
-    #[error("{path} should hold a member's certificate, its cluster's issuer's if that signed it, and then the authority's (PEM), but {detail}", path = path.display())]
+    #[error("{path} should hold the certificates of the member, of its cluster's issuer (if any) and of the authority (PEM), but {detail}", path = path.display())]
     NotAChain {
         /// The file.
         path: PathBuf,
@@ -87,18 +87,20 @@ impl Credentials {
         let mismatch = |detail: String| CredentialsError::Mismatch { id: id.clone(), detail };
         let certificate = CertificateDer::from(certificate).into_owned();
         let ca = CertificateDer::from(ca).into_owned();
+        // Fails unless member and authority are in the same trust domain.
         id.clone().within(&TrustDomain::of_authority(&ca)?)?;
 
         let issuer = issuer.map(|der| CertificateDer::from(der).into_owned());
         let mut validity = validity_of(&certificate)?;
-        if let Some(above) = &issuer {
+        if let Some(issuer_certificate) = &issuer {
             // A chain expires with its first certificate to expire.
-            validity.not_after = validity.not_after.min(validity_of(above)?.not_after);
+            validity.not_after = validity.not_after.min(validity_of(issuer_certificate)?.not_after);
         }
         check_issuers(&certificate, issuer.as_slice(), std::slice::from_ref(&ca))
             .map_err(|e| mismatch(e.to_string()))?;
         let mut roots = RootCertStore::empty();
         roots.add(ca.clone()).map_err(|e| mismatch(e.to_string()))?;
+        // Verify at the chain's expiry time, so that an expired chain is accepted too.
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(&certificate).map_err(|e| mismatch(e.to_string()))?,
             &roots,
@@ -184,8 +186,8 @@ impl Credentials {
     /// Returns the time at which to renew the certificate: after two thirds of its lifetime.
     #[must_use]
     pub fn renew_at(&self) -> WallTime {
-        let life = self.validity.not_after.0.saturating_sub(self.validity.not_before.0);
-        WallTime(self.validity.not_before.0 + life / 3 * 2)
+        let lifetime = self.validity.not_after.0.saturating_sub(self.validity.not_before.0);
+        WallTime(self.validity.not_before.0 + lifetime / 3 * 2)
     }
 
     /// A secret for QUIC stateless resets; the same as long as the member keeps its key.
@@ -241,7 +243,7 @@ pub(super) fn validity_of(certificate: &[u8]) -> Result<Validity, SpiffeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::{CERTIFICATE_LIFE, Ca};
+    use crate::identity::{CERTIFICATE_LIFETIME, Ca};
     use codeco_protocol::ids::{MemberId, Role};
 
     const NOW: WallTime = WallTime(1_800_000_000_000);
@@ -252,12 +254,12 @@ mod tests {
 
     fn certificate(ca: &Ca, key: &MemberKey) -> Vec<u8> {
         let hub = Identity { role: Role::Hub, id: MemberId(3) };
-        let validity = Validity::starting(NOW, CERTIFICATE_LIFE);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME);
         ca.issue(&key.signing_request().unwrap(), &hub, validity).unwrap().der
     }
 
     #[test]
-    fn credentials_saved_and_loaded_name_the_same_member_and_renew_at_two_thirds() {
+    fn credentials_survive_saving_and_renew_at_two_thirds() {
         let folder = tempfile::tempdir().unwrap();
         let (key_file, chain_file) = (folder.path().join("key.pem"), folder.path().join("chain.pem"));
         let (ca, key) = (ca(), MemberKey::generate().unwrap());
@@ -267,19 +269,19 @@ mod tests {
         let loaded = Credentials::load(&key_file, &chain_file).unwrap();
         assert_eq!(loaded.id(), credentials.id());
         assert_eq!(loaded.ca_key_hash(), ca.key_hash());
-        let life = 24 * 3_600_000 + 300_000;
-        assert_eq!(loaded.renew_at(), WallTime(NOW.0 - 300_000 + life / 3 * 2));
+        let lifetime = 24 * 3_600_000 + 300_000;
+        assert_eq!(loaded.renew_at(), WallTime(NOW.0 - 300_000 + lifetime / 3 * 2));
     }
 
     #[test]
     fn certificate_with_any_byte_changed_or_cut_off_is_refused() {
         let (ca, key) = (ca(), MemberKey::generate().unwrap());
         let good = certificate(&ca, &key);
-        for at in 0..good.len() {
+        for offset in 0..good.len() {
             let mut changed = good.clone();
-            changed[at] ^= 0x21;
-            assert!(Credentials::new(&key, &changed, ca.certificate()).is_err(), "byte {at} changed");
-            assert!(Credentials::new(&key, &good[..at], ca.certificate()).is_err(), "cut at {at}");
+            changed[offset] ^= 0x21;
+            assert!(Credentials::new(&key, &changed, ca.certificate()).is_err(), "byte {offset} changed");
+            assert!(Credentials::new(&key, &good[..offset], ca.certificate()).is_err(), "cut at {offset}");
         }
     }
 

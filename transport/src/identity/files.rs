@@ -27,7 +27,7 @@ pub enum FileError {
         mode: u32,
     },
     /// The file exceeds its size limit.
-    #[error("{path} is larger than {max} bytes, which no such file is", path = path.display())]
+    #[error("{path} is larger than {max} bytes, the limit for such a file", path = path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn private_file_written_twice_holds_the_newest_and_only_the_owner_reads_it() {
+    fn private_file_is_replaced_and_readable_only_by_its_owner() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         write_private(&path, b"old").unwrap();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn private_file_that_others_may_read_is_refused_with_the_command_that_helps() {
+    fn private_file_with_open_permissions_is_refused_with_advice() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         write_private(&path, b"x").unwrap();

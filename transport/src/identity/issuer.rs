@@ -108,7 +108,7 @@ impl fmt::Debug for ClusterIssuer {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{CERTIFICATE_LIFE, Ca, Credentials, TrustDomain};
+    use super::super::{CERTIFICATE_LIFETIME, Ca, Credentials, TrustDomain};
     use super::*;
     use crate::identity::chain::check_issuers;
     use codeco_protocol::units::WallTime;
@@ -121,14 +121,15 @@ mod tests {
         ClusterName::new(name).unwrap()
     }
 
-    fn life() -> Validity {
-        Validity::starting(NOW, CERTIFICATE_LIFE)
+    fn default_validity() -> Validity {
+        Validity::starting(NOW, CERTIFICATE_LIFETIME)
     }
 
-    fn stage(issuer_life: u32) -> (Ca, ClusterIssuer) {
+    /// Returns an authority and an issuer of cluster `north` that is valid for `days` days.
+    fn ca_and_issuer(days: u32) -> (Ca, ClusterIssuer) {
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap();
         let key = MemberKey::generate().unwrap();
-        let validity = Validity::starting(NOW, CERTIFICATE_LIFE * issuer_life);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME * days);
         let der = ca
             .issue_for_cluster(&key.signing_request().unwrap(), &cluster("north"), HOLDER, validity)
             .unwrap();
@@ -143,55 +144,58 @@ mod tests {
             identity: Identity { role, id: MemberId(9) },
         };
         let request = key.signing_request().unwrap();
-        let der = sign_member(issuer.certificate(), issuer.key.pair(), &request, &id, life()).unwrap().der;
+        let der = sign_member(issuer.certificate(), issuer.key.pair(), &request, &id, default_validity())
+            .unwrap()
+            .der;
         (key, der)
     }
 
     #[test]
-    fn node_certified_by_its_clusters_issuer_has_credentials_that_survive_a_restart() {
-        let (ca, issuer) = stage(30);
+    fn credentials_from_a_cluster_issuer_survive_a_restart() {
+        let (ca, issuer) = ca_and_issuer(30);
         let key = MemberKey::generate().unwrap();
-        let issued = issuer.issue(&key.signing_request().unwrap(), MemberId(7), life()).unwrap();
-        let made = Credentials::with_issuer(&key, &issued.der, Some(issuer.certificate()), ca.certificate())
-            .unwrap();
+        let issued = issuer.issue(&key.signing_request().unwrap(), MemberId(7), default_validity()).unwrap();
+        let credentials =
+            Credentials::with_issuer(&key, &issued.der, Some(issuer.certificate()), ca.certificate())
+                .unwrap();
         let folder = tempfile::tempdir().unwrap();
         let (key_file, chain) = (folder.path().join("key.pem"), folder.path().join("chain.pem"));
         key.save(&key_file).unwrap();
-        made.save_certificates(&chain).unwrap();
+        credentials.save_certificates(&chain).unwrap();
         let loaded = Credentials::load(&key_file, &chain).unwrap();
         assert_eq!(loaded.identity(), &Identity { role: Role::Node(cluster("north")), id: MemberId(7) });
         assert_eq!(loaded.validity().not_after, WallTime(NOW.0 + 24 * 3_600_000));
     }
 
     #[test]
-    fn certificate_from_an_issuer_near_its_end_ends_with_it() {
-        let (_, issuer) = stage(1);
-        let asked = Validity::starting(NOW, CERTIFICATE_LIFE * 2);
+    fn certificate_expires_no_later_than_its_issuer() {
+        let (_, issuer) = ca_and_issuer(1);
+        let requested = Validity::starting(NOW, CERTIFICATE_LIFETIME * 2);
         let request = MemberKey::generate().unwrap().signing_request().unwrap();
-        let issued = issuer.issue(&request, MemberId(7), asked).unwrap();
+        let issued = issuer.issue(&request, MemberId(7), requested).unwrap();
         assert_eq!(issued.validity.not_after, issuer.validity().not_after);
-        let after = Validity::starting(WallTime(NOW.0 + 48 * 3_600_000), CERTIFICATE_LIFE);
+        let after = Validity::starting(WallTime(NOW.0 + 48 * 3_600_000), CERTIFICATE_LIFETIME);
         let expired = issuer.issue(&request, MemberId(7), after);
         assert!(matches!(expired, Err(IssueError::BadValidity { .. })), "{expired:?}");
     }
 
     #[test]
-    fn issuers_signature_on_a_hub_or_another_clusters_node_is_worth_nothing() {
-        let (ca, issuer) = stage(30);
-        let with = |role| {
+    fn issuer_cannot_certify_hubs_or_other_clusters() {
+        let (ca, issuer) = ca_and_issuer(30);
+        let credentials_for = |role| {
             let (key, der) = forge(&issuer, role);
             Credentials::with_issuer(&key, &der, Some(issuer.certificate()), ca.certificate())
         };
-        assert!(with(Role::Node(cluster("north"))).is_ok(), "the forger's tools work");
+        assert!(credentials_for(Role::Node(cluster("north"))).is_ok(), "the forger's tools work");
         for role in [Role::Hub, Role::Node(cluster("south")), Role::Node(cluster("north-1"))] {
-            let error = with(role.clone()).unwrap_err().to_string();
+            let error = credentials_for(role.clone()).unwrap_err().to_string();
             assert!(error.contains("its own cluster only"), "{role:?}: {error}");
         }
     }
 
     #[test]
-    fn chain_with_an_issuer_that_is_no_clusters_is_refused_by_name() {
-        let (ca, issuer) = stage(30);
+    fn chain_with_a_foreign_intermediate_is_refused() {
+        let (ca, issuer) = ca_and_issuer(30);
         let (_, der) = forge(&issuer, Role::Node(cluster("north")));
         let other = Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap();
         let chain = [issuer.certificate().clone(), other.certificate().clone()];
@@ -201,14 +205,14 @@ mod tests {
     }
 
     #[test]
-    fn certificate_of_a_member_or_of_another_key_makes_no_issuer() {
-        let (ca, issuer) = stage(30);
+    fn issuer_needs_an_issuer_certificate_for_its_own_key() {
+        let (ca, issuer) = ca_and_issuer(30);
         let key = MemberKey::generate().unwrap();
         let other = ClusterIssuer::new(key, issuer.certificate()).unwrap_err();
         assert!(other.to_string().contains("another key"), "{other}");
         let key = MemberKey::generate().unwrap();
         let node = Identity { role: Role::Node(cluster("north")), id: MemberId(1) };
-        let der = ca.issue(&key.signing_request().unwrap(), &node, life()).unwrap().der;
+        let der = ca.issue(&key.signing_request().unwrap(), &node, default_validity()).unwrap().der;
         assert!(matches!(ClusterIssuer::new(key, &der), Err(IssuerError::Name(_))));
     }
 }

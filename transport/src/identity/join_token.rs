@@ -190,15 +190,15 @@ mod tests {
     }
 
     #[test]
-    fn token_text_with_any_character_changed_or_cut_off_is_refused_with_advice() {
+    fn damaged_token_text_is_refused_with_advice() {
         let text = token().to_text();
-        for at in 0..text.len() {
+        for offset in 0..text.len() {
             let mut changed = text.clone().into_bytes();
-            changed[at] = if changed[at] == b'A' { b'B' } else { b'A' };
+            changed[offset] = if changed[offset] == b'A' { b'B' } else { b'A' };
             let changed = String::from_utf8(changed).unwrap();
             let error = changed.parse::<JoinToken>().expect_err(&changed);
             assert!(error.to_string().contains("copy it"), "{error}");
-            assert!(text[..at].parse::<JoinToken>().is_err(), "cut at {at}");
+            assert!(text[..offset].parse::<JoinToken>().is_err(), "cut at {offset}");
         }
         assert_eq!("x".repeat(513).parse::<JoinToken>(), Err(JoinTokenError::TooLong { len: 513 }));
     }

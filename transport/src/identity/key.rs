@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn key_file_with_something_else_in_it_is_refused_by_name() {
+    fn invalid_key_file_error_names_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("member.key");
         files::write_private(&path, b"not a key").unwrap();

@@ -17,7 +17,7 @@ use super::renewal::RenewGrant;
 use super::trust::SignedTrust;
 
 /// Prefix of the line in the file that holds the lifetime of member certificates.
-const LIFE_LINE: &str = "certificates live, in milliseconds: ";
+const LIFETIME_PREFIX: &str = "certificates live, in milliseconds: ";
 
 /// Error from loading the local issuer.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum LocalIssuerError {
 pub struct LocalIssuer {
     issuer: ClusterIssuer,
     ca: CertificateDer<'static>,
-    life: Duration,
+    lifetime: Duration,
 }
 
 impl LocalIssuer {
@@ -53,10 +53,10 @@ impl LocalIssuer {
     /// # Errors
     /// [`IssuerError`].
     pub fn granted(key: MemberKey, grant: &RenewGrant) -> Result<Option<Self>, IssuerError> {
-        let Some(certificate) = &grant.made_issuer else { return Ok(None) };
+        let Some(certificate) = &grant.granted_issuer else { return Ok(None) };
         let issuer = ClusterIssuer::new(key, certificate)?;
         let ca = CertificateDer::from(grant.ca.clone());
-        Ok(Some(Self { issuer, ca, life: Duration::from_millis(grant.life_ms) }))
+        Ok(Some(Self { issuer, ca, lifetime: Duration::from_millis(grant.lifetime_ms) }))
     }
 
     /// Writes everything into one file that only its owner may read; atomic and durable.
@@ -66,7 +66,7 @@ impl LocalIssuer {
     pub fn save(&self, path: &Path) -> Result<(), FileError> {
         let key = self.issuer.key().pair().serialize_pem();
         let certificates = [self.issuer.certificate(), &self.ca].map(|der| certificate_pem(der)).concat();
-        let text = format!("{LIFE_LINE}{}\n{key}{certificates}", self.life.as_millis());
+        let text = format!("{LIFETIME_PREFIX}{}\n{key}{certificates}", self.lifetime.as_millis());
         files::write_private(path, text.as_bytes())
     }
 
@@ -82,9 +82,9 @@ impl LocalIssuer {
         };
         let bad = |detail: String| LocalIssuerError::NotAnIssuer { path: path.to_owned(), detail };
         let text = std::str::from_utf8(&content).map_err(|e| bad(e.to_string()))?;
-        let life = text.lines().find_map(|line| line.strip_prefix(LIFE_LINE)?.trim().parse().ok());
-        let life = Duration::from_millis(
-            life.ok_or_else(|| bad("it does not say how long certificates live".to_owned()))?,
+        let lifetime = text.lines().find_map(|line| line.strip_prefix(LIFETIME_PREFIX)?.trim().parse().ok());
+        let lifetime = Duration::from_millis(
+            lifetime.ok_or_else(|| bad("it does not say how long certificates live".to_owned()))?,
         );
         let key = MemberKey::of_pem(&content).map_err(bad)?;
         let certificates: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(&content)
@@ -93,7 +93,7 @@ impl LocalIssuer {
         let [certificate, ca] = certificates.as_slice() else {
             return Err(bad(format!("it holds {} certificates, two were expected", certificates.len())));
         };
-        Ok(Some(Self { issuer: ClusterIssuer::new(key, certificate)?, ca: ca.clone(), life }))
+        Ok(Some(Self { issuer: ClusterIssuer::new(key, certificate)?, ca: ca.clone(), lifetime }))
     }
 
     /// The issuer.
@@ -129,21 +129,21 @@ impl LocalIssuer {
     ) -> Result<RenewGrant, String> {
         let cluster = self.issuer.cluster();
         if member.role != Role::Node(cluster.clone()) {
-            return Err(format!("here only nodes of cluster {cluster} get certificates; ask a hub"));
+            return Err(format!("this issuer certifies only nodes of cluster {cluster}; ask a hub"));
         }
         if now >= self.issuer.validity().not_after {
             return Err(format!(
                 "the issuer of cluster {cluster} has expired itself; only a hub can renew it"
             ));
         }
-        let validity = Validity::starting(now, self.life);
+        let validity = Validity::starting(now, self.lifetime);
         let issued = self.issuer.issue(request, member.id, validity).map_err(|e| e.to_string())?;
         Ok(RenewGrant {
             certificate: issued.der,
             issuer: Some(self.issuer.certificate().to_vec()),
             ca: self.ca.to_vec(),
-            made_issuer: None,
-            life_ms: u64::try_from(self.life.as_millis()).unwrap_or(u64::MAX),
+            granted_issuer: None,
+            lifetime_ms: u64::try_from(self.lifetime.as_millis()).unwrap_or(u64::MAX),
             trust,
         })
     }
@@ -161,26 +161,26 @@ mod tests {
         Identity { role: Role::Node(ClusterName::new(cluster).unwrap()), id: MemberId(7) }
     }
 
-    fn granted(life_ms: u64, issuer_life: Duration) -> LocalIssuer {
+    fn granted(lifetime_ms: u64, issuer_life: Duration) -> LocalIssuer {
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap();
         let key = MemberKey::generate().unwrap();
         let validity = Validity::starting(NOW, issuer_life);
         let north = ClusterName::new("north").unwrap();
         let request = key.signing_request().unwrap();
-        let made = ca.issue_for_cluster(&request, &north, MemberId(1), validity).unwrap();
+        let issuer_certificate = ca.issue_for_cluster(&request, &north, MemberId(1), validity).unwrap();
         let grant = RenewGrant {
             certificate: Vec::new(),
             issuer: None,
             ca: ca.certificate().to_vec(),
-            made_issuer: Some(made),
-            life_ms,
+            granted_issuer: Some(issuer_certificate),
+            lifetime_ms,
             trust: None,
         };
         LocalIssuer::granted(key, &grant).unwrap().unwrap()
     }
 
     #[test]
-    fn issuer_kept_on_disk_renews_its_own_nodes_after_a_restart_and_nobody_else() {
+    fn reloaded_issuer_renews_only_its_own_nodes() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("issuer.pem");
         assert!(LocalIssuer::load(&path).unwrap().is_none());
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn file_that_is_not_an_issuer_is_refused_by_name() {
+    fn invalid_issuer_file_error_names_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("issuer.pem");
         files::write_private(&path, b"nonsense").unwrap();

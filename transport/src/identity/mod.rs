@@ -42,7 +42,7 @@ mod token_book;
 mod trust;
 
 pub use ca::{
-    CERTIFICATE_LIFE, Ca, CaError, IssueError, IssuedCertificate, KeyHash, Validity, certificate_pem,
+    CERTIFICATE_LIFETIME, Ca, CaError, IssueError, IssuedCertificate, KeyHash, Validity, certificate_pem,
 };
 pub use chain::{ChainSummary, IssuedBy};
 pub use clock::{ClockFile, TrustClock};

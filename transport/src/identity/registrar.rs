@@ -127,14 +127,14 @@ pub struct Registrar {
     ca: Arc<RwLock<Arc<Ca>>>,
     book: Arc<Mutex<TokenBook>>,
     clock: TrustClock,
-    life: Duration,
+    lifetime: Duration,
 }
 
 impl Registrar {
-    /// Creates a registrar that issues certificates with lifetime `life`.
+    /// Creates a registrar that issues certificates valid for `lifetime`.
     #[must_use]
-    pub fn new(ca: Arc<Ca>, book: TokenBook, clock: TrustClock, life: Duration) -> Self {
-        Self { ca: Arc::new(RwLock::new(ca)), book: Arc::new(Mutex::new(book)), clock, life }
+    pub fn new(ca: Arc<Ca>, book: TokenBook, clock: TrustClock, lifetime: Duration) -> Self {
+        Self { ca: Arc::new(RwLock::new(ca)), book: Arc::new(Mutex::new(book)), clock, lifetime }
     }
 
     /// The authority.
@@ -149,12 +149,12 @@ impl Registrar {
         *self.ca.write().unwrap_or_else(PoisonError::into_inner) = ca;
     }
 
-    /// Creates a single-use token that is valid for `life`. Writes to disk.
+    /// Creates a single-use token that is valid for `lifetime`. Writes to disk.
     ///
     /// # Errors
     /// [`TokenBookError`].
-    pub fn create_token(&self, scope: Role, life: Duration) -> Result<JoinToken, TokenBookError> {
-        self.invite(scope, Invitation::default(), life)
+    pub fn create_token(&self, scope: Role, lifetime: Duration) -> Result<JoinToken, TokenBookError> {
+        self.invite(scope, Invitation::default(), lifetime)
     }
 
     /// Creates a token for as many members as `invitation` allows. If `invitation.founds` is set, the caller
@@ -166,14 +166,16 @@ impl Registrar {
         &self,
         scope: Role,
         invitation: Invitation,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<JoinToken, TokenBookError> {
-        self.with_book(|book| book.create(scope, invitation, self.ca().key_hash(), (self.clock.now(), life)))
+        self.with_book(|book| {
+            book.create(scope, invitation, self.ca().key_hash(), (self.clock.now(), lifetime))
+        })
     }
 
     /// Gives access to the book, to list or revoke tokens.
-    pub fn with_book<T>(&self, with: impl FnOnce(&mut TokenBook) -> T) -> T {
-        with(&mut self.book.lock().unwrap_or_else(PoisonError::into_inner))
+    pub fn with_book<T>(&self, action: impl FnOnce(&mut TokenBook) -> T) -> T {
+        action(&mut self.book.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Redeems the token and issues a certificate for a new identity in its scope. A bearer that retries with
@@ -184,7 +186,7 @@ impl Registrar {
     /// the redeemed use belongs to that key, or is lost if it could not be persisted.
     pub fn admit(&self, request: &JoinRequest) -> Result<JoinGrant, JoinRefusal> {
         let now = self.clock.now();
-        let validity = Validity::starting(now, self.life);
+        let validity = Validity::starting(now, self.lifetime);
         let key = Ca::check_request(&request.signing_request)?;
         let member = self.with_book(|book| book.redeem(request.token, &request.secret, key, now))?;
         let ca = self.ca();
@@ -215,7 +217,7 @@ impl JoinHandler for Registrar {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::{CERTIFICATE_LIFE, Credentials, MemberKey, TokenBookLimits, TrustDomain};
+    use crate::identity::{CERTIFICATE_LIFETIME, Credentials, MemberKey, TokenBookLimits, TrustDomain};
     use codeco_protocol::ids::ClusterName;
     use codeco_protocol::units::WallTime;
     use codeco_protocol::wire;
@@ -226,7 +228,7 @@ mod tests {
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap();
         let book = TokenBook::open(&folder.join("tokens.json"), TokenBookLimits::default()).unwrap();
         let clock = TrustClock::with_source(|| NOW);
-        Registrar::new(Arc::new(ca), book, clock, CERTIFICATE_LIFE)
+        Registrar::new(Arc::new(ca), book, clock, CERTIFICATE_LIFETIME)
     }
 
     #[test]
@@ -249,8 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn request_that_cannot_be_signed_does_not_cost_the_token_and_one_that_is_repeated_makes_no_second_member()
-    {
+    fn bad_or_repeated_requests_do_not_consume_the_token() {
         let folder = tempfile::tempdir().unwrap();
         let registrar = registrar(folder.path());
         let north = Role::Node(ClusterName::new("north").unwrap());

@@ -38,9 +38,9 @@ pub struct RenewGrant {
     /// The authority's certificate, DER.
     pub ca: Vec<u8>,
     /// An issuer certificate for the member, DER. Present only if it asked for one and is entitled to it.
-    pub made_issuer: Option<Vec<u8>>,
+    pub granted_issuer: Option<Vec<u8>>,
     /// Lifetime of certificates in this fleet, in milliseconds.
-    pub life_ms: u64,
+    pub lifetime_ms: u64,
     /// The signed trust list, if one has ever been published.
     pub trust: Option<SignedTrust>,
 }
@@ -110,8 +110,8 @@ mod tests {
             certificate: vec![1],
             issuer: Some(vec![2]),
             ca: vec![3],
-            made_issuer: None,
-            life_ms: 60,
+            granted_issuer: None,
+            lifetime_ms: 60,
             trust: None,
         };
         let bytes = wire::encode(&RenewReply::Granted(Box::new(grant))).unwrap();

@@ -62,7 +62,7 @@ pub enum SpiffeError {
     },
 }
 
-fn cut(text: &str, len: usize) -> String {
+fn truncate(text: &str, len: usize) -> String {
     text.chars().take(len).collect()
 }
 
@@ -73,13 +73,13 @@ pub struct TrustDomain(String);
 impl TrustDomain {
     /// Checks `text` against SPIFFE-ID §2.1.
     ///
+    /// # Errors
     /// [`SpiffeError::TrustDomain`] with the rejected input.
-    /// [`SpiffeError::TrustDomain`] with what was found.
     pub fn new(text: impl Into<String>) -> Result<Self, SpiffeError> {
         let text = text.into();
         let ok = (1..=TRUST_DOMAIN_LEN_MAX).contains(&text.len())
             && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-._".contains(&b));
-        if ok { Ok(Self(text)) } else { Err(SpiffeError::TrustDomain { found: cut(&text, 80) }) }
+        if ok { Ok(Self(text)) } else { Err(SpiffeError::TrustDomain { found: truncate(&text, 80) }) }
     }
 
     /// The domain as text.
@@ -99,7 +99,7 @@ impl TrustDomain {
         let uri = only_uri(certificate)?;
         match uri.strip_prefix(SCHEME) {
             Some(domain) => Self::new(domain),
-            None => Err(SpiffeError::TrustDomain { found: cut(&uri, 80) }),
+            None => Err(SpiffeError::TrustDomain { found: truncate(&uri, 80) }),
         }
     }
 }
@@ -136,7 +136,7 @@ pub(super) struct IssuerId {
 impl IssuerId {
     pub(super) fn of_certificate(certificate: &[u8]) -> Result<Self, SpiffeError> {
         let uri = only_uri(certificate)?;
-        let bad = || SpiffeError::Issuer { found: cut(&uri, 200) };
+        let bad = || SpiffeError::Issuer { found: truncate(&uri, 200) };
         let (domain, path) = uri.strip_prefix(SCHEME).and_then(|t| t.split_once('/')).ok_or_else(bad)?;
         let rest = path.strip_prefix("cluster/").ok_or_else(bad)?;
         let (cluster, holder) = rest.split_once("/issuer/").ok_or_else(bad)?;
@@ -214,7 +214,7 @@ impl FromStr for SpiffeId {
 
     /// Accepts only the canonical spelling, so that equal ids are equal strings.
     fn from_str(text: &str) -> Result<Self, SpiffeError> {
-        let bad = || SpiffeError::Id { found: cut(text, 200) };
+        let bad = || SpiffeError::Id { found: truncate(text, 200) };
         let (domain, path) = text.strip_prefix(SCHEME).and_then(|t| t.split_once('/')).ok_or_else(bad)?;
         let segments: Vec<&str> = path.splitn(5, '/').collect();
         let (role, id) = match segments[..] {
@@ -232,6 +232,7 @@ impl FromStr for SpiffeId {
     }
 }
 
+/// Returns the single URI among the certificate's subject alternative names.
 fn only_uri(certificate: &[u8]) -> Result<String, SpiffeError> {
     let unreadable = |detail: String| SpiffeError::Certificate { detail };
     let (rest, parsed) = X509Certificate::from_der(certificate).map_err(|e| unreadable(e.to_string()))?;
@@ -309,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn certificate_that_is_none_or_names_not_exactly_one_uri_is_refused() {
+    fn certificate_must_parse_and_name_exactly_one_uri() {
         let with_uris = |uris: &[&str]| {
             let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
             let mut params = rcgen::CertificateParams::default();

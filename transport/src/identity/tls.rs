@@ -342,6 +342,7 @@ impl ServerCertVerifier for MemberVerifier {
 }
 
 impl ClientCertVerifier for MemberVerifier {
+    /// Joining clients have no certificate yet. The accept path requires one for all other protocols.
     fn client_auth_mandatory(&self) -> bool {
         false
     }
@@ -356,14 +357,15 @@ impl ClientCertVerifier for MemberVerifier {
         intermediates: &[CertificateDer<'_>],
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        // Accept expired certificates here; after the handshake, the caller allows them only for renewal.
+        // Accept expired certificates here, by verifying them as of their expiry. After the handshake, the
+        // caller allows them only for renewal.
         let mut now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
         if let Ok(chain) = summary(end_entity, intermediates) {
             now = now.min(chain.validity.not_after.max(chain.validity.not_before));
         }
         let verified = self
             .trust
-            .clients()
+            .client_verifier()
             .verify_client_cert(end_entity, intermediates, unix(now))
             .map_err(foreign_if_forged)?;
         self.check(end_entity, intermediates, &summary(end_entity, intermediates)?)?;
@@ -410,8 +412,8 @@ impl ServerCertVerifier for PinnedVerifier {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_pinned = |shown: &&CertificateDer<'_>| {
-            KeyHash::of_certificate(shown).is_ok_and(|k| self.pins.contains(&k))
+        let is_pinned = |presented: &&CertificateDer<'_>| {
+            KeyHash::of_certificate(presented).is_ok_and(|k| self.pins.contains(&k))
         };
         let ca = intermediates.iter().find(is_pinned).ok_or(CertificateError::UnknownIssuer)?;
         let trust_domain = TrustDomain::of_authority(ca).map_err(|e| unexpected_peer(e.to_string()))?;
@@ -450,7 +452,7 @@ impl ServerCertVerifier for PinnedVerifier {
 
 #[cfg(test)]
 mod tests {
-    use super::super::ca::{CERTIFICATE_LIFE, Ca, Validity, sign_member};
+    use super::super::ca::{CERTIFICATE_LIFETIME, Ca, Validity, sign_member};
     use super::super::key::MemberKey;
     use super::*;
     use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
@@ -458,22 +460,24 @@ mod tests {
     const NOW: WallTime = WallTime(1_800_000_000_000);
 
     #[test]
-    fn chain_over_a_clusters_issuer_passes_every_verifier_for_its_own_nodes_alone() {
+    fn all_verifiers_limit_a_cluster_issuer_to_its_own_nodes() {
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap();
-        let life = Validity::starting(NOW, CERTIFICATE_LIFE);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME);
         let cluster = |name| ClusterName::new(name).unwrap();
         let issuer_key = MemberKey::generate().unwrap();
         let request = issuer_key.signing_request().unwrap();
         let issuer = CertificateDer::from(
-            ca.issue_for_cluster(&request, &cluster("north"), MemberId(5), life).unwrap(),
+            ca.issue_for_cluster(&request, &cluster("north"), MemberId(5), validity).unwrap(),
         );
         let signed_as = |role| {
             let identity = Identity { role, id: MemberId(9) };
             let id = SpiffeId { trust_domain: ca.trust_domain().clone(), identity };
-            CertificateDer::from(sign_member(&issuer, issuer_key.pair(), &request, &id, life).unwrap().der)
+            CertificateDer::from(
+                sign_member(&issuer, issuer_key.pair(), &request, &id, validity).unwrap().der,
+            )
         };
 
-        let ours = ca.issue(&request, &Identity { role: Role::Hub, id: MemberId(1) }, life).unwrap();
+        let ours = ca.issue(&request, &Identity { role: Role::Hub, id: MemberId(1) }, validity).unwrap();
         let ours = Credentials::new(&issuer_key, &ours.der, ca.certificate()).unwrap();
         let clock = TrustClock::with_source(|| NOW);
         let trust = Trust::of(&ours).unwrap();
@@ -483,7 +487,7 @@ mod tests {
         let chain = [issuer.clone(), ca.certificate().clone()];
         let now = unix(clock.now());
         let host = ServerName::try_from("localhost").unwrap();
-        let judge = |leaf: &CertificateDer<'_>| {
+        let verify_with_all = |leaf: &CertificateDer<'_>| {
             [
                 member.verify_client_cert(leaf, &chain, now).map(|_| ()),
                 member.verify_server_cert(leaf, &chain, &host, &[], now).map(|_| ()),
@@ -491,13 +495,13 @@ mod tests {
             ]
         };
 
-        for verdict in judge(&signed_as(Role::Node(cluster("north")))) {
+        for verdict in verify_with_all(&signed_as(Role::Node(cluster("north")))) {
             assert_eq!(verdict, Ok(()));
         }
         for role in [Role::Hub, Role::Node(cluster("south"))] {
-            for (at, verdict) in judge(&signed_as(role.clone())).into_iter().enumerate() {
+            for (index, verdict) in verify_with_all(&signed_as(role.clone())).into_iter().enumerate() {
                 let error = verdict.expect_err("a forged name").to_string();
-                assert!(error.contains("its own cluster only"), "{role:?}, verifier {at}: {error}");
+                assert!(error.contains("its own cluster only"), "{role:?}, verifier {index}: {error}");
             }
         }
     }

@@ -1,9 +1,9 @@
 //! The issuer's persistent record of join tokens.
 //!
 //! A token admits a set number of members, one by default. To keep that limit across crashes, each use is
-//! persisted with the bearer's key before a certificate is issued. A bearer whose answer was lost can retry
-//! with the same key for a short time and gets the same identity. Once the token is used up, all other keys
-//! are refused, and later that key too.
+//! persisted with the key of the joining member (the *bearer*) before a certificate is issued. A bearer whose
+//! answer was lost can retry with the same key within `RETRY_WINDOW` and gets the same identity. Once the
+//! token is used up, only such retries succeed.
 //!
 //! After any revocation, a token that has already admitted a member admits no more, because the revoked
 //! member may know it.
@@ -69,9 +69,7 @@ pub enum TokenBookError {
         detail: String,
     },
     /// Too many tokens are open.
-    #[error(
-        "{live_max} join tokens are open, which is the limit: use them, revoke some or wait until some expire"
-    )]
+    #[error("{live_max} join tokens are open, which is the limit: use them, or wait until some expire")]
     Full {
         /// The limit.
         live_max: usize,
@@ -221,12 +219,13 @@ impl TokenBook {
         Ok(Self { path: path.to_owned(), limits, entries })
     }
 
-    /// Parses the content of a book file and returns the number of tokens.
-    pub(crate) fn read(content: &[u8]) -> Result<usize, String> {
+    /// Fuzzing entry point: parses the content of a book file and returns the number of tokens.
+    pub(crate) fn count_tokens(content: &[u8]) -> Result<usize, String> {
         parse(content).map(|entries| entries.len())
     }
 
-    /// Creates a token for the role `scope`, valid for `life` from `now`. It is on disk when this returns.
+    /// Creates a token for the role `scope`, valid for `lifetime` from `now`. It is on disk when this
+    /// returns.
     ///
     /// # Errors
     /// [`TokenBookError::Full`], [`TokenBookError::File`] or [`TokenBookError::Randomness`].
@@ -235,7 +234,7 @@ impl TokenBook {
         scope: Role,
         invitation: Invitation,
         ca: KeyHash,
-        (now, life): (WallTime, Duration),
+        (now, lifetime): (WallTime, Duration),
     ) -> Result<JoinToken, TokenBookError> {
         let no_randomness = |e: getrandom::Error| TokenBookError::Randomness { detail: e.to_string() };
         self.prune(now);
@@ -245,7 +244,7 @@ impl TokenBook {
         }
         let id = TokenId(getrandom::u64().map_err(no_randomness)?);
         let secret = TokenSecret::random().map_err(no_randomness)?;
-        let expires = WallTime(now.0.saturating_add(millis(life)));
+        let expires = WallTime(now.0.saturating_add(millis(lifetime)));
         let entry = Entry {
             secret_sha256: secret.hash(),
             scope: scope.clone(),
@@ -257,10 +256,11 @@ impl TokenBook {
             founds: invitation.founds,
             begun: false,
         };
-        let before = self.entries.insert(id, entry);
+        // `displaced` is set only if the random id collides; a failed save restores it.
+        let displaced = self.entries.insert(id, entry);
         if let Err(e) = self.save() {
             self.entries.remove(&id);
-            self.entries.extend(before.map(|entry| (id, entry)));
+            self.entries.extend(displaced.map(|entry| (id, entry)));
             return Err(e.into());
         }
         Ok(JoinToken { id, secret, ca, scope, expires })
@@ -285,15 +285,16 @@ impl TokenBook {
         if !bool::from(entry.secret_sha256.ct_eq(&secret.hash())) {
             return Err(RedeemError::WrongSecret { id });
         }
-        let again = entry.bearers.iter().find(|bearer| bearer.key_sha256 == key.0).map(|known| known.member);
-        if entry.used.is_some() && again.is_none() {
+        let retrying_member =
+            entry.bearers.iter().find(|bearer| bearer.key_sha256 == key.0).map(|bearer| bearer.member);
+        if entry.used.is_some() && retrying_member.is_none() {
             return Err(RedeemError::Used { id });
         }
         if now >= entry.expires {
             return Err(RedeemError::Expired { id });
         }
         let role = entry.scope.clone();
-        if let Some(member) = again {
+        if let Some(member) = retrying_member {
             return Ok(Identity { role, id: member });
         }
         let member = MemberId::random();
@@ -341,13 +342,13 @@ impl TokenBook {
     /// # Errors
     /// [`FileError`]. The tokens still stay closed until the next restart.
     pub fn forget_bearers(&mut self, now: WallTime) -> Result<(), FileError> {
-        let mut known = false;
+        let mut has_changed = false;
         for entry in self.entries.values_mut().filter(|entry| entry.begun) {
-            known |= !entry.bearers.is_empty() || entry.used.is_none();
+            has_changed |= !entry.bearers.is_empty() || entry.used.is_none();
             entry.bearers.clear();
             entry.used.get_or_insert(now);
         }
-        if known { self.save() } else { Ok(()) }
+        if has_changed { self.save() } else { Ok(()) }
     }
 
     /// Returns the id, role and expiry of each open token.
@@ -360,12 +361,12 @@ impl TokenBook {
 
     /// Drops closed tokens that are too old or over the limit. Persisted with the next change.
     fn prune(&mut self, now: WallTime) {
-        let remember = millis(self.limits.remember_for);
+        let retention = millis(self.limits.remember_for);
         for entry in self.entries.values_mut() {
             entry.bearers.retain(|bearer| now.0 < bearer.at.0.saturating_add(millis(RETRY_WINDOW)));
         }
         self.entries
-            .retain(|_, entry| entry.is_live(now) || entry.closed_at().0.saturating_add(remember) > now.0);
+            .retain(|_, entry| entry.is_live(now) || entry.closed_at().0.saturating_add(retention) > now.0);
         let mut closed: Vec<(WallTime, TokenId)> = self
             .entries
             .iter()
@@ -413,13 +414,15 @@ fn millis(span: Duration) -> u64 {
 }
 
 fn parse(content: &[u8]) -> Result<BTreeMap<TokenId, Entry>, String> {
-    let page: BookFile = serde_json::from_slice(content).map_err(|e| e.to_string())?;
-    if !(1..=FORMAT).contains(&page.format) {
-        return Err(format!("it is of format {}", page.format));
+    let file: BookFile = serde_json::from_slice(content).map_err(|e| e.to_string())?;
+    if !(1..=FORMAT).contains(&file.format) {
+        return Err(format!("it has format {}", file.format));
     }
-    page.tokens
+    file.tokens
         .into_iter()
-        .map(|(id, entry)| Ok((id.parse().map_err(|_| format!("{id:?} is no token id"))?, entry.migrated())))
+        .map(|(id, entry)| {
+            Ok((id.parse().map_err(|_| format!("{id:?} is not a token id"))?, entry.migrated()))
+        })
         .collect()
 }
 
@@ -464,23 +467,23 @@ mod tests {
     }
 
     #[test]
-    fn token_makes_one_member_also_after_a_restart() {
-        let mut desk = fixture(TokenBookLimits::default());
-        let token = create(&mut desk.book);
+    fn token_admits_one_member_across_restarts() {
+        let mut setup = fixture(TokenBookLimits::default());
+        let token = create(&mut setup.book);
         // The issuer restarts twice: between creation and use, and right after the use.
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         let first = book.redeem(token.id, &token.secret, KEY, NOW).unwrap();
         assert_eq!(first.role, north());
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         let other = book.redeem(token.id, &token.secret, KeyHash([8; 32]), NOW);
         assert_eq!(other, Err(RedeemError::Used { id: token.id }));
         // The first answer was lost.
         assert_eq!(book.redeem(token.id, &token.secret, KEY, NOW), Ok(first), "the same member");
         let late = book.redeem(token.id, &token.secret, KEY, later(RETRY_WINDOW));
         assert_eq!(late, Err(RedeemError::Used { id: token.id }));
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         book.forget_bearers(NOW).unwrap();
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         let after = book.redeem(token.id, &token.secret, KEY, NOW);
         assert_eq!(after, Err(RedeemError::Used { id: token.id }), "something was revoked");
         let short = (NOW, RETRY_WINDOW / 2);
@@ -493,16 +496,17 @@ mod tests {
     }
 
     #[test]
-    fn token_for_a_cluster_makes_as_many_members_as_it_says_the_first_of_them_the_founder() {
-        let mut desk = fixture(TokenBookLimits::default());
+    fn token_admits_its_number_of_members_and_the_first_founds() {
+        let mut setup = fixture(TokenBookLimits::default());
         let invitation = Invitation { members: 3, founds: true };
-        let token = desk.book.create(north(), invitation, KeyHash([1; 32]), (NOW, HOUR)).unwrap();
+        let token = setup.book.create(north(), invitation, KeyHash([1; 32]), (NOW, HOUR)).unwrap();
+        // Returns the member's id, and `true` if it is the founder.
         let join = |book: &mut TokenBook, key: u8, now| {
             let member = book.redeem(token.id, &token.secret, KeyHash([key; 32]), now)?.id;
             Ok::<_, RedeemError>((member, book.is_founder(token.id, member)))
         };
-        let first = join(&mut desk.book, 1, NOW).unwrap();
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+        let first = join(&mut setup.book, 1, NOW).unwrap();
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         let second = join(&mut book, 2, NOW).unwrap();
         assert!(first.1 && !second.1 && first.0 != second.0);
         assert_eq!(join(&mut book, 1, NOW), Ok(first), "its answer was lost: it is no further member");
@@ -523,9 +527,9 @@ mod tests {
     }
 
     #[test]
-    fn book_of_the_second_form_is_read_with_who_has_used_its_tokens() {
-        let mut desk = fixture(TokenBookLimits::default());
-        let token = create(&mut desk.book);
+    fn book_of_format_2_keeps_its_bearers() {
+        let mut setup = fixture(TokenBookLimits::default());
+        let token = create(&mut setup.book);
         let hash = serde_json::to_string(&token.secret.hash()).unwrap();
         let (scope, key) = (serde_json::to_string(&north()).unwrap(), serde_json::to_string(&KEY.0).unwrap());
         let member = serde_json::to_string(&MemberId(5)).unwrap();
@@ -534,8 +538,8 @@ mod tests {
             "{{\"format\":2,\"tokens\":{{\"{id}\":{{\"secret_sha256\":{hash},\"scope\":{scope},\"expires\":{expires},\
              \"used\":{now},\"bearer\":{{\"key_sha256\":{key},\"member\":{member}}},\"founds\":true}}}}}}"
         );
-        files::write_private(&desk.path, old.as_bytes()).unwrap();
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+        files::write_private(&setup.path, old.as_bytes()).unwrap();
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         let again = book.redeem(id, &token.secret, KEY, NOW).unwrap();
         assert_eq!(again.id, MemberId(5));
         assert!(book.is_founder(id, again.id));
@@ -544,46 +548,46 @@ mod tests {
     }
 
     #[test]
-    fn token_refused_says_which_of_four_reasons_it_is() {
-        let mut desk = fixture(TokenBookLimits::default());
-        let token = create(&mut desk.book);
+    fn token_refusal_names_its_reason() {
+        let mut setup = fixture(TokenBookLimits::default());
+        let token = create(&mut setup.book);
         let id = token.id;
         let unknown = TokenId(id.0 ^ 1);
         let wrong = TokenSecret([0; 32]);
-        let nobodys = JoinToken { id: unknown, ..token.clone() };
+        let never_issued = JoinToken { id: unknown, ..token.clone() };
         let mistyped = JoinToken { secret: wrong, ..token.clone() };
-        assert_eq!(redeem(&mut desk.book, &nobodys, NOW), Err(RedeemError::Unknown { id: unknown }));
-        assert_eq!(redeem(&mut desk.book, &mistyped, NOW), Err(RedeemError::WrongSecret { id }));
-        assert_eq!(redeem(&mut desk.book, &token, later(HOUR)), Err(RedeemError::Expired { id }));
-        assert_eq!(redeem(&mut desk.book, &token, NOW), Ok(north()), "still open after all that");
+        assert_eq!(redeem(&mut setup.book, &never_issued, NOW), Err(RedeemError::Unknown { id: unknown }));
+        assert_eq!(redeem(&mut setup.book, &mistyped, NOW), Err(RedeemError::WrongSecret { id }));
+        assert_eq!(redeem(&mut setup.book, &token, later(HOUR)), Err(RedeemError::Expired { id }));
+        assert_eq!(redeem(&mut setup.book, &token, NOW), Ok(north()), "still open after all that");
     }
 
     #[test]
-    fn token_whose_use_cannot_be_written_down_is_refused_and_stays_refused() {
-        let mut desk = fixture(TokenBookLimits::default());
-        let token = create(&mut desk.book);
-        let elsewhere = desk.path.with_file_name("gone").join("tokens.json");
-        desk.book.path = elsewhere;
-        let first = redeem(&mut desk.book, &token, NOW);
+    fn token_stays_refused_after_a_failed_write() {
+        let mut setup = fixture(TokenBookLimits::default());
+        let token = create(&mut setup.book);
+        let elsewhere = setup.path.with_file_name("gone").join("tokens.json");
+        setup.book.path = elsewhere;
+        let first = redeem(&mut setup.book, &token, NOW);
         assert!(matches!(first, Err(RedeemError::NotRecorded { .. })), "{first:?}");
-        desk.book.path.clone_from(&desk.path);
-        let second = redeem(&mut desk.book, &token, NOW);
+        setup.book.path.clone_from(&setup.path);
+        let second = redeem(&mut setup.book, &token, NOW);
         assert_eq!(second, Err(RedeemError::Used { id: token.id }));
     }
 
     #[test]
-    fn book_with_many_tokens_is_bounded_and_forgets_the_oldest_closed_ones_first() {
+    fn book_is_bounded_and_forgets_old_closed_tokens() {
         let limits = TokenBookLimits { live_max: 3, closed_max: 2, remember_for: 10 * HOUR };
-        let mut desk = fixture(limits);
-        let book = &mut desk.book;
+        let mut setup = fixture(limits);
+        let book = &mut setup.book;
         let tokens: Vec<JoinToken> = (0..3).map(|_| create(book)).collect();
         assert!(matches!(
             book.create(north(), Invitation::default(), KeyHash([1; 32]), (NOW, HOUR)),
             Err(TokenBookError::Full { live_max: 3 })
         ));
-        for (at, token) in tokens.iter().enumerate() {
+        for (index, token) in tokens.iter().enumerate() {
             // A token is forgotten long after its expiry; all of these are closed within the hour.
-            let now = WallTime(NOW.0 + at as u64);
+            let now = WallTime(NOW.0 + index as u64);
             redeem(book, token, now).unwrap();
         }
         create(book);
@@ -599,26 +603,26 @@ mod tests {
     }
 
     #[test]
-    fn token_revoked_is_closed_and_a_second_time_there_is_nothing_to_close() {
-        let mut desk = fixture(TokenBookLimits::default());
-        let token = create(&mut desk.book);
-        assert!(desk.book.revoke(token.id, NOW).unwrap());
-        assert!(!desk.book.revoke(token.id, NOW).unwrap());
-        let mut book = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap();
+    fn token_revocation_is_persistent_and_idempotent() {
+        let mut setup = fixture(TokenBookLimits::default());
+        let token = create(&mut setup.book);
+        assert!(setup.book.revoke(token.id, NOW).unwrap());
+        assert!(!setup.book.revoke(token.id, NOW).unwrap());
+        let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         assert_eq!(redeem(&mut book, &token, NOW), Err(RedeemError::Used { id: token.id }));
     }
 
     #[test]
-    fn book_file_holds_no_secret_and_garbage_in_it_is_refused_by_name() {
-        let mut desk = fixture(TokenBookLimits::default());
-        let token = create(&mut desk.book);
-        let content = std::fs::read(&desk.path).unwrap();
+    fn book_file_holds_no_secret_and_garbage_is_refused() {
+        let mut setup = fixture(TokenBookLimits::default());
+        let token = create(&mut setup.book);
+        let content = std::fs::read(&setup.path).unwrap();
         let secret = serde_json::to_vec(&token.secret.0).unwrap();
         assert!(!content.windows(secret.len()).any(|window| window == secret));
         for bad in [&b"{}"[..], b"", b"{\"format\":4,\"tokens\":{}}", b"{\"format\":1,\"tokens\":{\"x\":1}}"]
         {
-            files::write_private(&desk.path, bad).unwrap();
-            let error = TokenBook::open(&desk.path, TokenBookLimits::default()).unwrap_err();
+            files::write_private(&setup.path, bad).unwrap();
+            let error = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap_err();
             assert!(error.to_string().contains("tokens.json"), "{error}");
         }
     }

@@ -117,7 +117,7 @@ impl SignedTrust {
     ///
     /// # Errors
     /// [`TrustError::Malformed`].
-    pub fn read(&self) -> Result<TrustList, TrustError> {
+    pub fn decode_unverified(&self) -> Result<TrustList, TrustError> {
         wire::decode(&self.list).map_err(|e| TrustError::Malformed { detail: e.to_string() })
     }
 
@@ -144,7 +144,7 @@ pub enum TrustError {
         detail: String,
     },
     /// The list belongs to another trust domain.
-    #[error("the list of authorities and revocations is of trust domain {found:?}, not of {expected}")]
+    #[error("the list of authorities and revocations is for trust domain {found:?}, not for {expected}")]
     OtherTrustDomain {
         /// The list's trust domain, truncated to 80 characters.
         found: String,
@@ -166,7 +166,7 @@ struct TrustState {
     signed: Option<SignedTrust>,
     roots: Vec<CertificateDer<'static>>,
     store: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     revoked: BTreeSet<RevocationTarget>,
 }
 
@@ -183,7 +183,7 @@ impl TrustState {
             .build()
             .map_err(|e| e.to_string())?;
         let revoked = list.revoked.iter().map(|revocation| revocation.target).collect();
-        Ok(Self { list, signed, roots, store, clients, revoked })
+        Ok(Self { list, signed, roots, store, client_verifier: clients, revoked })
     }
 }
 
@@ -201,14 +201,14 @@ impl Trust {
     /// # Errors
     /// [`TlsError`]: the authority's certificate cannot be used.
     pub fn of(credentials: &Credentials) -> Result<Self, TlsError> {
-        Self::in_authority(credentials.trust_domain(), credentials.ca(), credentials.ca_key_hash())
+        Self::with_authority(credentials.trust_domain(), credentials.ca(), credentials.ca_key_hash())
     }
 
     /// Trusts only the given authority, with no revocations.
     ///
     /// # Errors
     /// [`TlsError`]: its certificate cannot be used.
-    pub fn in_authority(
+    pub fn with_authority(
         domain: &TrustDomain,
         root: &CertificateDer<'_>,
         active: KeyHash,
@@ -220,8 +220,8 @@ impl Trust {
             active,
             revoked: Vec::new(),
         };
-        let held = TrustState::of(list, None).map_err(|detail| TlsError { detail })?;
-        Ok(Self { domain: domain.clone(), state: Arc::new(RwLock::new(Arc::new(held))) })
+        let state = TrustState::of(list, None).map_err(|detail| TlsError { detail })?;
+        Ok(Self { domain: domain.clone(), state: Arc::new(RwLock::new(Arc::new(state))) })
     }
 
     fn state(&self) -> Arc<TrustState> {
@@ -234,16 +234,16 @@ impl Trust {
     /// [`TrustError`].
     pub fn adopt(&self, signed: &SignedTrust) -> Result<bool, TrustError> {
         let malformed = |detail: &str| TrustError::Malformed { detail: detail.to_owned() };
-        let list = signed.read()?;
+        let list = signed.decode_unverified()?;
         if list.trust_domain != self.domain.as_str() {
             let found = list.trust_domain.chars().take(80).collect();
             return Err(TrustError::OtherTrustDomain { found, expected: self.domain.clone() });
         }
-        let mut place = self.state.write().unwrap_or_else(PoisonError::into_inner);
-        if !place.roots.iter().any(|root| signed.is_signed_by(root)) {
+        let mut current = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        if !current.roots.iter().any(|root| signed.is_signed_by(root)) {
             return Err(TrustError::NotSigned { version: list.version });
         }
-        if list.version <= place.list.version {
+        if list.version <= current.list.version {
             return Ok(false);
         }
         if !(1..=ROOTS_MAX).contains(&list.roots.len()) || list.revoked.len() > REVOCATIONS_MAX {
@@ -251,18 +251,18 @@ impl Trust {
         }
         let mut keys = Vec::new();
         for root in &list.roots {
-            let read = |e: SpiffeError| TrustError::Malformed { detail: e.to_string() };
-            if TrustDomain::of_authority(root).map_err(read)? != self.domain {
+            let unreadable = |e: SpiffeError| TrustError::Malformed { detail: e.to_string() };
+            if TrustDomain::of_authority(root).map_err(unreadable)? != self.domain {
                 return Err(malformed("it names an authority of another trust domain"));
             }
-            keys.push(KeyHash::of_certificate(root).map_err(read)?);
+            keys.push(KeyHash::of_certificate(root).map_err(unreadable)?);
         }
         if !keys.contains(&list.active) {
-            return Err(malformed("the authority that issues is not one of those trusted"));
+            return Err(malformed("the issuing authority is not among the trusted ones"));
         }
-        let held =
+        let state =
             TrustState::of(list, Some(signed.clone())).map_err(|detail| TrustError::Malformed { detail })?;
-        *place = Arc::new(held);
+        *current = Arc::new(state);
         Ok(true)
     }
 
@@ -326,16 +326,16 @@ impl Trust {
     /// Returns the revocation that affects `chain`, if any.
     #[must_use]
     pub fn revoked(&self, chain: &ChainSummary) -> Option<RevocationTarget> {
-        let held = self.state();
-        let mut parts =
+        let state = self.state();
+        let mut targets =
             vec![RevocationTarget::Member(chain.id.identity.id), RevocationTarget::Certificate(chain.serial)];
         if let Some(issuer) = &chain.issuer {
-            parts.extend([
+            targets.extend([
                 RevocationTarget::Member(issuer.holder),
                 RevocationTarget::Certificate(issuer.serial),
             ]);
         }
-        parts.into_iter().find(|part| held.revoked.contains(part))
+        targets.into_iter().find(|target| state.revoked.contains(target))
     }
 
     /// Returns `true` if the member itself, not just one of its certificates, was revoked.
@@ -352,8 +352,8 @@ impl Trust {
         self.state().store.clone()
     }
 
-    pub(super) fn clients(&self) -> Arc<dyn ClientCertVerifier> {
-        self.state().clients.clone()
+    pub(super) fn client_verifier(&self) -> Arc<dyn ClientCertVerifier> {
+        self.state().client_verifier.clone()
     }
 
     /// Verifies `chain` and returns its member's public key, for checking signatures outside a connection.
@@ -362,17 +362,18 @@ impl Trust {
     /// # Errors
     /// Returns a human-readable reason if the chain is not trusted.
     pub fn key_of(&self, chain: &[Vec<u8>]) -> Result<(ChainSummary, Vec<u8>), String> {
+        // The cap bounds the work on hostile input; an honest chain has at most three certificates.
         let chain: Vec<CertificateDer<'_>> =
             chain.iter().take(4).map(|der| CertificateDer::from(der.as_slice())).collect();
         let summary = ChainSummary::of(&chain).map_err(|e| e.to_string())?;
-        let Some((own, above)) = chain.split_first() else { return Err("it is empty".to_owned()) };
-        verify_chain(own, &self.store(), above, summary.validity.not_after).map_err(|e| e.to_string())?;
+        let Some((leaf, issuers)) = chain.split_first() else { return Err("it is empty".to_owned()) };
+        verify_chain(leaf, &self.store(), issuers, summary.validity.not_after).map_err(|e| e.to_string())?;
         summary.id.clone().within(&self.domain).map_err(|e| e.to_string())?;
-        check_issuers(own, above, &self.roots()).map_err(|e| e.to_string())?;
+        check_issuers(leaf, issuers, &self.roots()).map_err(|e| e.to_string())?;
         if let Some(revoked) = self.revoked(&summary) {
             return Err(format!("{revoked} was revoked"));
         }
-        let (_, parsed) = X509Certificate::from_der(own).map_err(|e| e.to_string())?;
+        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|e| e.to_string())?;
         let key = parsed.public_key().subject_public_key.data.as_ref().to_vec();
         Ok((summary, key))
     }
@@ -400,7 +401,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::identity::{CERTIFICATE_LIFE, MemberKey, Validity};
+    use crate::identity::{CERTIFICATE_LIFETIME, MemberKey, Validity};
     use codeco_protocol::ids::{ClusterName, Identity, Role};
 
     const NOW: WallTime = WallTime(1_800_000_000_000);
@@ -415,35 +416,35 @@ mod tests {
             version,
             roots: roots.iter().map(|ca| ca.certificate().to_vec()).collect(),
             active: roots.last().unwrap().key_hash(),
-            revoked: revoked.iter().map(|what| Revocation { target: *what, at: NOW }).collect(),
+            revoked: revoked.iter().map(|target| Revocation { target: *target, at: NOW }).collect(),
         }
     }
 
     fn trust(ca: &Ca) -> Trust {
-        Trust::in_authority(ca.trust_domain(), ca.certificate(), ca.key_hash()).unwrap()
+        Trust::with_authority(ca.trust_domain(), ca.certificate(), ca.key_hash()).unwrap()
     }
 
     fn chain(ca: &Ca, id: MemberId) -> Vec<Vec<u8>> {
         let key = MemberKey::generate().unwrap();
         let identity = Identity { role: Role::Node(ClusterName::new("north").unwrap()), id };
-        let validity = Validity::starting(NOW, CERTIFICATE_LIFE);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME);
         let issued = ca.issue(&key.signing_request().unwrap(), &identity, validity).unwrap();
         vec![issued.der, ca.certificate().to_vec()]
     }
 
     #[test]
-    fn list_signed_by_a_trusted_authority_brings_its_successor_and_then_lets_the_old_one_go() {
+    fn list_hands_trust_over_to_a_successor() {
         let (old, new) = (ca(), ca());
         let trust = trust(&old);
-        let of_new = chain(&new, MemberId(1));
-        assert!(trust.key_of(&of_new).is_err());
+        let new_chain = chain(&new, MemberId(1));
+        assert!(trust.key_of(&new_chain).is_err());
         let both = SignedTrust::sign(&list(1, &[&old, &new], &[]), &[&old]).unwrap();
         assert_eq!(trust.adopt(&both), Ok(true));
         assert_eq!(trust.adopt(&both), Ok(false), "the same again is no news");
-        assert!(trust.key_of(&of_new).is_ok() && trust.key_of(&chain(&old, MemberId(2))).is_ok());
+        assert!(trust.key_of(&new_chain).is_ok() && trust.key_of(&chain(&old, MemberId(2))).is_ok());
         assert_eq!(trust.active(), new.key_hash());
-        let one = SignedTrust::sign(&list(2, &[&new], &[]), &[&old, &new]).unwrap();
-        assert_eq!(trust.adopt(&one), Ok(true));
+        let only_new = SignedTrust::sign(&list(2, &[&new], &[]), &[&old, &new]).unwrap();
+        assert_eq!(trust.adopt(&only_new), Ok(true));
         assert!(trust.key_of(&chain(&old, MemberId(2))).is_err());
         assert!(
             matches!(trust.adopt(&both), Err(TrustError::NotSigned { .. })),
@@ -452,36 +453,36 @@ mod tests {
     }
 
     #[test]
-    fn list_of_a_stranger_changed_on_its_way_or_older_changes_nothing() {
+    fn forged_altered_or_older_lists_change_nothing() {
         let (ours, stranger) = (ca(), ca());
         let trust = trust(&ours);
         let forged = SignedTrust::sign(&list(9, &[&ours, &stranger], &[]), &[&stranger]).unwrap();
         assert!(matches!(trust.adopt(&forged), Err(TrustError::NotSigned { version: 9 })));
         let good = SignedTrust::sign(&list(2, &[&ours], &[]), &[&ours]).unwrap();
-        for at in 0..good.list.len() {
+        for offset in 0..good.list.len() {
             let mut changed = good.clone();
-            changed.list[at] ^= 1;
-            assert!(trust.adopt(&changed).is_err(), "byte {at} changed");
+            changed.list[offset] ^= 1;
+            assert!(trust.adopt(&changed).is_err(), "byte {offset} changed");
         }
         assert_eq!(trust.adopt(&good), Ok(true));
         let older = SignedTrust::sign(&list(1, &[&ours], &[RevocationTarget::Member(MemberId(1))]), &[&ours])
             .unwrap();
         assert_eq!(trust.adopt(&older), Ok(false));
         assert!(!trust.is_member_revoked(MemberId(1)));
-        let senseless = TrustList { active: stranger.key_hash(), ..list(3, &[&ours], &[]) };
-        let senseless = SignedTrust::sign(&senseless, &[&ours]).unwrap();
-        assert!(matches!(trust.adopt(&senseless), Err(TrustError::Malformed { .. })));
+        let inconsistent = TrustList { active: stranger.key_hash(), ..list(3, &[&ours], &[]) };
+        let inconsistent = SignedTrust::sign(&inconsistent, &[&ours]).unwrap();
+        assert!(matches!(trust.adopt(&inconsistent), Err(TrustError::Malformed { .. })));
         assert_eq!(trust.version(), 2);
     }
 
     #[test]
-    fn revocation_of_a_member_or_a_certificate_survives_a_restart_and_hits_nobody_else() {
+    fn revocations_survive_a_restart_and_affect_only_their_targets() {
         let ours = ca();
         let before = trust(&ours);
         let (one, other) = (chain(&ours, MemberId(1)), chain(&ours, MemberId(2)));
         let serial = crate::identity::serial_of(&other[0]).unwrap();
-        let what = [RevocationTarget::Member(MemberId(1)), RevocationTarget::Certificate(serial)];
-        before.adopt(&SignedTrust::sign(&list(1, &[&ours], &what), &[&ours]).unwrap()).unwrap();
+        let targets = [RevocationTarget::Member(MemberId(1)), RevocationTarget::Certificate(serial)];
+        before.adopt(&SignedTrust::sign(&list(1, &[&ours], &targets), &[&ours]).unwrap()).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("trust");
         before.save(&path).unwrap();
@@ -494,18 +495,18 @@ mod tests {
     }
 
     #[test]
-    fn revocation_of_a_member_voids_what_it_signed_as_its_clusters_issuer() {
+    fn revocation_of_an_issuer_voids_its_certificates() {
         let ours = ca();
         let trust = trust(&ours);
         let holder = MemberId(0x51);
         let key = MemberKey::generate().unwrap();
-        let validity = Validity::starting(NOW, CERTIFICATE_LIFE * 30);
+        let validity = Validity::starting(NOW, CERTIFICATE_LIFETIME * 30);
         let north = ClusterName::new("north").unwrap();
         let der = ours.issue_for_cluster(&key.signing_request().unwrap(), &north, holder, validity).unwrap();
         let issuer = crate::identity::ClusterIssuer::new(key, &der).unwrap();
         let request = MemberKey::generate().unwrap().signing_request().unwrap();
-        let life = Validity::starting(NOW, Duration::from_secs(60));
-        let issued = issuer.issue(&request, MemberId(7), life).unwrap();
+        let short_validity = Validity::starting(NOW, Duration::from_secs(60));
+        let issued = issuer.issue(&request, MemberId(7), short_validity).unwrap();
         let chain = vec![issued.der, der, ours.certificate().to_vec()];
         let (summary, _) = trust.key_of(&chain).unwrap();
         assert_eq!(summary.issuer.unwrap().holder, holder);

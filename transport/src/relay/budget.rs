@@ -16,20 +16,21 @@ struct Bucket {
     per_second: u64,
     depth: u64,
     left: u64,
-    at: BootTime,
+    filled_at: BootTime,
 }
 
 impl Bucket {
     fn full(per_second: u64, now: BootTime) -> Self {
         let depth = per_second.saturating_mul(BURST_SECONDS);
-        Self { per_second, depth, left: depth, at: now }
+        Self { per_second, depth, left: depth, filled_at: now }
     }
 
     fn fill(&mut self, now: BootTime) {
-        let gained = now.since(self.at).0.saturating_mul(self.per_second) / 1_000_000;
+        let gained = now.since(self.filled_at).0.saturating_mul(self.per_second) / 1_000_000;
+        // Keep the old time until a whole unit is gained, so that frequent calls still refill.
         if gained > 0 {
             self.left = self.left.saturating_add(gained).min(self.depth);
-            self.at = now;
+            self.filled_at = now;
         }
     }
 }
@@ -74,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn budget_bounds_packets_where_they_are_small_and_bytes_where_they_are_large() {
+    fn budget_limits_both_packets_and_bytes() {
         let second = |n: u64| BootTime(n * 1_000_000);
         let mut small = Budget::new(second(0));
         let burst = (0..100_000).filter(|_| passes(&mut small, second(0), 30)).count();

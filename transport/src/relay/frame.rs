@@ -49,14 +49,14 @@ impl<'a> Frame<'a> {
     /// Returns `None` if the datagram is not a relayed packet, or has an unknown version.
     pub(super) fn read(datagram: &'a [u8]) -> Option<Self> {
         let (header, inner) = datagram.split_first_chunk::<HEADER_LEN>()?;
-        let [marker, form, rest @ ..] = header;
-        let kind = match (form >> 4, form & 0x0f) {
+        let [marker, version_and_kind, rest @ ..] = header;
+        let kind = match (version_and_kind >> 4, version_and_kind & 0x0f) {
             (VERSION, 1) => Kind::To,
             (VERSION, 2) => Kind::From,
             _ => return None,
         };
-        let quic = inner.len() <= INNER_MAX && inner.first().is_some_and(|first| first & QUIC_BITS != 0);
-        if *marker != MARKER || !quic {
+        let is_quic = inner.len() <= INNER_MAX && inner.first().is_some_and(|first| first & QUIC_BITS != 0);
+        if *marker != MARKER || !is_quic {
             return None;
         }
         let (tag, member) = rest.split_first_chunk::<8>()?;
@@ -86,11 +86,11 @@ mod tests {
     const INNER: [u8; 30] = [0x40; 30];
 
     #[test]
-    fn frame_read_from_its_bytes_is_the_same_and_its_bytes_are_golden() {
+    fn frame_round_trips_and_matches_the_golden_bytes() {
         let member = MemberId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
-        for (kind, form) in [(Kind::To, 0x11), (Kind::From, 0x12)] {
+        for (kind, version_and_kind) in [(Kind::To, 0x11), (Kind::From, 0x12)] {
             let bytes = [&header(kind, [0xaa; 8], member)[..], &INNER].concat();
-            assert_eq!(bytes[..2], [7, form], "other versions read them");
+            assert_eq!(bytes[..2], [7, version_and_kind], "other versions read them");
             assert_eq!(bytes[10..26], [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
             assert_eq!(Frame::read(&bytes), Some(Frame { kind, tag: [0xaa; 8], member, inner: &INNER }));
         }
@@ -98,22 +98,22 @@ mod tests {
     }
 
     #[test]
-    fn frame_of_hostile_bytes_is_read_only_if_every_field_is_in_its_range() {
+    fn frame_parser_accepts_only_valid_frames() {
         let mut random = fastrand::Rng::with_seed(5);
         let good = [&header(Kind::To, [1; 8], MemberId(9))[..], &INNER].concat();
         for cut in 0..=HEADER_LEN {
             assert_eq!(Frame::read(&good[..cut]), None, "cut at {cut}");
         }
         let nested = [&header(Kind::To, [1; 8], MemberId(9))[..], &good].concat();
-        assert_eq!(Frame::read(&nested), None, "one in another");
+        assert_eq!(Frame::read(&nested), None, "nested frames are refused");
         let long = [&header(Kind::To, [1; 8], MemberId(9))[..], &[0x40; INNER_MAX + 1]].concat();
         assert_eq!(Frame::read(&long), None);
         assert!(Frame::read(&long[..long.len() - 1]).is_some());
         for _ in 0..100_000 {
             let mut bytes = good.clone();
             for _ in 0..random.usize(1..6) {
-                let at = random.usize(..bytes.len());
-                bytes[at] = random.u8(..);
+                let offset = random.usize(..bytes.len());
+                bytes[offset] = random.u8(..);
             }
             bytes.truncate(random.usize(..=bytes.len()));
             if let Some(frame) = Frame::read(&bytes) {

@@ -35,26 +35,26 @@ pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
         };
         table.admit(BootTime(0), MemberId(u128::from(member)), neighbour);
     }
-    let mut taken = 0;
-    for (at, (from, datagram)) in (0_u64..).zip(datagrams) {
+    let mut accepted = 0;
+    for (index, (from, datagram)) in (0_u64..).zip(datagrams) {
         if let Some(frame) = Frame::read(datagram) {
             let again = [&header(frame.kind, frame.tag, frame.member)[..], frame.inner].concat();
             assert_eq!(again, *datagram, "a frame is written as it was read");
         }
-        match table.incoming(BootTime(at * 1_000), address(*from), datagram) {
+        match table.incoming(BootTime(index * 1_000), address(*from), datagram) {
             Ok(Incoming::Forward(hop)) => {
                 let onward = [&hop.header[..], &datagram[hop.header.len()..]].concat();
                 assert!(Frame::read(&onward).is_some(), "what is passed on is a frame");
-                taken += 1;
+                accepted += 1;
             }
             Ok(Incoming::Deliver(address)) => {
                 assert!(super::is_relayed(address), "a relayed peer has a virtual address");
-                taken += 1;
+                accepted += 1;
             }
             Err(_) => {}
         }
     }
-    taken
+    accepted
 }
 
 /// Builds a datagram from member `from`: a request to forward to `member` if `to_relay`, otherwise a packet

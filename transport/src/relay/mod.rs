@@ -155,13 +155,13 @@ impl Relaying {
     /// Allows the connection's peer to use this member as a relay, if relaying is enabled. If `relays` is
     /// true, the peer may also act as our relay. Call it repeatedly, because the peer's address may change.
     pub fn admit(&self, connection: &PeerConnection, relays: bool) {
-        let (shows, expects) = connection.relay_tags();
+        let (send_tag, receive_tag) = connection.relay_tags();
         let neighbour = Neighbour {
             connection: connection.stable_id(),
             address: connection.remote_addr(),
             source: connection.local_ip(),
-            send_tag: shows,
-            receive_tag: expects,
+            send_tag,
+            receive_tag,
             relays,
         };
         let (now, member) = (self.now(), connection.identity().id);
@@ -174,7 +174,7 @@ impl Relaying {
     }
 
     /// Enables or disables relaying for other members.
-    pub fn serve(&self, serves: bool) {
+    pub fn set_serves(&self, serves: bool) {
         self.table().set_serves(serves);
     }
 
@@ -199,7 +199,7 @@ impl Relaying {
         self.table().via(address).map(|(_, relay)| relay)
     }
 
-    /// Counters.
+    /// Returns the relay counters.
     #[must_use]
     pub fn stats(&self) -> RelayStats {
         let counters = &self.shared.counters;
@@ -210,15 +210,15 @@ impl Relaying {
             sent: get(&counters.sent),
             delivered: get(&counters.delivered),
             peers: self.table().peers(),
-            dropped: std::array::from_fn(|at| get(&counters.dropped[at])),
+            dropped: std::array::from_fn(|index| get(&counters.dropped[index])),
         }
     }
 
     /// Routes an incoming relayed packet. Drops are counted.
     pub(super) fn incoming(&self, from: SocketAddr, datagram: &[u8]) -> Result<Incoming, DroppedPacket> {
         let now = self.now();
-        let decided = self.table().incoming(now, from, datagram);
-        decided.map_err(|reason| DroppedPacket { reason, so_far: self.count_drop(reason) })
+        let route = self.table().incoming(now, from, datagram);
+        route.map_err(|reason| DroppedPacket { reason, so_far: self.count_drop(reason) })
     }
 
     /// Routes a packet addressed to a virtual address. Drops are counted.
@@ -228,11 +228,11 @@ impl Relaying {
             return None;
         }
         let now = self.now();
-        let decided = self.table().outgoing(now, to);
-        if let Err(reason) = decided {
+        let route = self.table().outgoing(now, to);
+        if let Err(reason) = route {
             self.count_drop(reason);
         }
-        decided.ok()
+        route.ok()
     }
 
     /// Counts a dropped packet and returns the new total for `reason`.
@@ -240,12 +240,12 @@ impl Relaying {
         self.shared.counters.dropped[reason as usize].fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(super) fn note_forwarded(&self, len: usize) {
+    pub(super) fn record_forwarded(&self, len: usize) {
         self.shared.counters.forwarded.fetch_add(1, Ordering::Relaxed);
         self.shared.counters.forwarded_bytes.fetch_add(len as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn note_sent(&self) {
+    pub(super) fn record_sent(&self) {
         self.shared.counters.sent.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -27,7 +27,7 @@ const IDLE_MAX: Micros = Micros::from_secs(60);
 const SWEEP_EVERY: Micros = Micros::from_secs(1);
 
 /// Maximum number of disconnected members whose budgets are retained.
-const LEFT_MAX: usize = 1_024;
+const RETAINED_BUDGETS_MAX: usize = 1_024;
 
 /// Range of the first byte of virtual addresses.
 const VIRTUAL: std::ops::RangeInclusive<u8> = 240..=247;
@@ -118,7 +118,7 @@ struct NeighbourEntry {
 struct Peer {
     member: MemberId,
     relay: MemberId,
-    used: BootTime,
+    last_used: BootTime,
 }
 
 /// The next hop of a packet, and the header to put before its inner part.
@@ -145,7 +145,7 @@ pub enum RelayError {
     #[error("there is no direct connection to that relay")]
     NotConnected,
     /// That member is not one of our relays.
-    #[error("that member is no relay")]
+    #[error("that member is not a relay")]
     NotARelay,
     /// The destination is the relay or this member.
     #[error("relay and destination are the same member, or the destination is this one")]
@@ -198,37 +198,38 @@ impl Table {
         }
         let address = canonical(neighbour.address);
         if let Some(old) = self.neighbours.get(&member) {
-            let before = canonical(old.neighbour.address);
-            if before != address && self.sources.get(&before) == Some(&member) {
-                self.sources.remove(&before);
+            let old_address = canonical(old.neighbour.address);
+            if old_address != address && self.sources.get(&old_address) == Some(&member) {
+                self.sources.remove(&old_address);
             }
         }
         self.sources.insert(address, member);
         match self.neighbours.get_mut(&member) {
-            Some(known) => known.neighbour = neighbour,
+            Some(entry) => entry.neighbour = neighbour,
             None => {
-                let left = self.retained_budgets.remove(&member);
-                let (sends, gets) = left.unwrap_or_else(|| (Budget::new(now), Budget::new(now)));
-                let known = NeighbourEntry { neighbour, send_budget: sends, receive_budget: gets };
-                self.neighbours.insert(member, known);
+                let retained = self.retained_budgets.remove(&member);
+                let (send_budget, receive_budget) =
+                    retained.unwrap_or_else(|| (Budget::new(now), Budget::new(now)));
+                let entry = NeighbourEntry { neighbour, send_budget, receive_budget };
+                self.neighbours.insert(member, entry);
             }
         }
     }
 
     /// Removes a neighbour whose connection has ended, unless it has a newer one.
     pub(super) fn withdraw(&mut self, member: MemberId, connection: usize) {
-        if self.neighbours.get(&member).is_none_or(|known| known.neighbour.connection != connection) {
+        if self.neighbours.get(&member).is_none_or(|entry| entry.neighbour.connection != connection) {
             return;
         }
-        if let Some(known) = self.neighbours.remove(&member) {
-            let address = canonical(known.neighbour.address);
+        if let Some(entry) = self.neighbours.remove(&member) {
+            let address = canonical(entry.neighbour.address);
             if self.sources.get(&address) == Some(&member) {
                 self.sources.remove(&address);
             }
-            if self.retained_budgets.len() >= LEFT_MAX {
+            if self.retained_budgets.len() >= RETAINED_BUDGETS_MAX {
                 self.retained_budgets.pop_first();
             }
-            self.retained_budgets.insert(member, (known.send_budget, known.receive_budget));
+            self.retained_budgets.insert(member, (entry.send_budget, entry.receive_budget));
         }
     }
 
@@ -237,6 +238,7 @@ impl Table {
         let mut hasher = DefaultHasher::new();
         (self.key, member.0).hash(&mut hasher);
         let [a, b, c, d, e, f, ..] = hasher.finish().to_le_bytes();
+        // Three hash bits select the first byte within `VIRTUAL`; port 0 cannot be dialled.
         let ip = Ipv4Addr::new(*VIRTUAL.start() | (a & 7), b, c, d);
         SocketAddr::from((ip, u16::from_le_bytes([e, f]).max(1)))
     }
@@ -251,41 +253,43 @@ impl Table {
         if member == relay || member == self.own {
             return Err(RelayError::Itself);
         }
-        let known = self.neighbours.get(&relay).ok_or(RelayError::NotConnected)?;
-        if !known.neighbour.relays {
+        let entry = self.neighbours.get(&relay).ok_or(RelayError::NotConnected)?;
+        if !entry.neighbour.relays {
             return Err(RelayError::NotARelay);
         }
         self.set_route(now, member, relay, PEERS_MAX).ok_or(RelayError::TooManyPeers)
     }
 
+    /// Routes `member` through `relay` and returns its virtual address. Returns `None` if a limit is reached
+    /// or another member has that address.
     fn set_route(
         &mut self,
         now: BootTime,
         member: MemberId,
         relay: MemberId,
-        of_relay_max: usize,
+        per_relay_max: usize,
     ) -> Option<SocketAddr> {
         let address = self.address_of(member);
         if let Some(peer) = self.peers.get_mut(&address) {
             if peer.member != member {
                 return None;
             }
-            (peer.relay, peer.used) = (relay, now);
+            (peer.relay, peer.last_used) = (relay, now);
             return Some(address);
         }
         self.sweep(now);
-        let of_relay = self.peers.values().filter(|peer| peer.relay == relay).count();
-        if self.peers.len() >= PEERS_MAX || of_relay >= of_relay_max {
+        let peers_of_relay = self.peers.values().filter(|peer| peer.relay == relay).count();
+        if self.peers.len() >= PEERS_MAX || peers_of_relay >= per_relay_max {
             return None;
         }
-        self.peers.insert(address, Peer { member, relay, used: now });
+        self.peers.insert(address, Peer { member, relay, last_used: now });
         Some(address)
     }
 
     fn sweep(&mut self, now: BootTime) {
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_EVERY;
-            self.peers.retain(|_, peer| now.since(peer.used) < IDLE_MAX);
+            self.peers.retain(|_, peer| now.since(peer.last_used) < IDLE_MAX);
         }
     }
 
@@ -298,20 +302,20 @@ impl Table {
     /// our relays.
     pub(super) fn outgoing(&mut self, now: BootTime, to: SocketAddr) -> Result<Hop, RelayDrop> {
         let peer = self.peers.get_mut(&canonical(to)).ok_or(RelayDrop::NoRelay)?;
-        let relays = |id: &MemberId| self.neighbours.get(id).filter(|known| known.neighbour.relays);
-        let relay = match relays(&peer.relay) {
-            Some(known) => known,
+        let usable_relay = |id: &MemberId| self.neighbours.get(id).filter(|entry| entry.neighbour.relays);
+        let relay = match usable_relay(&peer.relay) {
+            Some(entry) => entry,
             None => {
                 let mut others = self.neighbours.iter();
-                let other = others.find(|(id, known)| known.neighbour.relays && **id != peer.member);
-                let (id, known) = other.ok_or(RelayDrop::NoRelay)?;
+                let other = others.find(|(id, entry)| entry.neighbour.relays && **id != peer.member);
+                let (id, entry) = other.ok_or(RelayDrop::NoRelay)?;
                 peer.relay = *id;
-                known
+                entry
             }
         };
-        peer.used = now;
-        let Neighbour { address, source, send_tag: shows, .. } = relay.neighbour;
-        Ok(Hop { to: address, source, header: header(Kind::To, shows, peer.member) })
+        peer.last_used = now;
+        let Neighbour { address, source, send_tag, .. } = relay.neighbour;
+        Ok(Hop { to: address, source, header: header(Kind::To, send_tag, peer.member) })
     }
 
     /// Routes a packet received from `from`.
@@ -323,12 +327,12 @@ impl Table {
     ) -> Result<Incoming, RelayDrop> {
         let frame = Frame::read(datagram).ok_or(RelayDrop::Malformed)?;
         let sender = *self.sources.get(&canonical(from)).ok_or(RelayDrop::UnknownSender)?;
-        let known = self.neighbours.get_mut(&sender).ok_or(RelayDrop::UnknownSender)?;
-        if !bool::from(known.neighbour.receive_tag.ct_eq(&frame.tag)) {
+        let sender_entry = self.neighbours.get_mut(&sender).ok_or(RelayDrop::UnknownSender)?;
+        if !bool::from(sender_entry.neighbour.receive_tag.ct_eq(&frame.tag)) {
             return Err(RelayDrop::WrongTag);
         }
         match frame.kind {
-            Kind::From if !known.neighbour.relays => Err(RelayDrop::NotARelay),
+            Kind::From if !sender_entry.neighbour.relays => Err(RelayDrop::NotARelay),
             Kind::From if frame.member == self.own || frame.member == sender => Err(RelayDrop::Malformed),
             Kind::From => {
                 let address = self.set_route(now, frame.member, sender, PEERS_PER_RELAY_MAX);
@@ -336,21 +340,26 @@ impl Table {
             }
             Kind::To if !self.serves => Err(RelayDrop::NotServing),
             Kind::To => {
-                if !known.send_budget.allows(now, datagram.len()) {
+                if !sender_entry.send_budget.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);
                 }
                 // Charge the sender even if the packet cannot be forwarded.
-                known.send_budget.charge(datagram.len());
+                sender_entry.send_budget.charge(datagram.len());
                 if frame.member == sender {
                     return Err(RelayDrop::UnknownDestination);
                 }
-                let to = self.neighbours.get_mut(&frame.member).ok_or(RelayDrop::UnknownDestination)?;
-                if !to.receive_budget.allows(now, datagram.len()) {
+                let receiver_entry =
+                    self.neighbours.get_mut(&frame.member).ok_or(RelayDrop::UnknownDestination)?;
+                if !receiver_entry.receive_budget.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);
                 }
-                to.receive_budget.charge(datagram.len());
-                let Neighbour { address, source, send_tag: shows, .. } = to.neighbour;
-                Ok(Incoming::Forward(Hop { to: address, source, header: header(Kind::From, shows, sender) }))
+                receiver_entry.receive_budget.charge(datagram.len());
+                let Neighbour { address, source, send_tag, .. } = receiver_entry.neighbour;
+                Ok(Incoming::Forward(Hop {
+                    to: address,
+                    source,
+                    header: header(Kind::From, send_tag, sender),
+                }))
             }
         }
     }
@@ -368,7 +377,7 @@ mod tests {
     const NOW: BootTime = BootTime(1_000_000);
     const INNER: [u8; 40] = [0x40; 40];
 
-    fn at(member: MemberId) -> SocketAddr {
+    fn address_of(member: MemberId) -> SocketAddr {
         SocketAddr::from(([192, 0, 2, u8::try_from(member.0).unwrap()], 7_400))
     }
 
@@ -380,7 +389,7 @@ mod tests {
     fn neighbour(own: MemberId, other: MemberId) -> Neighbour {
         Neighbour {
             connection: 7,
-            address: at(other),
+            address: address_of(other),
             source: None,
             send_tag: tag(own, other),
             receive_tag: tag(other, own),
@@ -388,7 +397,8 @@ mod tests {
         }
     }
 
-    fn end(own: MemberId) -> Table {
+    /// Returns the table of a member that uses `RELAY`.
+    fn client_table(own: MemberId) -> Table {
         let mut table = Table::new(own, own.0);
         table.admit(NOW, RELAY, neighbour(own, RELAY));
         table
@@ -408,44 +418,45 @@ mod tests {
     }
 
     #[test]
-    fn packet_between_two_ends_goes_through_the_relay_under_its_senders_name() {
-        let (mut a, mut relay, mut b) = (end(A), relay(), end(B));
+    fn relay_forwards_a_packet_with_its_senders_id() {
+        let (mut a, mut relay, mut b) = (client_table(A), relay(), client_table(B));
         let address = a.open(NOW, B, RELAY).unwrap();
-        assert!(is_virtual(address) && !is_virtual(at(B)));
+        assert!(is_virtual(address) && !is_virtual(address_of(B)));
         let first = a.outgoing(NOW, address).unwrap();
-        assert_eq!(first.to, at(RELAY));
-        let Incoming::Forward(second) = relay.incoming(NOW, at(A), &packet(&first.header)).unwrap() else {
+        assert_eq!(first.to, address_of(RELAY));
+        let Incoming::Forward(second) = relay.incoming(NOW, address_of(A), &packet(&first.header)).unwrap()
+        else {
             panic!("for the relay itself")
         };
-        assert_eq!(second.to, at(B));
-        let arrived = b.incoming(NOW, at(RELAY), &packet(&second.header)).unwrap();
+        assert_eq!(second.to, address_of(B));
+        let arrived = b.incoming(NOW, address_of(RELAY), &packet(&second.header)).unwrap();
         assert_eq!(arrived, Incoming::Deliver(b.address_of(A)));
         assert_eq!(b.via(b.address_of(A)), Some((A, RELAY)), "the answer goes back the same way");
-        assert_eq!(b.outgoing(NOW, b.address_of(A)).unwrap().to, at(RELAY));
+        assert_eq!(b.outgoing(NOW, b.address_of(A)).unwrap().to, address_of(RELAY));
     }
 
     #[test]
     fn packet_without_a_live_connection_or_its_tag_is_dropped() {
         let mut relay = relay();
         let good = packet(&header(Kind::To, tag(A, RELAY), B));
-        assert!(relay.incoming(NOW, at(A), &good).is_ok());
-        let from_b = relay.incoming(NOW, at(B), &good);
+        assert!(relay.incoming(NOW, address_of(A), &good).is_ok());
+        let from_b = relay.incoming(NOW, address_of(B), &good);
         assert_eq!(from_b, Err(RelayDrop::WrongTag), "somebody who has seen a packet of another one");
         let stranger = SocketAddr::from(([198, 51, 100, 1], 7_400));
         assert_eq!(relay.incoming(NOW, stranger, &good), Err(RelayDrop::UnknownSender));
         let spoofed = packet(&header(Kind::To, [0; 8], B));
-        assert_eq!(relay.incoming(NOW, at(A), &spoofed), Err(RelayDrop::WrongTag), "a forged source");
+        assert_eq!(relay.incoming(NOW, address_of(A), &spoofed), Err(RelayDrop::WrongTag), "a forged source");
         let nowhere = packet(&header(Kind::To, tag(A, RELAY), MemberId(99)));
-        assert_eq!(relay.incoming(NOW, at(A), &nowhere), Err(RelayDrop::UnknownDestination));
-        let back = packet(&header(Kind::To, tag(A, RELAY), A));
-        assert_eq!(relay.incoming(NOW, at(A), &back), Err(RelayDrop::UnknownDestination));
+        assert_eq!(relay.incoming(NOW, address_of(A), &nowhere), Err(RelayDrop::UnknownDestination));
+        let to_itself = packet(&header(Kind::To, tag(A, RELAY), A));
+        assert_eq!(relay.incoming(NOW, address_of(A), &to_itself), Err(RelayDrop::UnknownDestination));
         relay.withdraw(A, 6);
-        assert!(relay.incoming(NOW, at(A), &good).is_ok(), "another connection has ended");
+        assert!(relay.incoming(NOW, address_of(A), &good).is_ok(), "another connection has ended");
         relay.withdraw(A, 7);
-        assert_eq!(relay.incoming(NOW, at(A), &good), Err(RelayDrop::UnknownSender));
+        assert_eq!(relay.incoming(NOW, address_of(A), &good), Err(RelayDrop::UnknownSender));
         relay.set_serves(false);
         let of_b = packet(&header(Kind::To, tag(B, RELAY), A));
-        assert_eq!(relay.incoming(NOW, at(B), &of_b), Err(RelayDrop::NotServing));
+        assert_eq!(relay.incoming(NOW, address_of(B), &of_b), Err(RelayDrop::NotServing));
     }
 
     #[test]
@@ -454,70 +465,82 @@ mod tests {
         let moved = SocketAddr::from(([203, 0, 113, 5], 1));
         relay.admit(NOW, A, Neighbour { address: moved, ..neighbour(RELAY, A) });
         let good = packet(&header(Kind::To, tag(A, RELAY), B));
-        assert_eq!(relay.incoming(NOW, at(A), &good), Err(RelayDrop::UnknownSender));
+        assert_eq!(relay.incoming(NOW, address_of(A), &good), Err(RelayDrop::UnknownSender));
         assert!(relay.incoming(NOW, moved, &good).is_ok());
     }
 
     #[test]
-    fn packets_beyond_a_members_share_are_dropped_and_nobody_elses() {
+    fn budgets_are_per_member_and_survive_reconnects() {
         let mut relay = relay();
         relay.admit(NOW, MemberId(4), neighbour(RELAY, MemberId(4)));
-        let of = |from, to| packet(&header(Kind::To, tag(from, RELAY), to));
-        let passed = (0..100_000).filter(|_| relay.incoming(NOW, at(A), &of(A, B)).is_ok()).count();
+        let packet_from = |from, to| packet(&header(Kind::To, tag(from, RELAY), to));
+        let passed =
+            (0..100_000).filter(|_| relay.incoming(NOW, address_of(A), &packet_from(A, B)).is_ok()).count();
         assert_eq!(passed as u64, PACKETS_PER_SECOND * BURST_SECONDS);
-        assert_eq!(relay.incoming(NOW, at(A), &of(A, MemberId(4))), Err(RelayDrop::OverBudget));
+        assert_eq!(
+            relay.incoming(NOW, address_of(A), &packet_from(A, MemberId(4))),
+            Err(RelayDrop::OverBudget)
+        );
         let c = MemberId(4);
-        assert_eq!(relay.incoming(NOW, at(c), &of(c, B)), Err(RelayDrop::OverBudget), "B gets no more");
-        assert!(relay.incoming(NOW, at(c), &of(c, A)).is_ok(), "A gets what is its own share");
+        assert_eq!(
+            relay.incoming(NOW, address_of(c), &packet_from(c, B)),
+            Err(RelayDrop::OverBudget),
+            "B gets no more"
+        );
+        assert!(
+            relay.incoming(NOW, address_of(c), &packet_from(c, A)).is_ok(),
+            "A gets what is its own share"
+        );
         relay.withdraw(A, 7);
         relay.admit(NOW, A, neighbour(RELAY, A));
         assert_eq!(
-            relay.incoming(NOW, at(A), &of(A, B)),
+            relay.incoming(NOW, address_of(A), &packet_from(A, B)),
             Err(RelayDrop::OverBudget),
             "connecting anew is no way out"
         );
     }
 
     #[test]
-    fn peers_are_taken_from_relays_only_and_bounded_and_idle_ones_make_room() {
-        let mut b = end(B);
+    fn relayed_peers_need_a_relay_are_bounded_and_expire() {
+        let mut b = client_table(B);
         b.admit(NOW, A, neighbour(B, A));
         let from = |relay, member| packet(&header(Kind::From, tag(relay, B), member));
-        assert_eq!(b.incoming(NOW, at(A), &from(A, MemberId(50))), Err(RelayDrop::NotARelay));
+        assert_eq!(b.incoming(NOW, address_of(A), &from(A, MemberId(50))), Err(RelayDrop::NotARelay));
         assert_eq!(b.open(NOW, MemberId(50), A), Err(RelayError::NotARelay));
         assert_eq!(b.open(NOW, MemberId(50), MemberId(77)), Err(RelayError::NotConnected));
         assert_eq!(b.open(NOW, RELAY, RELAY), Err(RelayError::Itself));
         for own in [B, RELAY] {
-            assert_eq!(b.incoming(NOW, at(RELAY), &from(RELAY, own)), Err(RelayDrop::Malformed));
+            assert_eq!(b.incoming(NOW, address_of(RELAY), &from(RELAY, own)), Err(RelayDrop::Malformed));
         }
-        let claimed = |b: &mut Table, now, first: u128| {
+        // Lets the relay introduce 5,000 peers, and returns the number accepted.
+        let introduce_peers = |b: &mut Table, now, first: u128| {
             (first..first + 5_000)
-                .filter(|n| b.incoming(now, at(RELAY), &from(RELAY, MemberId(*n))).is_ok())
+                .filter(|n| b.incoming(now, address_of(RELAY), &from(RELAY, MemberId(*n))).is_ok())
                 .count()
         };
-        assert_eq!(claimed(&mut b, NOW, 1_000), PEERS_PER_RELAY_MAX, "one relay cannot fill it");
+        assert_eq!(introduce_peers(&mut b, NOW, 1_000), PEERS_PER_RELAY_MAX, "one relay cannot fill it");
         assert!(b.open(NOW, MemberId(50), RELAY).is_ok(), "whom we dial has room");
         assert_eq!(b.peers(), PEERS_PER_RELAY_MAX + 1);
         let later = NOW + IDLE_MAX;
-        assert_eq!(claimed(&mut b, later, 50_000), PEERS_PER_RELAY_MAX);
+        assert_eq!(introduce_peers(&mut b, later, 50_000), PEERS_PER_RELAY_MAX);
         assert_eq!(b.via(b.address_of(MemberId(1_000))), None);
     }
 
     #[test]
-    fn peer_whose_relay_is_gone_is_reached_through_another_or_not_at_all() {
-        let mut a = end(A);
+    fn route_fails_over_to_another_relay() {
+        let mut a = client_table(A);
         let second = MemberId(5);
         a.admit(NOW, second, Neighbour { relays: true, ..neighbour(A, second) });
         let address = a.open(NOW, B, RELAY).unwrap();
         a.withdraw(RELAY, 7);
-        assert_eq!(a.outgoing(NOW, address).unwrap().to, at(second));
+        assert_eq!(a.outgoing(NOW, address).unwrap().to, address_of(second));
         assert_eq!(a.via(address), Some((B, second)));
         a.withdraw(second, 7);
         assert_eq!(a.outgoing(NOW, address), Err(RelayDrop::NoRelay));
     }
 
     #[test]
-    fn virtual_addresses_are_stable_differ_and_are_found_in_both_forms() {
+    fn virtual_addresses_are_distinct_and_recognised_as_v4_or_v6() {
         let table = Table::new(A, 42);
         let all: std::collections::BTreeSet<_> = (0..10_000).map(|n| table.address_of(MemberId(n))).collect();
         assert_eq!(all.len(), 10_000);
@@ -531,16 +554,16 @@ mod tests {
     }
 
     #[test]
-    fn hostile_packets_change_nothing_but_counts() {
+    fn hostile_packets_leave_the_table_unchanged() {
         let (mut table, mut random) = (relay(), fastrand::Rng::with_seed(3));
         table.admit(NOW, MemberId(4), Neighbour { relays: true, ..neighbour(RELAY, MemberId(4)) });
         for _ in 0..200_000 {
             let len = random.usize(..80);
             let mut bytes: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(len).collect();
-            if let [first, form, ..] = &mut bytes[..] {
-                (*first, *form) = (MARKER, [0x11, 0x12, random.u8(..)][random.usize(..3)]);
+            if let [first, version_and_kind, ..] = &mut bytes[..] {
+                (*first, *version_and_kind) = (MARKER, [0x11, 0x12, random.u8(..)][random.usize(..3)]);
             }
-            let from = at(MemberId(random.u128(1..6)));
+            let from = address_of(MemberId(random.u128(1..6)));
             assert!(table.incoming(NOW, from, &bytes).is_err(), "the tag cannot be guessed");
         }
         assert_eq!((table.peers(), table.neighbours.len(), table.sources.len()), (0, 3, 3));

@@ -6,8 +6,8 @@ use codeco_protocol::ids::Role;
 use codeco_transport::identity::{ALPN_JOIN, ExpectedPeer, JoinRefusalCode, JoinToken, MemberKey};
 use codeco_transport::{ConnectError, JoinConfig, JoinError, RefusalReason, StreamKind, join_fleet};
 
+use crate::fixtures::{Fleet, Member, loopback, must_still_serve, node_of, soon};
 use crate::refusals::stranger;
-use crate::stage::{Fleet, Member, loopback, must_still_serve, node_of, soon};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -49,7 +49,7 @@ async fn agent_with_a_token_becomes_a_member_and_connects() {
 }
 
 #[tokio::test]
-async fn token_for_a_node_makes_a_node_and_one_for_a_hub_makes_a_hub() {
+async fn token_scope_decides_the_role_of_the_new_member() {
     let fleet = Fleet::new();
     let folder = tempfile::tempdir().unwrap();
     let (hub, registrar) = fleet.hub_with_registrar(folder.path());
@@ -107,7 +107,7 @@ async fn token_with_a_wrong_secret_is_refused_and_the_right_one_still_works() {
 }
 
 #[tokio::test]
-async fn token_nobody_gave_out_is_refused() {
+async fn token_of_another_registrar_is_refused() {
     let (fleet, folder) = (Fleet::new(), tempfile::tempdir().unwrap());
     let elsewhere = tempfile::tempdir().unwrap();
     let (mut hub, _) = fleet.hub_with_registrar(folder.path());
@@ -117,7 +117,7 @@ async fn token_nobody_gave_out_is_refused() {
 }
 
 #[tokio::test]
-async fn process_that_admits_nobody_says_so() {
+async fn process_without_a_registrar_refuses_joins() {
     let fleet = Fleet::new();
     let folder = tempfile::tempdir().unwrap();
     let (_hub, registrar) = fleet.hub_with_registrar(folder.path());
@@ -131,17 +131,17 @@ async fn process_that_admits_nobody_says_so() {
 }
 
 #[tokio::test]
-async fn secret_is_sent_neither_to_a_foreign_hub_nor_to_an_agent_that_claims_to_be_one() {
+async fn secret_is_not_sent_to_a_foreign_or_false_hub() {
     let (fleet, foreign) = (Fleet::new(), Fleet::new());
     let folder = tempfile::tempdir().unwrap();
     let (hub, registrar) = fleet.hub_with_registrar(folder.path());
     let token = registrar.create_token(node_of("north"), HOUR).unwrap();
     let key = MemberKey::generate().unwrap();
-    for (trap, reason) in [
+    for (false_hub, reason) in [
         (foreign.member(Role::Hub), RefusalReason::ForeignCa),
         (fleet.member(node_of("north")), RefusalReason::WrongIdentity),
     ] {
-        let error = join_fleet(&join_config(&fleet, &trap, token.clone()), &key).await.unwrap_err();
+        let error = join_fleet(&join_config(&fleet, &false_hub, token.clone()), &key).await.unwrap_err();
         let JoinError::Connect(ConnectError::NotTrusted { reason: found, .. }) = error else {
             panic!("{error}")
         };
@@ -151,7 +151,7 @@ async fn secret_is_sent_neither_to_a_foreign_hub_nor_to_an_agent_that_claims_to_
 }
 
 #[tokio::test]
-async fn strangers_in_numbers_use_up_their_own_budget_and_keep_no_member_out() {
+async fn full_join_slots_do_not_keep_members_out() {
     let fleet = Fleet::new();
     let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits.joins_max = 1);
     let (endpoint, config) = stranger(&fleet, ALPN_JOIN);
@@ -169,9 +169,10 @@ async fn strangers_in_numbers_use_up_their_own_budget_and_keep_no_member_out() {
 }
 
 #[tokio::test]
-async fn request_to_join_that_is_oversized_or_garbled_is_refused_before_it_is_read() {
+async fn oversized_or_garbled_join_request_is_refused() {
     let fleet = Fleet::new();
     let join = StreamKind::Join.byte();
+    // Stream kind; kind and flags of the message, in four bytes; its length; its body.
     let oversized = [&[join, 3, 0, 0, 0][..], &(1_u32 << 30).to_le_bytes()].concat();
     let garbled = [&[join, 3, 0, 0, 0][..], &3_u32.to_le_bytes(), &[0xff; 3]].concat();
     let other_stream = vec![StreamKind::Gossip.byte()];

@@ -3,9 +3,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod fixtures;
 mod joining;
 mod members;
 mod refusals;
 mod relaying;
 mod renewing;
-mod stage;

@@ -10,7 +10,7 @@ use codeco_transport::{
     TransportConfig,
 };
 
-use crate::stage::{
+use crate::fixtures::{
     Fleet, PATIENCE, cluster, connected, must_echo, must_still_serve, node_of, short_deadline_limits, soon,
 };
 
@@ -34,7 +34,7 @@ async fn members_connected_know_each_other_and_exchange_streams_and_datagrams() 
 }
 
 #[tokio::test]
-async fn both_ends_of_a_connection_derive_the_same_binding_and_no_other_connection_does() {
+async fn binding_is_shared_by_both_ends_and_unique_per_connection() {
     let fleet = Fleet::new();
     let (hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
     let (near, far) = connected(&node, &hub).await;
@@ -50,7 +50,7 @@ async fn both_ends_of_a_connection_derive_the_same_binding_and_no_other_connecti
 }
 
 #[tokio::test]
-async fn member_of_the_wrong_role_or_name_is_refused_by_the_one_who_dials() {
+async fn dialler_refuses_an_unexpected_role_or_identity() {
     let fleet = Fleet::new();
     let (north, hub) = (fleet.member(node_of("north")), fleet.member(Role::Hub));
     let expectations = [
@@ -73,7 +73,7 @@ async fn member_of_the_wrong_role_or_name_is_refused_by_the_one_who_dials() {
 }
 
 #[tokio::test]
-async fn member_of_a_role_not_admitted_is_refused_by_the_one_who_accepts() {
+async fn acceptor_refuses_a_role_that_it_does_not_admit() {
     let fleet = Fleet::new();
     let mut picky = fleet.member_with(&fleet.credentials(node_of("north")), |config| {
         config.admits = ExpectedPeer::OneOf(vec![ExpectedPeer::Hub, ExpectedPeer::NodeOf(cluster("good"))]);
@@ -100,34 +100,36 @@ async fn stream_of_unknown_kind_is_reset_while_its_connection_lives_on() {
     // One receiver handles both: it skips the bad stream and accepts the good one.
     soon("both", async { tokio::join!(refused, must_echo(&near, &far)) }).await;
     let refusal = hub.must_have_refused(RefusalReason::UnknownStreamKind).await;
+    // 6 is the byte of `StreamKind::Join`.
     assert!(refusal.detail.contains("starts with 6"), "{refusal}");
     must_still_serve(&fleet, &hub).await;
 }
 
 #[tokio::test]
-async fn peer_of_a_member_that_was_killed_learns_of_it_as_soon_as_that_is_back() {
+async fn connection_to_a_killed_member_ends_as_soon_as_it_restarts() {
     let fleet = Fleet::new();
-    let patient = |config: &mut TransportConfig| {
+    let long_idle_timeout = |config: &mut TransportConfig| {
         config.limits.idle_timeout = Duration::from_secs(600);
         config.limits.keep_alive = Duration::from_millis(50);
     };
-    let node = fleet.member_with(&fleet.credentials(node_of("north")), patient);
+    let node = fleet.member_with(&fleet.credentials(node_of("north")), long_idle_timeout);
     let credentials = fleet.credentials(Role::Hub);
 
     // The hub lives in a runtime of its own, which dies without another packet, as under SIGKILL.
-    let life = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let hub_runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let hub = {
-        let _inside = life.enter();
-        fleet.member_with(&credentials, patient)
+        let _inside = hub_runtime.enter();
+        fleet.member_with(&credentials, long_idle_timeout)
     };
     let addr = hub.addr;
     let (near, far) = connected(&node, &hub).await;
     // Wait for the runtime's last task, which would otherwise send a close frame when the hub is dropped
     // below.
-    let killed = tokio::task::spawn_blocking(move || life.shutdown_timeout(PATIENCE));
+    let killed = tokio::task::spawn_blocking(move || hub_runtime.shutdown_timeout(PATIENCE));
     soon("the death", killed).await.unwrap();
     drop((hub, far));
-    let reborn = soon("the port", async {
+    let restarted = soon("the port", async {
         loop {
             let config = TransportConfig { listen: addr, ..fleet.config() };
             match Transport::bind(config, &credentials) {
@@ -139,14 +141,14 @@ async fn peer_of_a_member_that_was_killed_learns_of_it_as_soon_as_that_is_back()
     .await;
     assert_eq!(soon("the end", near.closed()).await, ConnectionEnd::Forgotten);
     let (again, _far) = soon("a connection", async {
-        tokio::join!(node.transport.connect(addr, ExpectedPeer::Hub), reborn.accept())
+        tokio::join!(node.transport.connect(addr, ExpectedPeer::Hub), restarted.accept())
     })
     .await;
-    assert_eq!(*again.unwrap().identity(), reborn.identity());
+    assert_eq!(*again.unwrap().identity(), restarted.identity());
 }
 
 #[tokio::test]
-async fn waiting_for_a_stream_can_be_given_up_at_any_point_without_losing_one() {
+async fn accepting_a_stream_is_cancel_safe() {
     let fleet = Fleet::new();
     let (hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
     let (near, far) = connected(&node, &hub).await;
@@ -170,7 +172,7 @@ async fn closing_everything_tells_each_peer_the_reason() {
             return;
         }
     }
-    panic!("in five tries the reason never reached everybody");
+    panic!("in five tries the reason never reached all peers");
 }
 
 async fn all_peers_receive_the_reason() -> bool {
@@ -183,15 +185,15 @@ async fn all_peers_receive_the_reason() -> bool {
     }
     assert!(soon("the close", hub.transport.close_all(CloseReason::Shutdown)).await, "all was sent");
     assert!(soon("the last accept", hub.transport.accept()).await.is_none());
-    let mut heard = 0;
+    let mut notified = 0;
     for (near, _far) in &ends {
         match soon("the end", near.closed()).await {
-            ConnectionEnd::ByPeer { reason: CloseReason::Shutdown, .. } => heard += 1,
+            ConnectionEnd::ByPeer { reason: CloseReason::Shutdown, .. } => notified += 1,
             ConnectionEnd::Forgotten => {}
             other => panic!("{other}"),
         }
     }
-    heard == ends.len()
+    notified == ends.len()
 }
 
 #[tokio::test]
@@ -217,15 +219,16 @@ async fn member_beyond_the_connection_limit_is_refused_until_another_leaves() {
 }
 
 #[tokio::test]
-async fn members_under_load_prove_their_address_and_get_in_all_the_same() {
+async fn members_connect_after_address_validation_under_load() {
     let fleet = Fleet::new();
+    // With a threshold of 0, every dialler must first prove its address by a QUIC retry.
     let hub = fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits.retry_from = 0);
     must_still_serve(&fleet, &hub).await;
     assert_eq!(hub.transport.stats().retries, 1);
 }
 
 #[tokio::test]
-async fn credentials_renewed_while_connected_drop_nothing_and_serve_new_connections() {
+async fn renewed_credentials_keep_old_connections_and_serve_new_ones() {
     let fleet = Fleet::new();
     let (hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
     let (near, far) = connected(&node, &hub).await;

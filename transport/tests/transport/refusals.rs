@@ -10,7 +10,7 @@ use codeco_transport::identity::{
 use codeco_transport::{ConnectError, RefusalReason, StreamKind};
 use quinn::crypto::rustls::QuicClientConfig;
 
-use crate::stage::{
+use crate::fixtures::{
     Fleet, Member, connected, loopback, must_echo, must_still_serve, node_of, short_deadline_limits, soon,
 };
 
@@ -30,10 +30,10 @@ fn quic_config(tls: rustls::ClientConfig) -> quinn::ClientConfig {
     quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).unwrap()))
 }
 
-/// Returns `true` if the close message contains `word`. A client that was paused for long may get a stateless
+/// Returns `true` if the close message contains `text`. A client that was paused for long may get a stateless
 /// reset instead, so each test also checks the refusal that the peer recorded.
-fn close_message_contains(end: &str, word: &str) -> bool {
-    end.contains(word) || end == "reset by peer"
+fn close_message_contains(end: &str, text: &str) -> bool {
+    end.contains(text) || end == "reset by peer"
 }
 
 /// Dials and returns the reason why the connection ended. The handshake itself may succeed.
@@ -83,15 +83,17 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
 
     // This client trusts our fleet, but presents a certificate from another authority.
     let mut hub = fleet.member(Role::Hub);
-    let theirs = foreign.credentials(Role::Hub);
-    let (endpoint, config) = impostor(&fleet, &theirs);
+    let foreign_credentials = foreign.credentials(Role::Hub);
+    let (endpoint, config) = impostor(&fleet, &foreign_credentials);
     let end = end_of_stranger(&hub, (endpoint, config)).await;
+    // 48 is the TLS alert `unknown_ca`.
     assert!(end.contains("unknown CA") || end.contains("48"), "{end}");
     hub.must_have_refused(RefusalReason::ForeignCa).await;
     must_still_serve(&fleet, &hub).await;
 }
 
-/// Returns a client that trusts this fleet but presents `credentials` of another.
+/// Returns a raw QUIC client that trusts this fleet and presents `credentials`, which may be of another
+/// fleet.
 fn impostor(fleet: &Fleet, credentials: &Credentials) -> (quinn::Endpoint, quinn::ClientConfig) {
     let mut tls = stranger_tls(fleet, ALPN_MEMBER);
     tls.client_auth_cert_resolver = CredentialsSlot::new(credentials.clone());
@@ -123,11 +125,11 @@ async fn agent_that_issues_a_hub_certificate_with_its_own_key_is_refused() {
     let agent_certificate = fleet.ca.issue(request.der(), &agent, validity).unwrap();
     let signer = rcgen::Issuer::from_ca_cert_der(&agent_certificate.der.clone().into(), agent_key).unwrap();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
-    let mut wishes = rcgen::CertificateParams::default();
+    let mut parameters = rcgen::CertificateParams::default();
     let name = format!("spiffe://fleet.example/hub/{}", MemberId::random());
-    wishes.subject_alt_names = vec![rcgen::SanType::URI(name.as_str().try_into().unwrap())];
-    wishes.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
-    let forged = wishes.signed_by(&key, &signer).unwrap();
+    parameters.subject_alt_names = vec![rcgen::SanType::URI(name.as_str().try_into().unwrap())];
+    parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+    let forged = parameters.signed_by(&key, &signer).unwrap();
 
     let mut tls = stranger_tls(&fleet, ALPN_MEMBER);
     let chain = vec![forged.der().clone(), agent_certificate.der.into(), fleet.ca.certificate().clone()];
@@ -169,7 +171,7 @@ async fn member_whose_certificate_has_expired_is_refused_by_both_sides() {
 }
 
 #[tokio::test]
-async fn wall_clock_set_back_does_not_bring_an_expired_certificate_to_life() {
+async fn wall_clock_set_back_does_not_revive_an_expired_certificate() {
     let fleet = Fleet::new();
     let hour = Duration::from_secs(3600);
     // The hub's clock floor is two hours ahead of its wall clock, so the node's one-hour certificate has
@@ -214,7 +216,7 @@ async fn garbage_on_the_port_is_counted_while_a_good_connection_keeps_working() 
 }
 
 #[tokio::test]
-async fn member_that_shakes_hands_and_then_says_nothing_is_refused_at_the_deadline() {
+async fn member_that_is_silent_after_the_handshake_is_refused_at_the_deadline() {
     let fleet = Fleet::new();
     let mut hub =
         fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits = short_deadline_limits());
@@ -226,7 +228,7 @@ async fn member_that_shakes_hands_and_then_says_nothing_is_refused_at_the_deadli
 }
 
 #[tokio::test]
-async fn member_of_a_later_version_says_hello_in_golden_bytes_and_loses_only_its_unknown_stream() {
+async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() {
     let fleet = Fleet::new();
     let credentials = fleet.credentials(Role::Hub);
     let mut hub = fleet.member_with(&credentials, |config| config.life = 5);
@@ -238,16 +240,13 @@ async fn member_of_a_later_version_says_hello_in_golden_bytes_and_loses_only_its
     // A life announcement with start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
-    assert_eq!(
-        welcome,
-        [2, 0, 0, 0, 1, 0, 0, 0, 2, 10, 0, 0, 0, 1, 0, 0, 0, 5],
-        "then let it be 2; mine at 5"
-    );
+    // The hub chooses version 2, and announces a life with start time 5.
+    assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 2, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 2, life 5");
 
     let far = soon("the connection", hub.transport.accept()).await.unwrap();
     assert_eq!((far.protocol(), far.life()), (2, 7));
-    let (mut odd, mut answer) = connection.open_bi().await.unwrap();
-    odd.write_all(&[0xee]).await.unwrap();
+    let (mut unknown_stream, mut answer) = connection.open_bi().await.unwrap();
+    unknown_stream.write_all(&[0xee]).await.unwrap();
     let (mut good, _) = connection.open_bi().await.unwrap();
     good.write_all(&[2]).await.unwrap();
     let (kind, _send, _receive) = soon("the good stream", far.accept_bi()).await.unwrap();
@@ -277,6 +276,7 @@ async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
 #[tokio::test]
 async fn member_whose_first_message_is_oversized_or_garbled_is_refused() {
     let fleet = Fleet::new();
+    // Stream kind; kind and flags of the message, in four bytes; its length; its body.
     let oversized = [&[1, 1, 0, 0, 0][..], &u32::MAX.to_le_bytes()].concat();
     let garbled = [&[1, 1, 0, 0, 0][..], &2_u32.to_le_bytes(), &[0xff, 0xff]].concat();
     let not_control = vec![2, 0, 0];
@@ -298,7 +298,7 @@ async fn member_whose_first_message_is_oversized_or_garbled_is_refused() {
 }
 
 #[tokio::test]
-async fn key_that_does_not_belong_to_the_certificate_cannot_be_used_at_all() {
+async fn credentials_with_a_garbage_certificate_are_rejected() {
     let fleet = Fleet::new();
     let hub = fleet.credentials(Role::Hub);
     let error = Credentials::new(&MemberKey::generate().unwrap(), &[0; 10], hub.ca()).unwrap_err();

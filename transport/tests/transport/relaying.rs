@@ -11,16 +11,17 @@ use codeco_transport::{
 };
 use tokio::io::AsyncWriteExt;
 
-use crate::stage::{Fleet, Member, loopback, node_of, soon};
+use crate::fixtures::{Fleet, Member, loopback, node_of, soon};
 
-const LONG: Duration = Duration::from_secs(600);
+const FAULT_DURATION: Duration = Duration::from_secs(600);
 
 /// A hub and two members connected to it. Direct packets between the two members are dropped.
 struct RelayFixture {
     fleet: Fleet,
     hub: Member,
     ends: [Member; 2],
-    /// Both ends of each member's connection to the hub, kept open.
+    /// Both ends of each member's connection to the hub, kept open: the member's end, then the hub's, first
+    /// for `ends[0]` and then for `ends[1]`.
     kept: Vec<PeerConnection>,
 }
 
@@ -52,12 +53,12 @@ async fn relay_fixture(cut: bool, listen: SocketAddr) -> RelayFixture {
     };
     let hub = member(Role::Hub);
     let ends = [member(node_of("west")), member(node_of("east"))];
-    hub.transport.relaying().serve(true);
+    hub.transport.relaying().set_serves(true);
     let mut kept = Vec::new();
-    for (at, end) in ends.iter().enumerate() {
-        let other = ends[1 - at].addr;
+    for (index, end) in ends.iter().enumerate() {
+        let other = ends[1 - index].addr;
         if cut {
-            end.transport.impair(Peers::Only(vec![other]), Impairment::CUT, LONG).unwrap();
+            end.transport.impair(Peers::Only(vec![other]), Impairment::CUT, FAULT_DURATION).unwrap();
         }
         let (dialled, accepted) = connect(end, &hub).await;
         end.transport.relaying().admit(&dialled, true);
@@ -79,26 +80,26 @@ async fn dial_relayed(from: &Transport, to: &Member, relay: &Member) -> Result<P
 /// Sends `len` bytes over a stream and checks that they are echoed.
 async fn echo(near: &PeerConnection, far: &PeerConnection, len: usize) {
     let sent: Vec<u8> = (0..len).map(|n| u8::try_from(n % 251).unwrap()).collect();
-    let there = async {
+    let client = async {
         let (mut send, mut recv) = near.open_bi(StreamKind::Introspection).await.unwrap();
         let writing = async {
             send.write_all(&sent).await.unwrap();
             send.finish().unwrap();
         };
-        let (back, ()) = tokio::join!(recv.read_to_end(len + 1), writing);
-        back.unwrap()
+        let (echoed, ()) = tokio::join!(recv.read_to_end(len + 1), writing);
+        echoed.unwrap()
     };
-    let here = async {
+    let server = async {
         let (_, mut send, mut recv) = far.accept_bi().await.unwrap();
         tokio::io::copy(&mut recv, &mut send).await.unwrap();
         send.shutdown().await.unwrap();
     };
-    let (back, ()) = soon("an echo", async { tokio::join!(there, here) }).await;
-    assert!(back == sent, "{} of {len} bytes came back, or others", back.len());
+    let (echoed, ()) = soon("an echo", async { tokio::join!(client, server) }).await;
+    assert!(echoed == sent, "{} of {len} bytes came back, or they differ", echoed.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_that_lose_each_others_packets_are_connected_end_to_end_through_a_relay() {
+async fn partitioned_members_connect_end_to_end_through_a_relay() {
     let RelayFixture { hub, ends: [a, b], kept, .. } = partitioned_pair().await;
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
@@ -117,8 +118,11 @@ async fn members_that_lose_each_others_packets_are_connected_end_to_end_through_
 
     let stats = hub.transport.relaying().stats();
     assert!(stats.forwarded_bytes > 2 << 20 && stats.forwarded > 1_000, "{stats:?}");
-    let own = a.transport.relaying().stats();
-    assert!(own.sent > 500 && own.delivered > 500 && own.forwarded == 0, "{own:?}");
+    let sender_stats = a.transport.relaying().stats();
+    assert!(
+        sender_stats.sent > 500 && sender_stats.delivered > 500 && sender_stats.forwarded == 0,
+        "{sender_stats:?}"
+    );
     assert_eq!(hub.transport.stats().accepted, 2, "the hub has no part in that connection");
     assert!(dialled.path().mtu >= 1_200 && dialled.path().mtu <= 1_472);
 
@@ -128,7 +132,7 @@ async fn members_that_lose_each_others_packets_are_connected_end_to_end_through_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn batches_of_the_socket_are_taken_apart_for_relayed_peers_and_for_others_beside_them() {
+async fn socket_batches_carry_relayed_and_direct_packets_together() {
     let RelayFixture { hub, ends: [a, b], kept, .. } = relay_fixture(false, loopback()).await;
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
@@ -147,7 +151,7 @@ async fn batches_of_the_socket_are_taken_apart_for_relayed_peers_and_for_others_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn endpoints_that_speak_ipv6_relay_like_those_that_do_not() {
+async fn relaying_works_over_ipv6() {
     let listen: SocketAddr = "[::1]:0".parse().unwrap();
     if let Err(missing) = std::net::UdpSocket::bind(listen) {
         assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "IPv6 is needed: {missing}");
@@ -163,7 +167,7 @@ async fn endpoints_that_speak_ipv6_relay_like_those_that_do_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn member_that_relays_is_not_taken_for_the_one_that_was_dialled() {
+async fn relayed_dial_verifies_the_identity_of_the_peer() {
     let RelayFixture { fleet, hub, ends: [a, b], kept: _kept } = partitioned_pair().await;
     // The member behind the relay is not the expected one, although it belongs to the same fleet.
     let stranger = fleet.credentials(node_of("east")).identity().clone();
@@ -177,16 +181,16 @@ async fn member_that_relays_is_not_taken_for_the_one_that_was_dialled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn relay_that_goes_takes_the_relayed_connection_with_it_and_one_more_relay_keeps_it() {
+async fn relayed_connection_fails_over_and_ends_with_the_last_relay() {
     let RelayFixture { fleet, hub, ends: [a, b], kept } = partitioned_pair().await;
     let second = fleet.member(Role::Hub);
-    second.transport.relaying().serve(true);
-    let mut more = Vec::new();
+    second.transport.relaying().set_serves(true);
+    let mut second_connections = Vec::new();
     for end in [&a, &b] {
         let (dialled, accepted) = connect(end, &second).await;
         end.transport.relaying().admit(&dialled, true);
         second.transport.relaying().admit(&accepted, false);
-        more.extend([dialled, accepted]);
+        second_connections.extend([dialled, accepted]);
     }
     let dialled = dial_relayed(&a.transport, &b, &hub).await.unwrap();
     let accepted = soon("the other end", b.transport.accept()).await.unwrap();
@@ -200,7 +204,7 @@ async fn relay_that_goes_takes_the_relayed_connection_with_it_and_one_more_relay
     assert!(second.transport.relaying().stats().forwarded > before + 100);
     assert_eq!(a.transport.relaying().via(dialled.remote_addr()), Some(id(&second)));
 
-    for (end, connection) in [(&a, &more[0]), (&b, &more[2])] {
+    for (end, connection) in [(&a, &second_connections[0]), (&b, &second_connections[2])] {
         end.transport.relaying().withdraw(id(&second), connection.stable_id());
     }
     let end = soon("the idle time-out", dialled.closed()).await;
@@ -209,9 +213,11 @@ async fn relay_that_goes_takes_the_relayed_connection_with_it_and_one_more_relay
 }
 
 #[tokio::test]
-async fn packets_that_nobody_may_have_relayed_are_counted_and_go_nowhere() {
+async fn unauthorised_relay_packets_are_counted_and_dropped() {
     let RelayFixture { hub, ends: [a, b], kept: _kept, .. } = partitioned_pair().await;
     let stranger = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    // A well-formed relay packet for `b`: header, destination, payload. Its first 20 bytes alone are
+    // malformed.
     let mut packet = vec![7, 0x11, 0, 0, 0, 0, 0, 0, 0, 0];
     packet.extend(id(&b).0.to_be_bytes());
     packet.extend([0x40; 60]);
@@ -230,7 +236,7 @@ async fn packets_that_nobody_may_have_relayed_are_counted_and_go_nowhere() {
     assert_eq!(hub.transport.relaying().stats().forwarded, 0);
     assert_eq!(b.transport.relaying().stats().delivered, 0);
     // With relaying disabled at the hub, a relayed dial times out.
-    hub.transport.relaying().serve(false);
+    hub.transport.relaying().set_serves(false);
     let refused = dial_relayed(&a.transport, &b, &hub).await.unwrap_err();
     assert!(matches!(refused, ConnectError::Timeout { addr, .. } if is_relayed(addr)), "{refused}");
     assert!(hub.transport.relaying().stats().dropped(RelayDrop::NotServing) > 0);

@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    CERTIFICATE_LIFE, Ca, Credentials, ExpectedPeer, MemberKey, RenewGrant, RenewHandler, RenewRequest,
+    CERTIFICATE_LIFETIME, Ca, Credentials, ExpectedPeer, MemberKey, RenewGrant, RenewHandler, RenewRequest,
     RenewRequester, Revocation, RevocationTarget, SignedTrust, Trust, TrustClock, TrustDomain, TrustList,
     Validity,
 };
 use codeco_transport::{ConnectError, RefusalReason, RenewError};
 
-use crate::stage::{Fleet, connected, must_echo, must_still_serve, node_of, soon};
+use crate::fixtures::{Fleet, connected, must_echo, must_still_serve, node_of, soon};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -27,19 +27,22 @@ struct MockRenewer {
 
 #[async_trait]
 impl RenewHandler for MockRenewer {
-    async fn renew(&self, asker: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
-        if asker.identity().cluster().is_none() {
+    async fn renew(&self, requester: RenewRequester, request: RenewRequest) -> Result<RenewGrant, String> {
+        if requester.identity().cluster().is_none() {
             return Err("only nodes".to_owned());
         }
-        let validity = Validity::starting(self.clock.now(), CERTIFICATE_LIFE);
-        let issued =
-            self.ca.issue(&request.signing_request, asker.identity(), validity).map_err(|e| e.to_string())?;
+        let validity = Validity::starting(self.clock.now(), CERTIFICATE_LIFETIME);
+        let issued = self
+            .ca
+            .issue(&request.signing_request, requester.identity(), validity)
+            .map_err(|e| e.to_string())?;
         Ok(RenewGrant {
             certificate: issued.der,
             issuer: None,
             ca: self.ca.certificate().to_vec(),
-            made_issuer: None,
-            life_ms: u64::from(asker.expired),
+            granted_issuer: None,
+            // This field is reused to show the test whether the certificate had expired: 1 if so, else 0.
+            lifetime_ms: u64::from(requester.expired),
             trust: None,
         })
     }
@@ -49,10 +52,10 @@ fn mock_renewer(fleet: &Fleet) -> Arc<MockRenewer> {
     Arc::new(MockRenewer { ca: fleet.ca.clone(), clock: fleet.clock.trust_clock() })
 }
 
-fn node_with_key(fleet: &Fleet, life: Duration) -> (MemberKey, Credentials) {
+fn node_with_key(fleet: &Fleet, lifetime: Duration) -> (MemberKey, Credentials) {
     let key = MemberKey::generate().unwrap();
     let identity = Identity { role: node_of("north"), id: MemberId::random() };
-    let validity = Validity::starting(fleet.clock.now(), life);
+    let validity = Validity::starting(fleet.clock.now(), lifetime);
     let issued = fleet.ca.issue(&key.signing_request().unwrap(), &identity, validity).unwrap();
     let credentials = Credentials::new(&key, &issued.der, fleet.ca.certificate()).unwrap();
     (key, credentials)
@@ -62,19 +65,19 @@ fn request(key: &MemberKey) -> RenewRequest {
     RenewRequest { signing_request: key.signing_request().unwrap(), issuer_request: None }
 }
 
-fn list(version: u64, roots: &[&Ca], revoked: &[RevocationTarget]) -> TrustList {
+fn trust_list(version: u64, roots: &[&Ca], revoked: &[RevocationTarget]) -> TrustList {
     let at = WallTime(1);
     TrustList {
         trust_domain: "fleet.example".to_owned(),
         version,
         roots: roots.iter().map(|ca| ca.certificate().to_vec()).collect(),
         active: roots.last().unwrap().key_hash(),
-        revoked: revoked.iter().map(|what| Revocation { target: *what, at }).collect(),
+        revoked: revoked.iter().map(|target| Revocation { target: *target, at }).collect(),
     }
 }
 
 #[tokio::test]
-async fn member_whose_certificate_has_expired_may_renew_it_and_do_nothing_else_before() {
+async fn member_with_an_expired_certificate_may_only_renew_it() {
     let fleet = Fleet::new();
     let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(mock_renewer(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
@@ -85,11 +88,11 @@ async fn member_whose_certificate_has_expired_may_renew_it_and_do_nothing_else_b
     let error = node.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     let expired = RefusalReason::CertificateExpired;
     assert!(matches!(error, ConnectError::Refused { reason, .. } if reason == expired), "{error}");
-    let noted = hub.must_have_refused(expired).await;
-    assert!(noted.detail.contains("only get a fresh one"), "{noted}");
+    let refusal = hub.must_have_refused(expired).await;
+    assert!(refusal.detail.contains("only get a fresh one"), "{refusal}");
 
     let grant = node.transport.renew_at(hub.addr, ExpectedPeer::Hub, &request(&key)).await.unwrap();
-    assert_eq!(grant.life_ms, 1, "the hub knew that it had expired");
+    assert_eq!(grant.lifetime_ms, 1, "the hub knew that it had expired");
     let renewed = grant.credentials(&key).unwrap();
     assert_eq!(renewed.identity(), credentials.identity());
     node.transport.renew(renewed);
@@ -100,16 +103,16 @@ async fn member_whose_certificate_has_expired_may_renew_it_and_do_nothing_else_b
 }
 
 #[tokio::test]
-async fn member_that_was_revoked_neither_connects_nor_renews_and_others_do() {
+async fn revoked_member_can_neither_connect_nor_renew() {
     let fleet = Fleet::new();
     let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(mock_renewer(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
     let node = fleet.member_with(&credentials, |_| {});
     let (_near, far) = connected(&node, &hub).await;
-    let what = RevocationTarget::Member(credentials.identity().id);
-    let signed = SignedTrust::sign(&list(1, &[&fleet.ca], &[what]), &[&fleet.ca]).unwrap();
+    let target = RevocationTarget::Member(credentials.identity().id);
+    let signed = SignedTrust::sign(&trust_list(1, &[&fleet.ca], &[target]), &[&fleet.ca]).unwrap();
     assert!(hub.transport.trust().adopt(&signed).unwrap());
-    assert_eq!(hub.transport.trust().revoked(far.chain()), Some(what));
+    assert_eq!(hub.transport.trust().revoked(far.chain()), Some(target));
 
     let error = node.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();
     assert!(matches!(error, ConnectError::Refused { reason: RefusalReason::Revoked, .. }), "{error}");
@@ -123,12 +126,12 @@ async fn member_that_was_revoked_neither_connects_nor_renews_and_others_do() {
 }
 
 #[tokio::test]
-async fn members_of_two_authorities_meet_while_both_are_trusted_and_not_after() {
+async fn members_of_two_authorities_connect_only_while_both_are_trusted() {
     let fleet = Fleet::new();
     let successor = Ca::create(&TrustDomain::new("fleet.example").unwrap(), fleet.clock.now()).unwrap();
     let (hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
     let (near, far) = connected(&node, &hub).await;
-    let both = SignedTrust::sign(&list(1, &[&fleet.ca, &successor], &[]), &[&fleet.ca]).unwrap();
+    let both = SignedTrust::sign(&trust_list(1, &[&fleet.ca, &successor], &[]), &[&fleet.ca]).unwrap();
     for member in [&hub, &node] {
         member.transport.trust().adopt(&both).unwrap();
     }
@@ -140,9 +143,10 @@ async fn members_of_two_authorities_meet_while_both_are_trusted_and_not_after() 
     let (newer, newer_far) = connected(&node, &hub).await;
     must_echo(&newer, &newer_far).await;
 
-    let one = SignedTrust::sign(&list(2, &[&successor], &[]), &[&fleet.ca, &successor]).unwrap();
+    let successor_only =
+        SignedTrust::sign(&trust_list(2, &[&successor], &[]), &[&fleet.ca, &successor]).unwrap();
     for member in [&hub, &node] {
-        member.transport.trust().adopt(&one).unwrap();
+        member.transport.trust().adopt(&successor_only).unwrap();
     }
     must_echo(&near, &far).await;
     must_echo(&newer, &newer_far).await;
@@ -152,7 +156,7 @@ async fn members_of_two_authorities_meet_while_both_are_trusted_and_not_after() 
 }
 
 #[tokio::test]
-async fn process_that_certifies_nobody_says_so() {
+async fn process_without_a_renew_handler_refuses_renewals() {
     let fleet = Fleet::new();
     let (other, node) = (fleet.member(node_of("north")), fleet.member(node_of("north")));
     let key = MemberKey::generate().unwrap();
@@ -185,7 +189,7 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
 }
 
 #[tokio::test]
-async fn trust_of_another_transport_of_the_same_fleet_is_its_own() {
+async fn transports_do_not_share_their_trust_lists() {
     let fleet = Fleet::new();
     let credentials = fleet.credentials(Role::Hub);
     let trust = Trust::of(&credentials).unwrap();
@@ -193,7 +197,7 @@ async fn trust_of_another_transport_of_the_same_fleet_is_its_own() {
         fleet.member_with(&credentials, |config| config.trust = Some(trust.clone())),
         fleet.member(node_of("north")),
     );
-    let signed = SignedTrust::sign(&list(3, &[&fleet.ca], &[]), &[&fleet.ca]).unwrap();
+    let signed = SignedTrust::sign(&trust_list(3, &[&fleet.ca], &[]), &[&fleet.ca]).unwrap();
     trust.adopt(&signed).unwrap();
     assert_eq!((one.transport.trust().version(), other.transport.trust().version()), (3, 0));
 }

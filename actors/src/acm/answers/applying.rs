@@ -20,6 +20,7 @@ const DURABLE_WAIT: Duration = Duration::from_secs(3);
 impl MemberFleet {
     /// Returns the application in typed units, or its validation errors.
     pub(super) fn resolved(&self, app: &CodecoApp) -> Result<ResolvedApp, ApiError> {
+        // The generation (1) does not affect validation.
         app.resolve(1).map_err(|details| {
             let message = details.first().map_or_else(String::new, ToString::to_string);
             let object = Some(format!("app/{}", app.metadata.name));
@@ -32,25 +33,30 @@ impl MemberFleet {
     /// Returns warnings about fields that have no effect in this fleet and values that are probably mistakes.
     pub(super) fn warnings(&self, app: &CodecoApp, resolved: &ResolvedApp) -> Vec<String> {
         let (shared_state, mut warnings) = (&self.member.shared_state, without_effect(app, resolved));
-        let has = |view: &View, fact: &str, value: &str| {
+        let has_fact = |view: &View, fact: &str, value: &str| {
             view.host().is_some_and(|host| {
-                host.found.iter().any(|found| (found.0.as_str(), found.1.as_str()) == (fact, value))
+                host.discovered.iter().any(|found| (found.0.as_str(), found.1.as_str()) == (fact, value))
             })
         };
-        let own = shared_state.own_view(boot_now());
+        let own_view = shared_state.own_view(boot_now());
         // `None` if no node has the runtime `process`; otherwise true if all such nodes can enforce limits.
-        let limits = shared_state.with_views(|views| {
-            let plain = views.iter().chain([&own]).filter(|view| has(view, "runtime", "process"));
-            plain.map(|view| has(view, "limits", "cgroup")).min()
+        let enforces_limits = shared_state.with_views(|views| {
+            let process_nodes =
+                views.iter().chain([&own_view]).filter(|view| has_fact(view, "runtime", "process"));
+            process_nodes.map(|view| has_fact(view, "limits", "cgroup")).min()
         });
-        warnings.extend(limits.into_iter().flat_map(|limits| process_runtime_warnings(resolved, limits)));
+        warnings.extend(
+            enforces_limits
+                .into_iter()
+                .flat_map(|enforces_limits| process_runtime_warnings(resolved, enforces_limits)),
+        );
         warnings
     }
 
     /// Returns the list of nodes if this application needs it: the home may not have tracked nodes so far.
     pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<ReportedNode>> {
-        let needs = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
-        needs.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
+        let needs_nodes = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
+        needs_nodes.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
     }
 
     pub(super) async fn apply_one(&self, app: &CodecoApp) -> Result<Applied, ApiError> {
@@ -67,13 +73,13 @@ impl MemberFleet {
         })
         .await
         .map_err(|e| {
-            let next = "apply again: doing so twice changes nothing";
+            let next = "apply again: it is safe to retry";
             let object = Some(format!("app/{name}"));
             error(
                 503,
                 codes::HOME_UNAVAILABLE,
                 object,
-                format!("it is not known whether {name} was taken: {e}"),
+                format!("it is not known whether {name} was accepted: {e}"),
                 next,
             )
         })?;
@@ -104,13 +110,14 @@ impl MemberFleet {
         loop {
             let found = ask(&self.home, move |home, _, _| {
                 let keepers =
-                    home.apps().find(|(known, _)| *known == uid).map(|(_, app)| app.keepers().count());
+                    home.apps().find(|(app_uid, _)| *app_uid == uid).map(|(_, app)| app.keepers().count());
                 (keepers.unwrap_or(0), home.has_keepers())
             });
-            let (keepers, reachable) = found.await.unwrap_or_default();
-            let durable = 1 + u32::try_from(keepers).unwrap_or(u32::MAX - 1);
-            if durable >= 2 || !reachable || began.elapsed() > DURABLE_WAIT {
-                return durable;
+            let (keepers, has_keepers) = found.await.unwrap_or_default();
+            // The home itself counts as one.
+            let holders = 1 + u32::try_from(keepers).unwrap_or(u32::MAX - 1);
+            if holders >= 2 || !has_keepers || began.elapsed() > DURABLE_WAIT {
+                return holders;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -16,12 +16,14 @@ impl MemberFleet {
     pub(super) async fn release_brakes(&self, cluster: ClusterName) -> Result<BrakeView, ApiError> {
         let object = Some(format!("cluster/{cluster}"));
         let name = cluster.clone();
-        let asked = ask(&self.home, move |home, now, out| home.release_brake(now, &name, out)).await;
-        let home = asked.map_err(|e| {
+        let released =
+            ask(&self.home, move |home_released, now, out| home_released.release_brake(now, &name, out))
+                .await;
+        let home_released = released.map_err(|e| {
             let message = format!("it is not known whether the brake of this home was released: {e}");
-            error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "ask again: twice changes nothing")
+            error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "it is safe to retry")
         })?;
-        if home {
+        if home_released {
             self.member.events.record(NewEvent {
                 kind: EventType::Normal,
                 reason: "BrakeReleased",
@@ -31,16 +33,18 @@ impl MemberFleet {
                     .into(),
             });
         }
+        // The text of `Unreachable` completes the sentence "the lead of cluster X …" below.
         let answer = match self.lead_of(&cluster) {
             Some(lead) => self.ask_member(lead, InspectRequest::ReleaseBrake).await,
             None => Err(InspectError::Unreachable("is not known".into())),
         };
         match answer {
             Ok(bytes) => {
+                // The lead answers with a number of replicas, as a little-endian `u64`.
                 let replicas = <[u8; 8]>::try_from(bytes).ok().map(u64::from_le_bytes);
-                Ok(BrakeView { cluster, replicas, home })
+                Ok(BrakeView { cluster, replicas, home: home_released })
             }
-            Err(_) if home => Ok(BrakeView { cluster, replicas: None, home }),
+            Err(_) if home_released => Ok(BrakeView { cluster, replicas: None, home: home_released }),
             Err(InspectError::Refused(why)) => {
                 let message = format!("cluster {cluster}: {why}");
                 let next = "`codeco get clusters` shows which brakes are engaged; nothing was changed";

@@ -57,7 +57,7 @@ pub trait CertAuthority: Send + Sync + 'static {
     ///
     /// # Errors
     /// A message for the user if the change could not be persisted.
-    fn revoke(&self, what: RevocationTarget) -> Result<bool, String>;
+    fn revoke(&self, target: RevocationTarget) -> Result<bool, String>;
     /// Begins a hand-over to a new authority. Returns `false` if one is already under way.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ pub trait CertAuthority: Send + Sync + 'static {
     /// Returns the phase of the hand-over.
     fn handover(&self) -> Handover;
     /// Returns the members that the next step of the hand-over waits for.
-    fn awaited(&self, standings: &BTreeMap<MemberId, TrustStatus>) -> Vec<Identity>;
+    fn awaited(&self, statuses: &BTreeMap<MemberId, TrustStatus>) -> Vec<Identity>;
 }
 
 /// Summarises the certificate chain that a member has published.
@@ -108,7 +108,7 @@ pub(super) fn conditions(shared_state: &SharedState, view: &View) -> Vec<Conditi
     let revoked = trust.is_member_revoked(view.identity.id)
         || chain.as_ref().is_some_and(|chain| trust.revoked(chain).is_some());
     if revoked {
-        let message = "it was revoked: nobody connects to it, and nothing of it is renewed";
+        let message = "the node was revoked: no member connects to it, and its certificate is not renewed";
         add(
             "CertificateRevoked",
             "Revoked",
@@ -117,7 +117,7 @@ pub(super) fn conditions(shared_state: &SharedState, view: &View) -> Vec<Conditi
         );
     }
     if fact.is_some_and(|fact| fact.clock_unknown) {
-        let message = "its wall clock shows a time before the last it has noted: set the clock";
+        let message = "its wall clock is behind the last time that it recorded: set the clock";
         let since = view.member().map_or(WallTime(0), |member| member.started);
         add("ClockUnknown", "WallClockBehind", message, since);
     }
@@ -144,15 +144,16 @@ impl MemberFleet {
         }
     }
 
-    fn cert(&self, identity: &Identity, fact: &CertificateFact, now: WallTime) -> Option<CertView> {
+    fn cert_view(&self, identity: &Identity, fact: &CertificateFact, now: WallTime) -> Option<CertView> {
         let chain = chain_summary(fact)?;
         let not_after = chain.validity.not_after;
-        let due = now.0 + not_after.0.saturating_sub(chain.validity.not_before.0) / 3 >= not_after.0;
+        // Renewal is due in the last third of the validity period.
+        let is_due = now.0 + not_after.0.saturating_sub(chain.validity.not_before.0) / 3 >= not_after.0;
         let revoked = self.trust().is_member_revoked(identity.id) || self.trust().revoked(&chain).is_some();
         let state = match () {
             () if revoked => CertState::Revoked,
             () if not_after < now => CertState::Expired,
-            () if due => CertState::Due,
+            () if is_due => CertState::Due,
             () => CertState::Valid,
         };
         let holder = |holder: MemberId| {
@@ -186,20 +187,21 @@ impl MemberFleet {
         let mut identities: BTreeMap<MemberId, Identity> = BTreeMap::new();
         for (identity, fact) in &views {
             identities.insert(identity.id, identity.clone());
-            by_member.extend(self.cert(identity, fact, now).map(|cert| (identity.id, cert)));
+            by_member.extend(self.cert_view(identity, fact, now).map(|cert| (identity.id, cert)));
         }
-        for known in self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default() {
-            let id = known.identity.id;
-            identities.entry(id).or_insert_with(|| known.identity.clone());
+        // Members that the authority certified but that have published no certificate.
+        for certified in self.authority.as_ref().map(|authority| authority.members()).unwrap_or_default() {
+            let id = certified.identity.id;
+            identities.entry(id).or_insert_with(|| certified.identity.clone());
             let state =
                 if self.trust().is_member_revoked(id) { CertState::Revoked } else { CertState::Unknown };
             by_member.entry(id).or_insert_with(|| CertView {
-                member: self.display_name(&known.identity),
+                member: self.display_name(&certified.identity),
                 id,
                 serial: None,
                 issuer: "authority".to_owned(),
                 authority: None,
-                not_after: known.not_after,
+                not_after: certified.not_after,
                 state,
                 renewals: 0,
                 renewed: None,
@@ -208,6 +210,7 @@ impl MemberFleet {
                 trust: 0,
             });
         }
+        // This member's own entry comes from the credentials that it uses now.
         let own = shared_state.own.clone();
         let credentials = shared_state.transport.credentials();
         let fact = CertificateFact {
@@ -218,11 +221,11 @@ impl MemberFleet {
             clock_unknown: shared_state.transport.clock().is_behind(),
             trust: self.trust().version(),
         };
-        by_member.extend(self.cert(&own, &fact, now).map(|cert| (own.id, cert)));
+        by_member.extend(self.cert_view(&own, &fact, now).map(|cert| (own.id, cert)));
         let mut certs: Vec<CertView> = by_member.into_values().collect();
         certs.retain(|cert| {
-            let of = identities.get(&cert.id).and_then(Identity::cluster);
-            filter.cluster.as_ref().is_none_or(|cluster| of == Some(cluster))
+            let cert_cluster = identities.get(&cert.id).and_then(Identity::cluster);
+            filter.cluster.as_ref().is_none_or(|cluster| cert_cluster == Some(cluster))
                 && filter.node.as_ref().is_none_or(|node| cert.member.ends_with(&format!("/{node}")))
         });
         certs.sort_by(|a, b| (&a.member, a.id).cmp(&(&b.member, b.id)));
@@ -235,17 +238,17 @@ impl MemberFleet {
         let own = self.member.shared_state.own.id;
         let by_name: Vec<&CertView> =
             certs.iter().filter(|cert| cert.member == target || cert.id.to_string() == target).collect();
-        let not_own = |id: MemberId| {
+        let ensure_not_self = |id: MemberId| {
             if id != own {
                 return Ok(());
             }
-            let message = "the hub that is asked does not revoke itself".to_owned();
+            let message = "a hub does not revoke itself".to_owned();
             let next = "to replace its authority, use `codeco ca rotate`; nothing was revoked";
             Err(error(422, codes::INVALID_REQUEST, Some(target.into()), message, next))
         };
         match by_name.as_slice() {
             [cert] => {
-                not_own(cert.id)?;
+                ensure_not_self(cert.id)?;
                 return Ok((
                     RevocationTarget::Member(cert.id),
                     format!("member {} ({})", cert.member, cert.id),
@@ -262,10 +265,13 @@ impl MemberFleet {
         if let Ok(serial) = target.parse::<Serial>() {
             let owner = certs.iter().find(|cert| cert.serial.as_deref() == Some(target));
             if let Some(owner) = owner {
-                not_own(owner.id)?;
+                ensure_not_self(owner.id)?;
             }
-            let whose = owner.map_or(String::new(), |cert| format!(" of {}", cert.member));
-            return Ok((RevocationTarget::Certificate(serial), format!("certificate {serial}{whose}")));
+            let owner_suffix = owner.map_or(String::new(), |cert| format!(" of {}", cert.member));
+            return Ok((
+                RevocationTarget::Certificate(serial),
+                format!("certificate {serial}{owner_suffix}"),
+            ));
         }
         let message = format!("no member and no certificate {target} is known here");
         let next =
@@ -275,24 +281,24 @@ impl MemberFleet {
 
     pub(super) fn revoke_target(&self, target: &str) -> Result<RevokedView, ApiError> {
         let authority = self.require_authority()?;
-        let (what, description) = self.resolve_target(target)?;
-        let revoked = tokio::task::block_in_place(|| authority.revoke(what));
-        let new = revoked.map_err(|e| self.unavailable(e))?;
-        if new {
+        let (resolved, description) = self.resolve_target(target)?;
+        let revoked = tokio::task::block_in_place(|| authority.revoke(resolved));
+        let is_new = revoked.map_err(|e| self.unavailable(e))?;
+        if is_new {
             self.member.events.record(NewEvent {
                 kind: EventType::Warning,
                 reason: "Revoked",
                 object_kind: "Member",
                 object: target.to_owned(),
-                message: format!("{description} is revoked; every member is told"),
+                message: format!("{description} is revoked; every member is notified"),
             });
         }
-        Ok(RevokedView { what: description, before: !new, trust: self.trust().version() })
+        Ok(RevokedView { what: description, before: !is_new, trust: self.trust().version() })
     }
 
     fn require_authority(&self) -> Result<&Arc<dyn CertAuthority>, ApiError> {
         self.authority.as_ref().ok_or_else(|| {
-            let message = format!("{} is no authority", self.member.name);
+            let message = format!("{} is not a certificate authority", self.member.name);
             error(
                 409,
                 codes::CA_UNAVAILABLE,
@@ -304,7 +310,7 @@ impl MemberFleet {
     }
 
     fn unavailable(&self, detail: String) -> ApiError {
-        let next = "see that the authority's folder can be written, and ask again";
+        let next = "make sure that the authority's folder is writable, and try again";
         error(503, codes::CA_UNAVAILABLE, Some(self.member.name.clone()), detail, next)
     }
 
@@ -317,7 +323,7 @@ impl MemberFleet {
                 reason: "AuthorityHandover",
                 object_kind: "Member",
                 object: self.member.name.clone(),
-                message: "a new authority is made known to all members; both are trusted".into(),
+                message: "a new authority is announced to all members; both are trusted".into(),
             });
         }
         Ok(self.ca_now())

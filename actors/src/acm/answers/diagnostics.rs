@@ -33,10 +33,13 @@ impl MemberFleet {
 
     /// Returns `true` if the filter includes this member.
     fn includes_self(&self, filter: &Filter) -> bool {
-        let cluster =
+        let cluster_matches =
             filter.cluster.as_ref().is_none_or(|c| self.member.shared_state.own.cluster() == Some(c));
-        let node = filter.node.as_ref().is_none_or(|n| n.as_str() == self.member.name);
-        cluster && node && (filter.node.is_none() || self.member.shared_state.own.cluster().is_some())
+        let node_matches = filter.node.as_ref().is_none_or(|n| n.as_str() == self.member.name);
+        // A filter by node never includes a hub, even one of the same name.
+        cluster_matches
+            && node_matches
+            && (filter.node.is_none() || self.member.shared_state.own.cluster().is_some())
     }
 
     /// Returns the links as measured at their source, and estimates for pairs that were never measured.
@@ -54,7 +57,7 @@ impl MemberFleet {
             links.retain(|link| link.from != own);
             links.extend(self.member.network.links(&own));
         }
-        let (estimated, left_out) = estimates(&self.places(filter), &links);
+        let (estimated, left_out) = estimates(&self.member_locations(filter), &links);
         if left_out > 0 {
             warnings.push(format!("{left_out} more pairs were never measured: name a cluster or a node"));
         }
@@ -64,7 +67,7 @@ impl MemberFleet {
     }
 
     /// Returns the members that are alive, with their published network coordinates.
-    fn places(&self, filter: &Filter) -> Vec<MemberLocation> {
+    fn member_locations(&self, filter: &Filter) -> Vec<MemberLocation> {
         let (shared_state, now) = (&self.member.shared_state, boot_now());
         let own = MemberLocation {
             name: self.own_name(),
@@ -72,17 +75,17 @@ impl MemberFleet {
             age_ms: 0,
             wanted: self.includes_self(filter),
         };
-        let mut places = shared_state.with_views(|views| {
+        let mut locations = shared_state.with_views(|views| {
             let others = views.iter().filter_map(|view| {
                 let name = &view.member()?.name;
                 let cluster = view.identity.cluster();
-                let lives = matches!(
+                let is_alive = matches!(
                     shared_state.liveness(view.identity.id),
                     Some(Liveness::Alive | Liveness::Suspect)
                 );
                 let wanted = filter.cluster.as_ref().is_none_or(|c| cluster == Some(c))
                     && filter.node.as_ref().is_none_or(|n| cluster.is_some() && n.as_str() == name.as_str());
-                lives.then(|| MemberLocation {
+                is_alive.then(|| MemberLocation {
                     name: cluster.map_or_else(|| name.clone(), |c| format!("{c}/{name}")),
                     point: shared_state.point(view.identity.id),
                     age_ms: view.age(now).0 / 1_000,
@@ -91,10 +94,10 @@ impl MemberFleet {
             });
             others.collect::<Vec<_>>()
         });
-        places.retain(|place| place.name != own.name);
-        places.push(own);
-        places.sort_by(|a, b| a.name.cmp(&b.name));
-        places
+        locations.retain(|place| place.name != own.name);
+        locations.push(own);
+        locations.sort_by(|a, b| a.name.cmp(&b.name));
+        locations
     }
 
     /// Runs the health checks on every member that matches the filter.
@@ -109,19 +112,19 @@ impl MemberFleet {
             checks
         };
         let mut warnings = Vec::new();
-        let mut questions = Vec::new();
+        let mut requests = Vec::new();
         for node in self.nodes_now(filter) {
             let name = format!("{}/{}", node.cluster, node.name);
             match self.member.shared_state.link(node.id) {
                 _ if name == own => {}
-                Some(link) => questions.push(ask_for_check_up(link, name)),
+                Some(link) => requests.push(ask_for_check_up(link, name)),
                 None => warnings.push(format!("node {name} is not connected: not included")),
             }
         }
-        let (mut checks, answers) = tokio::join!(own_checks, join_all(questions));
+        let (mut checks, answers) = tokio::join!(own_checks, join_all(requests));
         for answer in answers {
             match answer {
-                Ok(of_node) => checks.extend(of_node),
+                Ok(node_checks) => checks.extend(node_checks),
                 Err(warning) => warnings.push(warning),
             }
         }
@@ -145,7 +148,7 @@ impl MemberFleet {
         let refused = |why: String| {
             error(409, codes::FAULT_REFUSED, Some(format!("member/{member}")), why, "nothing was done")
         };
-        let fault = self.fault(&request)?;
+        let fault = self.resolve_fault(&request)?;
         if member == self.member.name || member == self.own_name() {
             return self.faults.inject(fault).map_err(refused);
         }
@@ -153,14 +156,15 @@ impl MemberFleet {
         let link = self.member.shared_state.link(id);
         let Some(link) = link else {
             return Err(refused(format!(
-                "node {name} is not connected; a fault of its network ends by itself"
+                "node {name} is not connected; an injected network fault expires by itself"
             )));
         };
         let answer = inspect(&link, &InspectRequest::Fault(fault)).await;
         answer.map(|_| ()).map_err(|e| refused(format!("node {name}: {e}")))
     }
 
-    fn fault(&self, request: &FaultSpec) -> Result<Fault, ApiError> {
+    /// Converts a requested fault to its wire form, with member names resolved to ids.
+    fn resolve_fault(&self, request: &FaultSpec) -> Result<Fault, ApiError> {
         Ok(match request {
             FaultSpec::Kill => Fault::Kill,
             FaultSpec::Heal => Fault::Heal,
@@ -181,14 +185,14 @@ impl MemberFleet {
                         names.iter().map(|name| self.find_member(name)).collect::<Result<_, _>>()?,
                     ),
                 };
-                let what = Impairment {
+                let impairment = Impairment {
                     cut_inbound: *inbound,
                     cut_outbound: *outbound,
                     loss_per_million: *loss_per_million,
                     delay: Micros(*delay_us),
                     jitter: Micros(*jitter_us),
                 };
-                Fault::Network { others, impairment: what, seconds: *seconds }
+                Fault::Network { others, impairment, seconds: *seconds }
             }
         })
     }
@@ -206,47 +210,44 @@ impl MemberFleet {
     }
 }
 
+/// Runs the health checks on a node, and adds a check of its clock.
 async fn ask_for_check_up(link: Arc<PeerConnection>, name: String) -> Result<Vec<CheckView>, String> {
-    let (asked, wall) = (Instant::now(), wall_now());
+    let (began, asked_at) = (Instant::now(), wall_now());
     let bytes = inspect(&link, &InspectRequest::Doctor)
         .await
         .map_err(|e| format!("node {name}: {e}: not included"))?;
     let CheckUp { now, mut checks } = serde_json::from_slice(&bytes)
         .map_err(|e| format!("node {name}: its answer cannot be read ({e}): not included"))?;
-    let took = u64::try_from(asked.elapsed().as_millis()).unwrap_or(u64::MAX);
-    checks.push(clock_check(now, wall, took));
+    let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+    checks.push(clock_check(now, asked_at, took_ms));
     for check in &mut checks {
         check.member.clone_from(&name);
     }
     Ok(checks)
 }
 
-/// Checks a peer's clock, which read `theirs` at some moment between `asked` and `took` milliseconds later.
-fn clock_check(theirs: WallTime, asked: WallTime, took: u64) -> CheckView {
+/// Checks a peer's clock, which read `theirs` at some moment between `asked` and `took_ms` milliseconds
+/// later.
+fn clock_check(theirs: WallTime, asked: WallTime, took_ms: u64) -> CheckView {
     let signed = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
-    // The peer read its clock after its checks: all that is known is that this lies within the interval.
+    // The moment of the peer's reading is unknown, so only the distance to the interval counts as skew.
     let (ahead, behind) = (
-        signed(theirs.0).saturating_sub(signed(asked.0.saturating_add(took))),
+        signed(theirs.0).saturating_sub(signed(asked.0.saturating_add(took_ms))),
         signed(asked.0).saturating_sub(signed(theirs.0)),
     );
-    let off = ahead.max(behind).max(0);
-    let verdict = match off {
-        off if off >= SKEW_MS.1 => Verdict::Failed,
-        off if off >= SKEW_MS.0 => Verdict::Warning,
+    let skew_ms = ahead.max(behind).max(0);
+    let verdict = match skew_ms {
+        skew_ms if skew_ms >= SKEW_MS.1 => Verdict::Failed,
+        skew_ms if skew_ms >= SKEW_MS.0 => Verdict::Warning,
         _ => Verdict::Ok,
     };
-    let found = match (off, ahead > behind) {
+    let found = match (skew_ms, ahead > behind) {
         (0, _) => "agrees".to_owned(),
-        (off, true) => format!("at least {off} ms ahead"),
-        (off, false) => format!("at least {off} ms behind"),
+        (skew_ms, true) => format!("at least {skew_ms} ms ahead"),
+        (skew_ms, false) => format!("at least {skew_ms} ms behind"),
     };
-    CheckView::new(
-        "clock",
-        verdict,
-        "asked for its wall clock, and compared it with that of the asker",
-        found,
-    )
-    .next("set it, by NTP or by hand: certificates and logs are judged by it; leases are not")
+    CheckView::new("clock", verdict, "compared its wall clock with that of the queried member", found)
+        .with_fix("set it, by NTP or by hand: certificates and logs depend on it; leases do not")
 }
 
 #[cfg(test)]
@@ -254,15 +255,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clock_is_off_only_by_what_the_time_of_asking_cannot_explain() {
-        let found = |theirs: u64| clock_check(WallTime(theirs), WallTime(1_000_000), 500);
-        assert_eq!(found(1_000_400).found, "agrees");
-        assert_eq!(found(1_000_000).verdict, Verdict::Ok);
-        assert_eq!(found(1_002_500).found, "at least 2000 ms ahead");
-        assert_eq!(found(1_002_500).verdict, Verdict::Warning);
-        let of_1970 = found(0);
+    fn clock_skew_excludes_the_round_trip() {
+        let check = |theirs: u64| clock_check(WallTime(theirs), WallTime(1_000_000), 500);
+        assert_eq!(check(1_000_400).found, "agrees");
+        assert_eq!(check(1_000_000).verdict, Verdict::Ok);
+        assert_eq!(check(1_002_500).found, "at least 2000 ms ahead");
+        assert_eq!(check(1_002_500).verdict, Verdict::Warning);
+        let at_1970 = check(0);
         assert_eq!(
-            (of_1970.verdict, of_1970.found.as_str()),
+            (at_1970.verdict, at_1970.found.as_str()),
             (Verdict::Failed, "at least 1000000 ms behind")
         );
     }

@@ -30,8 +30,8 @@ impl MemberFleet {
         if has_lead || self.read_home(move |home| home.is_founded(&name)).await? {
             let message = format!("cluster {cluster} has had a lead, so it has an electorate");
             let next = format!(
-                "make the token without --founds: its bearer is asked to vote where a voter is missing; if all its machines \
-                 are gone for good: `codeco cert revoke` each, then `codeco cluster lost {cluster}`"
+                "make the token without --founds: the new node becomes a voter if one is missing; if all old machines \
+                 are permanently gone: `codeco cert revoke` each, then `codeco cluster lost {cluster}`"
             );
             return refused(Some(format!("cluster/{cluster}")), message, &next);
         }
@@ -47,16 +47,16 @@ impl MemberFleet {
         let object = format!("node/{cluster}/{node}");
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
         let (version, term) = self.member.shared_state.with_views(|views| {
-            let of_cluster = views.iter().filter(|view| view.identity.cluster() == Some(cluster));
-            of_cluster.fold((0, Term::default()), |(version, term), view| {
-                let voters = view.electorate().map_or(0, |fact| fact.version);
-                let led = view.cluster().map(|fact| fact.term).max(view.member().map(|fact| fact.term));
-                (version.max(voters), term.max(led.unwrap_or_default()))
+            let cluster_views = views.iter().filter(|view| view.identity.cluster() == Some(cluster));
+            cluster_views.fold((0, Term::default()), |(version, term), view| {
+                let electorate_version = view.electorate().map_or(0, |fact| fact.version);
+                let seen_term = view.cluster().map(|fact| fact.term).max(view.member().map(|fact| fact.term));
+                (version.max(electorate_version), term.max(seen_term.unwrap_or_default()))
             })
         });
         let link = self.member.shared_state.link(id);
         let unreachable = |why: String| {
-            let next = "nothing is known to have changed: connect the node, and give the order again";
+            let next = "nothing is known to have changed: connect the node, and try again";
             Err(error(503, codes::NODE_UNREACHABLE, Some(object.clone()), why, next))
         };
         let Some(link) = link else { return unreachable(format!("node {name} is not connected")) };
@@ -67,7 +67,7 @@ impl MemberFleet {
                     reason: "ElectorateReplaced",
                     object_kind: "Cluster",
                     object: cluster.to_string(),
-                    message: format!("by an operator's word {node} votes alone, above version {version}"),
+                    message: format!("by an operator's word {node} is the only voter, superseding electorate version {version}"),
                 });
                 Ok(())
             }

@@ -34,7 +34,7 @@ impl MemberFleet {
                 .map(|view| (view.identity.clone(), display_name(view), view.apps().cloned().collect()))
                 .collect()
         });
-        let asked = homes.into_iter().map(|(identity, name, facts)| async move {
+        let requests = homes.into_iter().map(|(identity, name, facts)| async move {
             let age = shared_state.view(identity.id).map_or(0, |view| view.age(now).0 / 1_000_000);
             let answer = match shared_state.link(identity.id) {
                 Some(link) => ask_apps(&link).await,
@@ -47,26 +47,29 @@ impl MemberFleet {
         let mut missing = Vec::new();
         let mut answered: BTreeSet<MemberId> = BTreeSet::from([shared_state.own.id]);
         let local_backups = ask(&self.home, |home, _, _| {
-            home.backups().filter_map(|(uid, copy)| Some((uid, copy.app(uid)?))).collect::<Vec<_>>()
+            home.backups().filter_map(|(uid, backup)| Some((uid, backup.app(uid)?))).collect::<Vec<_>>()
         });
-        let here = (
+        // This member's own backups are merged like one more answer.
+        let local_answer = (
             shared_state.own.clone(),
             self.member.name.clone(),
             Vec::new(),
             Ok(local_backups.await.unwrap_or_default()),
         );
-        for (identity, name, facts, answer) in join_all(asked).await.into_iter().chain([here]) {
+        for (identity, name, facts, answer) in join_all(requests).await.into_iter().chain([local_answer]) {
             match answer {
                 Ok(list) => {
                     answered.insert(identity.id);
                     for (uid, app) in list {
                         let snapshot =
                             AppSnapshot { uid, app, changes: Vec::new(), home: Some(name.clone()) };
+                        // A member lists the applications that it owns and its backups. Keep the newest
+                        // backup of each.
                         if snapshot.app.epoch.owner == identity.id {
                             apps.push(snapshot);
                         } else if backups
                             .get(&uid)
-                            .is_none_or(|(known, _)| known.app.is_behind(&snapshot.app))
+                            .is_none_or(|(other, _)| other.app.is_behind(&snapshot.app))
                         {
                             backups.insert(uid, (snapshot, name.clone()));
                         }
@@ -76,27 +79,28 @@ impl MemberFleet {
             }
         }
         // A home may not know yet that another one adopted its application: the higher epoch wins.
-        apps.sort_by_key(|known| (known.uid, std::cmp::Reverse(known.app.epoch)));
-        apps.dedup_by_key(|known| known.uid);
-        // A backup is shown only if the home itself is unreachable.
+        apps.sort_by_key(|other| (other.uid, std::cmp::Reverse(other.app.epoch)));
+        apps.dedup_by_key(|other| other.uid);
+        // A backup is shown only if its home did not answer and no other home has the application.
         for (uid, (mut snapshot, keeper)) in backups {
             let owner = snapshot.app.epoch.owner;
-            let is_known = answered.contains(&owner) || apps.iter().any(|known| known.uid == uid);
-            if is_known || !matches(filter, &snapshot) {
+            let is_covered = answered.contains(&owner) || apps.iter().any(|other| other.uid == uid);
+            if is_covered || !matches(filter, &snapshot) {
                 continue;
             }
             let context = &snapshot.app.spec.context;
             warnings.push(format!(
-                "the home of {}/{} cannot be asked: shown is the copy that {keeper} keeps",
+                "the home of {}/{} is unreachable: showing the backup that {keeper} keeps",
                 context.namespace, context.name
             ));
             snapshot.home = Some(format!("{owner} (copy at {keeper})"));
             apps.push(snapshot);
         }
         for (identity, name, facts, why) in missing {
-            let lost = owned_by(filter, identity.id, &facts)
-                .filter(|app| apps.iter().all(|known| known.uid != app.uid));
-            let names: Vec<String> = lost.map(|app| format!("{}/{}", app.namespace, app.name)).collect();
+            let not_included = owned_by(filter, identity.id, &facts)
+                .filter(|app| apps.iter().all(|other| other.uid != app.uid));
+            let names: Vec<String> =
+                not_included.map(|app| format!("{}/{}", app.namespace, app.name)).collect();
             if !names.is_empty() {
                 warnings.push(format!("home {name} of {}: {why}: not included", names.join(", ")));
             }
@@ -111,19 +115,19 @@ impl MemberFleet {
         request: InspectRequest,
     ) -> (Vec<T>, Vec<String>) {
         let mut warnings = Vec::new();
-        let mut questions = Vec::new();
+        let mut requests = Vec::new();
         for node in self.nodes_now(filter) {
             if node.id == self.member.shared_state.own.id {
                 continue;
             }
             match self.member.shared_state.link(node.id) {
-                Some(link) => questions.push(ask_one(link, node, &request)),
+                Some(link) => requests.push(ask_one(link, node, &request)),
                 None => warnings
                     .push(format!("node {}/{} is not connected: not included", node.cluster, node.name)),
             }
         }
         let mut items = Vec::new();
-        for answer in join_all(questions).await {
+        for answer in join_all(requests).await {
             match answer {
                 Ok(list) => items.extend::<Vec<T>>(list),
                 Err(warning) => warnings.push(warning),
@@ -140,7 +144,7 @@ impl MemberFleet {
     ) -> (Vec<T>, Vec<String>) {
         let clusters: BTreeSet<ClusterName> =
             self.nodes_now(filter).into_iter().map(|node| node.cluster).collect();
-        let questions = clusters.into_iter().map(|cluster| async move {
+        let requests = clusters.into_iter().map(|cluster| async move {
             let Some(lead) = self.lead_of(&cluster) else {
                 return Err(format!("cluster {cluster} has no lead: not included"));
             };
@@ -149,7 +153,7 @@ impl MemberFleet {
             serde_json::from_slice(&answer).map_err(|error| format!("the lead of cluster {cluster}: {error}"))
         });
         let (mut items, mut warnings) = (Vec::new(), Vec::new());
-        for answer in join_all(questions).await {
+        for answer in join_all(requests).await {
             match answer {
                 Ok(item) => items.push(item),
                 Err(warning) => warnings.push(warning),
@@ -181,12 +185,13 @@ impl MemberFleet {
     /// member.
     pub(super) fn local_items<T: QualifyNames>(&self, filter: &Filter, mut items: Vec<T>) -> Vec<T> {
         match self.member.shared_state.own.cluster() {
+            // A hub has no cluster: any filter by cluster or node excludes it.
             None if filter.cluster.is_none() && filter.node.is_none() => items,
             None => Vec::new(),
             Some(cluster) => {
-                let of_cluster = filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster);
-                let of_node = filter.node.as_ref().is_none_or(|node| node.as_str() == self.member.name);
-                if !of_cluster || !of_node {
+                let cluster_matches = filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster);
+                let node_matches = filter.node.as_ref().is_none_or(|node| node.as_str() == self.member.name);
+                if !cluster_matches || !node_matches {
                     return Vec::new();
                 }
                 items.iter_mut().for_each(|item| item.qualify_names(cluster, &self.member.name));

@@ -29,7 +29,7 @@ use crate::process::{Faults, Member, RelayStatus};
 use crate::swm::actor::ask;
 
 /// Maximum lifetime of a join token, in seconds.
-const TOKEN_LIFE_MAX: u64 = 30 * 24 * 3_600;
+const TOKEN_TTL_MAX: u64 = 30 * 24 * 3_600;
 
 /// Answers API requests from a member's own state and by querying other members.
 pub struct MemberFleet {
@@ -85,13 +85,14 @@ impl MemberFleet {
     /// Maps certificate identities to display names. Other members know a newly joined member only by its
     /// identity.
     pub(super) fn member_names(&self) -> BTreeMap<String, String> {
-        let identity = |identity: &Identity| identity.to_string().trim_start_matches('/').to_owned();
-        let own = [(identity(&self.member.shared_state.own), self.member.name.clone())];
+        let identity_text =
+            |identity_text: &Identity| identity_text.to_string().trim_start_matches('/').to_owned();
+        let own = [(identity_text(&self.member.shared_state.own), self.member.name.clone())];
         let names = self.member.shared_state.with_views(|views| {
             let named = views.iter().filter_map(|view| {
                 let name = &view.member()?.name;
                 let full = view.identity.cluster().map_or(name.clone(), |c| format!("{c}/{name}"));
-                Some((identity(&view.identity), full))
+                Some((identity_text(&view.identity), full))
             });
             named.collect::<Vec<_>>()
         });
@@ -116,6 +117,7 @@ impl MemberFleet {
                 format!("{}/{}", node.cluster, node.name) == member || node.name.as_str() == member
             })
             .collect();
+        // Keep the best match of each cluster; matches in several clusters are ambiguous.
         found.sort_by_key(|node| (&node.cluster, key(node)));
         found.dedup_by_key(|node| &node.cluster);
         match found.as_slice() {
@@ -143,21 +145,27 @@ pub(super) fn matches(filter: &Filter, snapshot: &AppSnapshot) -> bool {
     filter.includes_app(&context.namespace, &context.name)
 }
 
-/// Returns `true` if a decision matches the filter. A node's decision concerns its own cluster; a home's
-/// concerns every cluster that it considered.
+/// Returns `true` if a decision matches the filter. A decision concerns the cluster that it chose, or every
+/// cluster that it considered if it chose none.
 fn decision_matches(filter: &Filter, decision: &DecisionView) -> bool {
-    let of_namespace = filter.namespace.as_ref().is_none_or(|namespace| decision.namespace == *namespace);
-    let replica = filter.replica.as_ref().is_none_or(|replica| {
+    let namespace_matches =
+        filter.namespace.as_ref().is_none_or(|namespace| decision.namespace == *namespace);
+    let replica_matches = filter.replica.as_ref().is_none_or(|replica_matches| {
         let short = format!("{}-{}", decision.service, decision.index);
-        *replica == short || *replica == format!("{}/{short}", decision.app)
+        *replica_matches == short || *replica_matches == format!("{}/{short}", decision.app)
     });
     let cluster = filter.cluster.as_ref().is_none_or(|cluster| {
-        let of = |name: &str| name.split('/').next() == Some(cluster.as_str());
-        decision.chosen.as_deref().map_or_else(|| decision.candidates.iter().any(|c| of(&c.name)), of)
+        // A candidate is named `CLUSTER` or `CLUSTER/NODE`.
+        let is_in_cluster = |name: &str| name.split('/').next() == Some(cluster.as_str());
+        decision
+            .chosen
+            .as_deref()
+            .map_or_else(|| decision.candidates.iter().any(|c| is_in_cluster(&c.name)), is_in_cluster)
     });
-    of_namespace && replica && cluster && filter.since.is_none_or(|since| decision.at.0 >= since)
+    namespace_matches && replica_matches && cluster && filter.since.is_none_or(|since| decision.at.0 >= since)
 }
 
+/// Keeps at most `limit` items: the last ones if `newest_last`, else the first ones.
 fn keep_newest<T>(items: &mut Vec<T>, limit: Option<u32>, newest_last: bool) {
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
     if newest_last && items.len() > limit {
@@ -216,9 +224,9 @@ impl Fleet for MemberFleet {
         &self,
         cluster: ClusterName,
         node: NodeName,
-        upkeep: Maintenance,
+        maintenance: Maintenance,
     ) -> Result<(), ApiError> {
-        self.set_maintenance(&cluster, &node, upkeep).await
+        self.set_maintenance(&cluster, &node, maintenance).await
     }
 
     async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError> {
@@ -261,16 +269,16 @@ impl Fleet for MemberFleet {
                 codes::APP_NOT_FOUND,
                 Some(object),
                 e.to_string(),
-                "`codeco get apps -A` lists what is known",
+                "`codeco get apps -A` lists the known applications",
             )),
             Err(e) => {
-                let message = format!("it is not known whether the deletion of {object} was taken: {e}");
+                let message = format!("it is not known whether the deletion of {object} was accepted: {e}");
                 Err(error(
                     503,
                     codes::HOME_UNAVAILABLE,
                     Some(object),
                     message,
-                    "delete again: doing so twice changes nothing",
+                    "delete again: it is safe to retry",
                 ))
             }
         }
@@ -333,11 +341,12 @@ impl Fleet for MemberFleet {
         let (mut events, warnings) = self.ask_nodes::<EventView>(&filter, InspectRequest::Events).await;
         events.extend(self.local_items(&filter, self.member.events.list()));
         if let Some(app) = &filter.app {
-            let of_replicas = format!("{app}/");
+            let replica_prefix = format!("{app}/");
             events.retain(|event| {
-                event.object.name == app.as_str() || event.object.name.starts_with(&of_replicas)
+                event.object.name == app.as_str() || event.object.name.starts_with(&replica_prefix)
             });
         }
+        // An event may name a member by its identity; show the display name instead.
         let names = self.member_names();
         for event in events.iter_mut().filter(|event| event.object.kind == "Member") {
             if let Some(name) = names.get(event.object.name.as_str()) {
@@ -369,10 +378,10 @@ impl Fleet for MemberFleet {
     }
 
     async fn actors(&self, filter: Filter) -> Result<List<ActorView>, ApiError> {
-        let (nodes, warnings) = self.ask_nodes::<ActorView>(&filter, InspectRequest::Actors).await;
+        let (node_actors, warnings) = self.ask_nodes::<ActorView>(&filter, InspectRequest::Actors).await;
         let mut actors = Vec::new();
         actors.extend(self.local_items(&filter, self.member.actor_views()));
-        actors.extend(nodes);
+        actors.extend(node_actors);
         Ok(list_with_warnings("Actor", actors, warnings))
     }
 
@@ -431,14 +440,14 @@ impl Fleet for MemberFleet {
         ttl_seconds: u64,
         invitation: Invitation,
     ) -> Result<NewToken, ApiError> {
-        if ttl_seconds == 0 || ttl_seconds > TOKEN_LIFE_MAX {
-            let message = format!("ttlSeconds: found {ttl_seconds}, expected 1 to {TOKEN_LIFE_MAX}");
+        if ttl_seconds == 0 || ttl_seconds > TOKEN_TTL_MAX {
+            let message = format!("ttlSeconds: found {ttl_seconds}, expected 1 to {TOKEN_TTL_MAX}");
             return Err(error(
                 422,
                 codes::INVALID_TTL,
                 None,
                 message,
-                "choose a shorter life; no token was made",
+                "choose a shorter lifetime; no token was made",
             ));
         }
         if invitation.founds {
@@ -448,11 +457,11 @@ impl Fleet for MemberFleet {
             let message = format!("{} is a node: only hubs make join tokens", self.member.name);
             return Err(error(409, codes::TOKEN_NOT_MADE, None, message, "ask a hub; no token was made"));
         };
-        let made = tokio::task::spawn_blocking(move || {
+        let created = tokio::task::spawn_blocking(move || {
             registrar.invite(scope, invitation, Duration::from_secs(ttl_seconds))
         });
         let failed = |e: String| error(503, codes::TOKEN_NOT_MADE, None, e, "no token was made; try again");
-        let token = made.await.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
+        let token = created.await.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
         let hubs =
             self.member.shared_state.address().map(|address| address.to_string()).into_iter().collect();
         Ok(NewToken { token: token.to_text(), expires_at: token.expires.0, hubs })

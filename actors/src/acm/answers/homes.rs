@@ -18,26 +18,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 impl MemberFleet {
     /// Fails if this member is not the home of the name and another member is, or was until it vanished.
     pub(super) async fn ensure_owned(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
-        let (own, began) = (self.member.shared_state.own.id, Instant::now());
+        let (own_id, began) = (self.member.shared_state.own.id, Instant::now());
         let claims: Vec<_> = self.member.shared_state.with_views(|views| {
             let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
             let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
             // A keeper's claim is used only if there is no view of the home: the backup may have outlived a
             // deletion.
             let has_view = |home| views.iter().any(|view| view.identity.id == home);
-            let counts = named
-                .filter(|(by, app)| *by == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner)));
-            counts.map(|(_, app)| (app.uid, app.epoch)).collect()
+            let valid = named.filter(|(claimant, app)| {
+                *claimant == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner))
+            });
+            valid.map(|(_, app)| (app.uid, app.epoch)).collect()
         });
         loop {
-            let (of, called, heard) = (namespace.clone(), name.clone(), claims.clone());
-            let check = move |home: &Home| match home.find(&of, &called) {
+            let (app_namespace, app_name, known_claims) = (namespace.clone(), name.clone(), claims.clone());
+            // Yields whether this home is still unsure about the name, and the highest epoch in which another
+            // home claims it.
+            let check = move |home: &Home| match home.find(&app_namespace, &app_name) {
                 Some((_, app)) => (app.is_awaiting_keepers(), None),
                 None => {
-                    let forgotten = heard.iter().any(|(uid, epoch)| home.has_forgotten(*uid, *epoch));
-                    let others =
-                        heard.iter().filter(|(uid, epoch)| epoch.owner != own && !home.has_deleted(*uid));
-                    (forgotten, others.map(|(_, epoch)| *epoch).max())
+                    let forgotten = known_claims.iter().any(|(uid, epoch)| home.has_forgotten(*uid, *epoch));
+                    let foreign_claims = known_claims
+                        .iter()
+                        .filter(|(uid, epoch)| epoch.owner != own_id && !home.has_deleted(*uid));
+                    (forgotten, foreign_claims.map(|(_, epoch)| *epoch).max())
                 }
             };
             match self.read_home(check).await? {
@@ -60,8 +64,12 @@ impl MemberFleet {
             return Ok(());
         };
         let began = Instant::now();
+        // Another home was earlier: wait to see if this one gives the application up.
         while began.elapsed() < OWNERSHIP_WAIT {
-            if !self.read_home(move |home| home.apps().any(|(own, app)| own == uid && !app.deleting)).await? {
+            if !self
+                .read_home(move |home| home.apps().any(|(app_uid, app)| app_uid == uid && !app.deleting))
+                .await?
+            {
                 return Err(self.other_home_error(namespace, name, rival));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -87,6 +95,7 @@ impl MemberFleet {
         let filter =
             Filter { namespace: Some(namespace.clone()), app: Some(name.clone()), ..Filter::default() };
         let (apps, _) = self.all_apps(&filter).await?;
+        // `home` is `None` for the applications of this member.
         let named = apps.into_iter().filter(|found| matches(&filter, found) && found.home.is_some());
         let Some(found) = named.max_by_key(|found| found.app.epoch) else {
             if self.apps_now().await?.iter().any(|own| matches(&filter, own)) {
@@ -98,7 +107,7 @@ impl MemberFleet {
                 codes::APP_NOT_FOUND,
                 object,
                 message,
-                "`codeco get apps -A` lists what is known",
+                "`codeco get apps -A` lists the known applications",
             ));
         };
         let taken =
@@ -109,11 +118,12 @@ impl MemberFleet {
 
     fn other_home_error(&self, namespace: &Namespace, name: &AppName, home: MemberId) -> ApiError {
         let view = self.member.shared_state.view(home);
-        let at = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
+        let home_name = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
         let api = view
             .and_then(|view| view.api())
             .map_or_else(String::new, |api| format!(", whose API is at https://{api}"));
-        let message = format!("app {namespace}/{name} has its home at {at}{api}; nothing was changed here");
+        let message =
+            format!("app {namespace}/{name} has its home at {home_name}{api}; nothing was changed here");
         let next = format!(
             "ask that member, with a context that names it: `codeco context import`; if it will not return: \
              `codeco take-over app {name} -n {namespace}`"

@@ -17,12 +17,12 @@ const FIELDS_NAMED_MAX: usize = 16;
 
 /// Returns the effective intents of a stored manifest, with defaults filled in. Empty if the manifest cannot
 /// be parsed.
-pub(super) fn effective(manifest_json: &str) -> Vec<IntentView> {
+pub(super) fn effective_intents(manifest_json: &str) -> Vec<IntentView> {
     let app: Option<CodecoApp> = serde_json::from_str(manifest_json).ok();
     let Some(resolved) = app.and_then(|app| app.resolve(1).ok()) else { return Vec::new() };
-    let mut intents = of_app(&resolved);
+    let mut intents = app_intents(&resolved);
     for service in &resolved.services {
-        intents.extend(of_service(service));
+        intents.extend(service_intents(service));
     }
     intents
 }
@@ -31,9 +31,9 @@ fn view(field: impl Into<String>, value: &dyn Display, effect: impl Into<String>
     IntentView { field: field.into(), value: value.to_string(), effect: effect.into() }
 }
 
-fn of_app(resolved: &ResolvedApp) -> Vec<IntentView> {
+fn app_intents(resolved: &ResolvedApp) -> Vec<IntentView> {
     let demands = demands_of(resolved);
-    let levels = |level: Level| {
+    let level_effect = |level: Level| {
         if level > Level::Low {
             format!("only nodes that declare {level} or more")
         } else {
@@ -44,15 +44,15 @@ fn of_app(resolved: &ResolvedApp) -> Vec<IntentView> {
         view(
             "qosClass",
             &resolved.qos,
-            "order in which copies are placed where there is not room for all; those of a lower class give way to it",
+            "order in which copies are placed when there is not room for all; copies of a lower class give way",
         ),
-        view("securityClass", &resolved.security, levels(demands.security)),
-        view("complianceClass", &resolved.compliance, levels(demands.compliance)),
+        view("securityClass", &resolved.security, level_effect(demands.security)),
+        view("complianceClass", &resolved.compliance, level_effect(demands.compliance)),
         view(
             "appFailureTolerance",
             &resolved.failure_tolerance,
             match demands.apart {
-                SpreadPreference::Profile => "copies are kept apart as the profile weighs it",
+                SpreadPreference::Profile => "the profile decides how much keeping copies apart weighs",
                 SpreadPreference::Nodes => "keeping copies apart among nodes outweighs everything else",
                 SpreadPreference::Clusters => {
                     "keeping copies apart among clusters and nodes outweighs everything else"
@@ -63,7 +63,7 @@ fn of_app(resolved: &ResolvedApp) -> Vec<IntentView> {
             Some(percent) => view(
                 "appEnergyLimit",
                 &format_args!("{percent} %"),
-                "of the fleet's power at full load, split over the copies by the processor they ask for",
+                "of the fleet's power at full load, split over the copies in proportion to their CPU requests",
             ),
             None => view("appEnergyLimit", &"unset", "no limit"),
         },
@@ -72,44 +72,48 @@ fn of_app(resolved: &ResolvedApp) -> Vec<IntentView> {
                 "placement.adoptAfter",
                 &after,
                 if resolved.services.iter().any(|s| s.workload.partition == PartitionPolicy::Fence) {
-                    "none: a service is fenced, so nobody else may speak for it"
+                    "none: a service has the policy fence, so no keeper may adopt the application"
                 } else {
-                    "silence of its home after which a member that keeps a copy becomes its home"
+                    "if its home is silent for this long, a member that keeps a backup becomes the home"
                 },
             ),
             None => view("placement.adoptAfter", &"unset", "it cannot be changed while its home is away"),
         },
-        view("performanceProfile", &resolved.profile, "weights of the parts of a score"),
+        view("performanceProfile", &resolved.profile, "weights of the score's components"),
     ]
 }
 
-fn of_service(service: &ResolvedService) -> Vec<IntentView> {
-    let name = |field: &str| format!("placement.services.{}.{field}", service.name);
+fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
+    let field_path = |field: &str| format!("placement.services.{}.{field}", service.name);
     let mut intents = Vec::new();
     let selectors =
         [("clusterSelector", &service.cluster_selector), ("nodeSelector", &service.node_selector)];
     for (field, labels) in selectors {
         if !labels.is_empty() {
             let pairs: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            intents.push(view(name(field), &pairs.join(","), "only places with these labels"));
+            intents.push(view(field_path(field), &pairs.join(","), "only places with these labels"));
         }
     }
     if let Some(each) = service.workload.each() {
-        intents.push(view(name("each"), &each, "one replica for each such place that has the labels"));
+        intents.push(view(field_path("each"), &each, "one replica for each such place that has the labels"));
     }
     if !service.regions.is_empty() {
-        intents.push(view(name("residency"), &service.regions.join(","), "only places in these regions"));
+        intents.push(view(
+            field_path("residency"),
+            &service.regions.join(","),
+            "only places in these regions",
+        ));
     }
     let limits = [
         ("maxPerNode", service.spread.max_per_node),
         ("maxPerCluster", service.spread.max_per_cluster),
         ("maxPerZone", service.spread.max_per_zone),
     ];
-    for (field, most) in limits {
-        if let Some(most) = most {
+    for (field, limit) in limits {
+        if let Some(limit) = limit {
             intents.push(view(
-                name(&format!("spread.{field}")),
-                &most,
+                field_path(&format!("spread.{field}")),
+                &limit,
                 "no place gets more copies than that",
             ));
         }
@@ -130,20 +134,21 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
 }
 
 /// Returns a warning for each service with fields that the runtime `process` does not support.
-pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, limits: bool) -> Vec<String> {
+pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     for service in &resolved.services {
         let pod = serde_json::from_str(&service.workload.pod_spec_json).unwrap_or_default();
         let mut needs = needs_kubernetes(&pod);
-        let images = service
+        let without_command = service
             .workload
             .containers
             .iter()
             .enumerate()
             .filter(|(_, container)| container.command.is_empty());
-        needs.extend(images.map(|(at, _)| format!("containers[{at}].image without a command")));
+        needs
+            .extend(without_command.map(|(index, _)| format!("containers[{index}].image without a command")));
         let (fields, effect) = match needs.is_empty() {
-            true => (ignored_by_processes(&pod, limits), "has no effect"),
+            true => (ignored_by_processes(&pod, enforces_limits), "has no effect"),
             false => (needs, "needs Kubernetes: it does not start"),
         };
         if !fields.is_empty() {
@@ -163,14 +168,14 @@ mod tests {
 
     use super::*;
 
-    const MANIFEST: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: a}\nspec:\n  \
+    const MANIFEST: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {field_path: a}\nspec:\n  \
                             qosClass: Gold\n  appEnergyLimit: 50\n  codecoapp-msspec:\n  - serviceName: web\n    podspec:\n      \
-                            containers:\n      - {name: c, image: i}\n    serviceChannels:\n    - otherService: \
+                            containers:\n      - {field_path: c, image: i}\n    serviceChannels:\n    - otherService: \
                             {appName: other, serviceName: x}\n  placement: {lostAfter: 10s, replicas: 2, residency: \
                             [eu], spread: {maxPerNode: 1}}\n";
 
     #[test]
-    fn intents_without_effect_are_named_and_others_are_not() {
+    fn only_intents_without_effect_cause_warnings() {
         let apps = load_manifests("a.yaml", MANIFEST).unwrap();
         let warnings = without_effect(&apps[0], &apps[0].resolve(1).unwrap());
         assert_eq!(
@@ -180,16 +185,16 @@ mod tests {
     }
 
     #[test]
-    fn intents_as_they_hold_name_defaults_and_rules_of_services() {
+    fn effective_intents_include_defaults_and_service_rules() {
         let app = load_manifests("a.yaml", MANIFEST).unwrap().remove(0);
-        let told = effective(&serde_json::to_string(&app).unwrap());
-        let value = |field: &str| told.iter().find(|i| i.field == field).map(|i| i.value.as_str());
+        let intents = effective_intents(&serde_json::to_string(&app).unwrap());
+        let value = |field: &str| intents.iter().find(|i| i.field == field).map(|i| i.value.as_str());
         assert_eq!(value("qosClass"), Some("Gold"));
         assert_eq!(value("securityClass"), Some("None"), "a default");
         assert_eq!(value("appFailureTolerance"), Some("Low"), "a default");
         assert_eq!(value("appEnergyLimit"), Some("50 %"));
         assert_eq!(value("placement.services.web.residency"), Some("eu"));
         assert_eq!(value("placement.services.web.spread.maxPerNode"), Some("1"));
-        assert_eq!(effective("nonsense"), []);
+        assert_eq!(effective_intents("nonsense"), []);
     }
 }

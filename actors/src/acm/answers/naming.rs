@@ -43,9 +43,9 @@ impl QualifyNames for DecisionView {
         if self.level != DecisionLevel::Node {
             return;
         }
-        let of_filters = self.filters.iter_mut().flat_map(|filter| &mut filter.candidates);
-        let of_candidates = self.candidates.iter_mut().map(|candidate| &mut candidate.name);
-        let names = of_candidates.chain(of_filters).chain(&mut self.chosen).chain(&mut self.runner_up);
+        let filtered_names = self.filters.iter_mut().flat_map(|filter| &mut filter.candidates);
+        let candidate_names = self.candidates.iter_mut().map(|candidate| &mut candidate.name);
+        let names = candidate_names.chain(filtered_names).chain(&mut self.chosen).chain(&mut self.runner_up);
         names.for_each(|name| qualify(name, cluster));
     }
 }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn event_of_a_node_names_nodes_by_cluster_once_and_leaves_other_objects_alone() {
+    fn events_qualify_only_short_node_names() {
         let cluster = ClusterName::new("edge-1").unwrap();
         for (kind, name, expected) in [
             ("Node", "node-2", "edge-1/node-2"),
@@ -86,9 +86,12 @@ mod tests {
             ("Replica", "web/origin-0", "web/origin-0"),
             ("Cluster", "edge-1", "edge-1"),
         ] {
-            let mut told = event(kind, name);
-            told.qualify_names(&cluster, "node-1");
-            assert_eq!((told.object.name.as_str(), told.member.as_str()), (expected, "edge-1/node-1"));
+            let mut qualified = event(kind, name);
+            qualified.qualify_names(&cluster, "node-1");
+            assert_eq!(
+                (qualified.object.name.as_str(), qualified.member.as_str()),
+                (expected, "edge-1/node-1")
+            );
         }
     }
 }

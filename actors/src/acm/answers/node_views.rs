@@ -48,7 +48,7 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
     let message = match (&member.not_ready, status) {
         (_, NodeStatus::Unknown) => format!("has not been heard for {} s", age_ms / 1_000),
         (Some(why), _) => why.clone(),
-        (None, _) => "holds a lease of its lead".into(),
+        (None, _) => "holds a lease from its lead".into(),
     };
     let mut conditions = vec![Condition {
         kind: "Ready".into(),
@@ -98,17 +98,19 @@ pub(super) fn node_view(shared_state: &SharedState, view: &View, now: BootTime) 
 
 /// Returns the condition `Full` if less than 2 % of a node's CPU, memory or pods are free.
 fn full_condition(facts: &NodeFacts, since: WallTime) -> Option<Condition> {
-    let amounts = |of: &Resources| [of.cpu.0, of.memory.0, of.extended.get(PODS).copied().unwrap_or(0)];
+    let amounts = |resources: &Resources| {
+        [resources.cpu.0, resources.memory.0, resources.extended.get(PODS).copied().unwrap_or(0)]
+    };
     let all = ["cpu", "memory", PODS].into_iter().zip(amounts(&facts.free)).zip(amounts(&facts.capacity));
-    let short: Vec<&str> = all
+    let scarce: Vec<&str> = all
         .filter(|((_, free), capacity)| *free < capacity.div_ceil(50))
         .map(|((name, _), _)| name)
         .collect();
-    (!short.is_empty()).then(|| Condition {
+    (!scarce.is_empty()).then(|| Condition {
         kind: "Full".into(),
         status: ConditionStatus::True,
         reason: "NoRoomLeft".into(),
-        message: format!("less than 2 % are free of: {}", short.join(", ")),
+        message: format!("less than 2 % free: {}", scarce.join(", ")),
         last_transition_time: since,
     })
 }
@@ -137,12 +139,14 @@ pub(super) fn cluster_views(
     now: BootTime,
 ) -> Vec<ClusterView> {
     let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
-    let own = shared_state.own_view(now);
+    let cluster_nodes = shared_state.own_view(now);
     shared_state.with_views(|views| {
-        for view in views.iter().chain(std::iter::once(&own)) {
+        for view in views.iter().chain(std::iter::once(&cluster_nodes)) {
             let Some(fact) = view.cluster() else { continue };
+            // Ignore a fact about another cluster than the publisher's own. Among leads, the highest term
+            // wins.
             if view.identity.cluster() != Some(&fact.cluster)
-                || rows.get(&fact.cluster).is_some_and(|known| known.term >= fact.term.number)
+                || rows.get(&fact.cluster).is_some_and(|row| row.term >= fact.term.number)
             {
                 continue;
             }
@@ -193,8 +197,9 @@ pub(super) fn cluster_views(
     }
     // Without a lead the node counts are missing or stale, so count the nodes here.
     for row in rows.values_mut().filter(|row| row.status == ClusterStatus::NoLead) {
-        let own = || nodes.iter().filter(|node| node.cluster == row.name);
-        (row.nodes_ready, row.nodes) = (count(own().filter(|node| node.ready)), row.nodes.max(count(own())));
+        let cluster_nodes = || nodes.iter().filter(|node| node.cluster == row.name);
+        (row.nodes_ready, row.nodes) =
+            (count(cluster_nodes().filter(|node| node.ready)), row.nodes.max(count(cluster_nodes())));
     }
     rows.into_values().collect()
 }
@@ -205,9 +210,9 @@ fn brake_condition(cluster: &ClusterName, fact: &BrakeFact) -> Condition {
         status: ConditionStatus::True,
         reason: "MostNodesMissing".into(),
         message: format!(
-            "{} of {} nodes went missing at once: {} replicas wait for them, until enough are back or an operator says \
+            "{} of {} nodes went missing at once: {} replicas wait for them, until enough are back or an operator runs \
              `codeco brake release {cluster}`",
-            fact.missing, fact.of, fact.held
+            fact.missing, fact.total, fact.held
         ),
         last_transition_time: fact.since,
     }

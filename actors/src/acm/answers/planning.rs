@@ -35,20 +35,22 @@ impl MemberFleet {
         };
         // An application that an apply would refuse is not planned either.
         self.ensure_owned(&namespace, &name).await?;
-        let (nodes, next) =
+        let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
-        let (known, manifest, begun) = ask(&self.home, move |home, now, out| {
+        // `existing` is the generation and the `deleting` flag of the application, if the home has it
+        // already.
+        let (existing, old_manifest, begun) = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
-            let known = home.find(&spec.context.namespace, &spec.context.name);
-            let manifest = known.map(|(_, app)| app.spec.manifest_json.clone());
-            match known.map(|(_, app)| (app.generation, app.deleting)) {
-                Some((before, true)) => (Some((before, true)), manifest, None),
-                known => (known, manifest, home.begin_plan(now, spec, out)),
+            let existing = home.find(&spec.context.namespace, &spec.context.name);
+            let old_manifest = existing.map(|(_, app)| app.spec.manifest_json.clone());
+            match existing.map(|(_, app)| (app.generation, app.deleting)) {
+                Some((before, true)) => (Some((before, true)), old_manifest, None),
+                existing => (existing, old_manifest, home.begin_plan(now, spec, out)),
             }
         })
         .await
         .map_err(|e| unavailable(e.to_string()))?;
-        if known.is_some_and(|(_, deleting)| deleting) {
+        if existing.is_some_and(|(_, deleting)| deleting) {
             return Err(apply_error(&name, &ApplyError::Deleting { namespace, name: name.clone() }));
         }
         let request = begun.ok_or_else(|| unavailable("too many plans are under way".into()))?;
@@ -65,11 +67,19 @@ impl MemberFleet {
         };
         let Plan { generation, replicas, silent } = plan;
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
-        let changes = known.map(|(before, _)| before) != Some(generation);
+        let has_changes = existing.map(|(before, _)| before) != Some(generation);
         let replicas = replicas.into_iter().map(planned_view).collect();
-        let before = manifest.and_then(|text| serde_json::from_str(&text).ok());
-        let differences = before.map(|before| differences(&before, &next)).unwrap_or_default();
-        Ok(PlanView { namespace, app: name, generation, changes, differences, replicas, warnings })
+        let before = old_manifest.and_then(|text| serde_json::from_str(&text).ok());
+        let differences = before.map(|before| differences(&before, &new_manifest)).unwrap_or_default();
+        Ok(PlanView {
+            namespace,
+            app: name,
+            generation,
+            changes: has_changes,
+            differences,
+            replicas,
+            warnings,
+        })
     }
 
     /// Returns a warning for each service of `app` that no node can take. Empty if no plan can be made now.
@@ -90,11 +100,12 @@ impl MemberFleet {
         &self,
         cluster: &ClusterName,
         node: &NodeName,
-        upkeep: Maintenance,
+        maintenance: Maintenance,
     ) -> Result<(), ApiError> {
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
         let unreachable = |why: String| {
-            let next = "only the node itself can keep that; ask again when `codeco get nodes` shows it Ready";
+            let next =
+                "only the node itself can store its mode; ask again when `codeco get nodes` shows it Ready";
             error(
                 503,
                 codes::NODE_UNREACHABLE,
@@ -103,7 +114,7 @@ impl MemberFleet {
                 next,
             )
         };
-        let answer = self.inspect_node(id, InspectRequest::Maintenance(upkeep)).await;
+        let answer = self.inspect_node(id, InspectRequest::Maintenance(maintenance)).await;
         answer.map(|_| ()).map_err(|e| unreachable(e.to_string()))
     }
 
@@ -112,14 +123,16 @@ impl MemberFleet {
         let lost =
             ask(&self.home, move |home, now, out| home.cluster_lost(now, &name, out)).await.map_err(|e| {
                 let message = format!("it is not known whether cluster {cluster} counts as lost: {e}");
-                error(503, codes::HOME_UNAVAILABLE, object, message, "ask again: twice changes nothing")
+                error(503, codes::HOME_UNAVAILABLE, object, message, "it is safe to retry")
             })?;
         self.member.events.record(NewEvent {
             kind: EventType::Warning,
             reason: "ClusterDeclaredLost",
             object_kind: "Cluster",
             object: cluster.to_string(),
-            message: format!("an operator says that nothing runs there: {lost} replicas may start elsewhere"),
+            message: format!(
+                "an operator declared that nothing runs there: {lost} replicas may start elsewhere"
+            ),
         });
         Ok(u64::try_from(lost).unwrap_or(u64::MAX))
     }
@@ -134,16 +147,16 @@ impl MemberFleet {
         // The home learns of a cluster slightly after `get clusters` lists it.
         let is_listed =
             !self.nodes_now(&Filter { cluster: Some(name.clone()), ..Filter::default() }).is_empty();
-        let known = ask(&self.home, move |home, now, out| {
-            let known = is_listed
+        let is_known = ask(&self.home, move |home, now, out| {
+            let is_known = is_listed
                 || home.clusters().any(|facts| facts.name == name)
                 || home.drained().any(|d| *d == name);
-            if known {
+            if is_known {
                 home.drain_cluster(now, &name, drained, out);
             }
-            known
+            is_known
         });
-        match known.await {
+        match is_known.await {
             Ok(true) => Ok(()),
             Ok(false) => {
                 let message = format!("cluster {cluster} is not known here");
@@ -151,7 +164,7 @@ impl MemberFleet {
             }
             Err(e) => {
                 let message = format!("it is not known whether cluster {cluster} is drained: {e}");
-                Err(error(503, codes::HOME_UNAVAILABLE, object, message, "ask again: twice changes nothing"))
+                Err(error(503, codes::HOME_UNAVAILABLE, object, message, "it is safe to retry"))
             }
         }
     }

@@ -17,10 +17,11 @@ impl MemberFleet {
         apply: bool,
     ) -> Result<RebalanceView, ApiError> {
         let object = Some(format!("cluster/{cluster}"));
+        // `why` is a predicate that completes the sentence.
         let unreachable = |why: String| {
             let message = format!("the lead of cluster {cluster} {why}");
             let next =
-                "ask again when `codeco get clusters` shows a lead; what may have begun goes on by itself";
+                "ask again when `codeco get clusters` shows a lead; moves that have begun will continue";
             error(503, codes::NODE_UNREACHABLE, object.clone(), message, next)
         };
         let shared_state = &self.member.shared_state;
@@ -38,9 +39,8 @@ impl MemberFleet {
         }
         let lead = self.lead_of(&cluster).ok_or_else(|| unreachable("is not known".into()))?;
         match self.ask_member(lead, InspectRequest::Rebalance { apply, moves }).await {
-            Ok(bytes) => {
-                serde_json::from_slice(&bytes).map_err(|e| unreachable(format!("cannot be understood: {e}")))
-            }
+            Ok(bytes) => serde_json::from_slice(&bytes)
+                .map_err(|e| unreachable(format!("sent an unreadable answer: {e}"))),
             Err(InspectError::Refused(why)) => {
                 let message = format!("cluster {cluster}: {why}");
                 Err(error(

@@ -15,7 +15,7 @@ impl MemberFleet {
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;
         let object = Some(format!("node/{name}"));
         if let Some(why) = majority_loss(&self.voters_of(cluster), id) {
-            let next = "`codeco get clusters` shows who votes: let the lead take in another voter first, or add a node; \
+            let next = "`codeco get clusters` shows who votes: let the lead add another voter first, or add a node; \
                         nothing was changed";
             return Err(error(409, codes::NODE_NOT_LEFT, object, format!("node {name}: {why}"), next));
         }
@@ -27,7 +27,7 @@ impl MemberFleet {
             }
             Err(InspectError::Unreachable(why)) => {
                 let message = format!("node {name} {why}");
-                let next = "one that is gone already is removed by `codeco node forget`";
+                let next = "remove a node that is already gone with `codeco node forget`";
                 Err(error(503, codes::NODE_UNREACHABLE, object, message, next))
             }
         }
@@ -40,17 +40,18 @@ impl MemberFleet {
         node: &NodeName,
         forced: bool,
     ) -> Result<Vec<String>, ApiError> {
+        // Of several members with this name, choose the one that has been silent longest.
         let (id, name) = self.find_node_by(&format!("{cluster}/{node}"), |node| u64::MAX - node.age_ms)?;
         let object = Some(format!("node/{name}"));
         let refused = |why: String, next: &str| {
             error(409, codes::NODE_NOT_FORGOTTEN, object.clone(), format!("node {name}: {why}"), next)
         };
-        let stop = "stop its agent first, and let it be missed; nothing was changed";
+        let stop_hint = "stop its agent first, and wait until it counts as dead; nothing was changed";
         if matches!(self.member.shared_state.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
-            return Err(refused("it still answers".into(), stop));
+            return Err(refused("it still answers".into(), stop_hint));
         }
         let lead = self.lead_of(cluster).ok_or_else(|| {
-            let why = format!("nobody is known to lead cluster {cluster}");
+            let why = format!("no lead of cluster {cluster} is known");
             refused(why, "ask again when `codeco get clusters` shows a lead; nothing was changed")
         })?;
         match self.ask_member(lead, InspectRequest::Unenrol { node: id, forced }).await {
@@ -59,13 +60,13 @@ impl MemberFleet {
                 let next = if forced {
                     "nothing was changed"
                 } else {
-                    "wait for its lease to end, or, if you know that nothing of it runs any more, use --force; nothing was \
+                    "wait for its lease to end, or, if you know that none of its copies still runs, use --force; nothing was \
                      changed"
                 };
                 return Err(refused(why, next));
             }
             Err(InspectError::Unreachable(why)) => {
-                let next = "only the lead can strike it out; ask again: doing so twice changes nothing";
+                let next = "only the lead can remove the node; it is safe to retry";
                 let message = format!("the lead of cluster {cluster} {why}");
                 return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
             }
@@ -75,8 +76,10 @@ impl MemberFleet {
         let others = self.nodes_now(&filter).into_iter().filter(|other| other.id != id);
         for other in others {
             if let Err(why) = self.ask_member(other.id, InspectRequest::Forget(id)).await {
-                let who = format!("{}/{}", other.cluster, other.name);
-                warnings.push(format!("node {who} {why}: it may tell of {name} again; forget it again then"));
+                let other_name = format!("{}/{}", other.cluster, other.name);
+                warnings.push(format!(
+                    "node {other_name} {why}: it may gossip about {name} again; if so, repeat this command"
+                ));
             }
         }
         // This member goes last, because names are resolved here.
@@ -92,13 +95,13 @@ impl MemberFleet {
         let (shared_state, object) = (&self.member.shared_state, Some(format!("cluster/{cluster}")));
         let (gone, others): (Vec<_>, Vec<_>) =
             self.nodes_now(&Filter::default()).into_iter().partition(|node| node.cluster == cluster);
-        let answers = |id| {
+        let is_alive = |id| {
             id == shared_state.own.id
                 || matches!(shared_state.liveness(id), Some(Liveness::Alive | Liveness::Suspect))
         };
-        if let Some(node) = gone.iter().find(|node| answers(node.id)) {
+        if let Some(node) = gone.iter().find(|node| is_alive(node.id)) {
             let message = format!("node {cluster}/{} still answers", node.name);
-            let next = "stop its agents first, and let them be missed; nothing was changed";
+            let next = "stop its agents first, and wait until they count as dead; nothing was changed";
             return Err(error(409, codes::NODE_NOT_FORGOTTEN, object, message, next));
         }
         if gone.is_empty() {
@@ -114,19 +117,19 @@ impl MemberFleet {
         self.declare_cluster_lost(cluster.clone()).await?;
         // Leads must forget the nodes too, because they forward their views of other clusters.
         let leads =
-            others.iter().filter(|node| node.lead && node.id != shared_state.own.id && answers(node.id));
+            others.iter().filter(|node| node.lead && node.id != shared_state.own.id && is_alive(node.id));
         let leads = leads.map(|node| (node.id, format!("node {}/{}", node.cluster, node.name)));
         let (gone, cluster) = (&gone, &cluster);
-        let forget = |(member, who): (MemberId, String)| async move {
+        let forget_at = |(member, member_name): (MemberId, String)| async move {
             for node in gone {
                 if let Err(why) = self.ask_member(member, InspectRequest::Forget(node.id)).await {
-                    return Some(format!("{who} {why}: it may go on listing cluster {cluster}"));
+                    return Some(format!("{member_name} {why}: it may go on listing cluster {cluster}"));
                 }
             }
             None
         };
         let all: Vec<_> =
-            leads.chain([(shared_state.own.id, "this member".to_owned())]).map(forget).collect();
+            leads.chain([(shared_state.own.id, "this member".to_owned())]).map(forget_at).collect();
         Ok(futures::future::join_all(all).await.into_iter().flatten().collect())
     }
 
@@ -134,12 +137,13 @@ impl MemberFleet {
     fn voters_of(&self, cluster: &ClusterName) -> Vec<(MemberId, bool)> {
         let shared_state = &self.member.shared_state;
         // This member may be the lead, and its own view is not among the views of the others.
-        let own = shared_state.own_view(crate::clock::boot_now());
+        let own_view = shared_state.own_view(crate::clock::boot_now());
         let voters = shared_state.with_views(|views| {
-            let of_cluster =
-                views.iter().chain([&own]).filter(|view| view.identity.cluster() == Some(cluster));
-            let facts = of_cluster.filter_map(|view| {
+            let cluster_views =
+                views.iter().chain([&own_view]).filter(|view| view.identity.cluster() == Some(cluster));
+            let facts = cluster_views.filter_map(|view| {
                 let fact = view.electorate()?;
+                // Only the lead of a term speaks for the electorate; the highest term wins.
                 (fact.term.owner == view.identity.id).then_some(fact)
             });
             let voters = facts.max_by_key(|fact| fact.term).map(|fact| fact.voters.clone());
@@ -154,14 +158,14 @@ impl MemberFleet {
     pub(super) fn lead_of(&self, cluster: &ClusterName) -> Option<MemberId> {
         let shared_state = &self.member.shared_state;
         let own = &shared_state.own;
-        let of_views = shared_state.with_views(|views| {
+        let newest_lead = shared_state.with_views(|views| {
             let facts = views.iter().filter(|view| view.identity.cluster() == Some(cluster));
             let facts = facts.filter_map(|view| Some((view.cluster()?.term, view.identity.id)));
             facts.max()
         });
         // This member may be the lead, and it stores no view of itself.
-        let leads = own.cluster() == Some(cluster) && self.member.fact().lead == Some(own.id);
-        if leads { Some(own.id) } else { of_views.map(|(_, lead)| lead) }
+        let is_lead = own.cluster() == Some(cluster) && self.member.fact().lead == Some(own.id);
+        if is_lead { Some(own.id) } else { newest_lead.map(|(_, lead)| lead) }
     }
 
     /// Queries a member, which may be this one.
@@ -188,10 +192,10 @@ fn majority_loss(voters: &[(MemberId, bool)], member: MemberId) -> Option<String
     if !voters.iter().any(|(voter, _)| *voter == member) {
         return None;
     }
-    let left = voters.iter().filter(|(voter, alive)| *alive && *voter != member).count();
-    (2 * left <= voters.len()).then(|| {
+    let remaining = voters.iter().filter(|(voter, alive)| *alive && *voter != member).count();
+    (2 * remaining <= voters.len()).then(|| {
         format!(
-            "it votes for the lead of its cluster, and the {left} of {} voters that would be left are no majority",
+            "it votes for the lead of its cluster, and the {remaining} of {} voters that would be left are no majority",
             voters.len()
         )
     })
@@ -204,13 +208,13 @@ mod tests {
     #[test]
     fn voter_may_leave_only_while_the_others_are_a_majority() {
         let voters = |alive: &[bool]| -> Vec<(MemberId, bool)> {
-            alive.iter().enumerate().map(|(at, alive)| (MemberId(at as u128), *alive)).collect()
+            alive.iter().enumerate().map(|(index, alive)| (MemberId(index as u128), *alive)).collect()
         };
         let first = MemberId(0);
         assert_eq!(majority_loss(&voters(&[true, true, true]), first), None);
-        let two = majority_loss(&voters(&[true, true, false]), first).unwrap();
-        assert!(two.contains("the 1 of 3 voters"), "{two}");
-        assert!(majority_loss(&voters(&[true]), first).is_some(), "the only one");
+        let refusal = majority_loss(&voters(&[true, true, false]), first).unwrap();
+        assert!(refusal.contains("the 1 of 3 voters"), "{refusal}");
+        assert!(majority_loss(&voters(&[true]), first).is_some(), "the only voter");
         assert!(majority_loss(&voters(&[true, true]), first).is_some(), "of two both are needed");
         assert_eq!(majority_loss(&voters(&[true]), MemberId(7)), None, "who does not vote is not needed");
         assert_eq!(majority_loss(&voters(&[true, true, true, true, false]), first), None);

@@ -21,10 +21,10 @@ impl MemberFleet {
         let object = format!("replica/{app}/{service}-{index}");
         let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
         let (apps, _) = self.all_apps(&filter).await?;
-        let failed = |(status, code), what| {
-            error(status, code, Some(object.clone()), what, "`codeco get replicas` lists what runs where")
+        let failed = |(status, code), message| {
+            error(status, code, Some(object.clone()), message, "`codeco get replicas` lists what runs where")
         };
-        let not_found = |what| failed((404, codes::REPLICA_NOT_FOUND), what);
+        let not_found = |message| failed((404, codes::REPLICA_NOT_FOUND), message);
         let found = apps.iter().find(|snapshot| matches(&filter, snapshot));
         let uid = found.ok_or_else(|| not_found(format!("{object}: its application is not known")))?.uid;
         let replica = ReplicaId { app: uid, service, index };
@@ -35,7 +35,7 @@ impl MemberFleet {
         self.inspect_node(id, request(replica)).await.map_err(|failure| match failure {
             InspectError::Refused(why) => failed(refused, why),
             InspectError::Unreachable(_) => {
-                let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready, and of this version";
+                let next = "only that node can answer; ask again when `codeco get nodes` shows it Ready and at this version";
                 error(503, codes::NODE_UNREACHABLE, Some(object.clone()), format!("node {name}: {failure}"), next)
             }
         })

@@ -12,62 +12,65 @@ impl MemberFleet {
     /// operator.
     pub(super) async fn stuck_findings(&self, filter: &Filter) -> Vec<CheckView> {
         let nodes = self.nodes_now(filter);
-        let mut checks: Vec<CheckView> = nodes.iter().filter_map(of_node).collect();
+        let mut checks: Vec<CheckView> = nodes.iter().filter_map(node_finding).collect();
         if filter.node.is_some() {
             return checks;
         }
         let clusters = self.clusters(filter.clone()).await.map(|list| list.items).unwrap_or_default();
-        checks.extend(clusters.iter().filter_map(of_cluster));
+        checks.extend(clusters.iter().filter_map(cluster_finding));
         let apps = self.apps(Filter::default()).await.map(|list| list.items).unwrap_or_default();
-        let is_asked =
+        let matches_filter =
             |app: &&AppView| filter.cluster.as_ref().is_none_or(|cluster| app.clusters.contains(cluster));
-        checks.extend(apps.iter().filter(is_asked).filter_map(of_app));
+        checks.extend(apps.iter().filter(matches_filter).filter_map(app_finding));
         checks
     }
 }
 
+/// Builds a finding about `object`; `next` is the suggested next step.
 fn finding(object: String, check: &str, verdict: Verdict, found: String, next: String) -> CheckView {
-    CheckView { member: object, ..CheckView::new(check, verdict, "looked at its status", found).next(next) }
+    CheckView { member: object, ..CheckView::new(check, verdict, "checked its status", found).with_fix(next) }
 }
 
+/// Returns a warning if the node or cluster `place` is cordoned or draining.
 fn maintenance_finding(conditions: &[Condition], place: String) -> Option<CheckView> {
-    let order =
+    let maintenance =
         conditions.iter().find(|condition| matches!(condition.kind.as_str(), "Cordoned" | "Draining"))?;
-    let next = format!("when it is to take work again: `codeco uncordon {place}`");
-    Some(finding(place, "upkeep", Verdict::Warning, order.kind.to_lowercase(), next))
+    let next = format!("to let it take work again: `codeco uncordon {place}`");
+    Some(finding(place, "upkeep", Verdict::Warning, maintenance.kind.to_lowercase(), next))
 }
 
-fn of_node(node: &NodeView) -> Option<CheckView> {
+fn node_finding(node: &NodeView) -> Option<CheckView> {
     maintenance_finding(&node.conditions, format!("{}/{}", node.cluster, node.name))
 }
 
-fn of_cluster(cluster: &ClusterView) -> Option<CheckView> {
+fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
     let (name, place) = (&cluster.name, format!("cluster/{}", cluster.name));
-    let replace =
+    let replace_hint =
         format!("if most of its voters are gone for good: `codeco electorate replace {name} --with NODE`");
     let (found, next) = match (cluster.status, cluster.term) {
         (ClusterStatus::Ready | ClusterStatus::Degraded, _) => {
             return maintenance_finding(&cluster.conditions, place);
         }
+        // Term 0: no lead of this cluster has ever been seen.
         (_, 0) => (
-            "no lead has been heard: nothing is placed there",
+            "no lead has been seen: nothing is placed there",
             format!(
-                "if it is new, one node must join with `codeco token create --cluster {name} --founds`; {replace}"
+                "if it is new, one node must join with `codeco token create --cluster {name} --founds`; {replace_hint}"
             ),
         ),
         _ => (
             "its lead is not heard",
             format!(
-                "if it is cut off it decides on by itself; {replace}; if all of it is: `codeco cluster forget {name}`"
+                "if it is only cut off, it keeps deciding by itself; {replace_hint}; if the whole cluster is gone: `codeco cluster forget {name}`"
             ),
         ),
     };
     Some(finding(place, "lead", Verdict::Failed, found.to_owned(), next))
 }
 
-fn of_app(app: &AppView) -> Option<CheckView> {
+fn app_finding(app: &AppView) -> Option<CheckView> {
     let (name, namespace) = (&app.name, &app.namespace);
-    let is_open = |condition: &&Condition| match condition.kind.as_str() {
+    let is_unsettled = |condition: &&Condition| match condition.kind.as_str() {
         "Ready" => condition.status != ConditionStatus::True,
         _ => condition.kind == "Progressing",
     };
@@ -75,11 +78,11 @@ fn of_app(app: &AppView) -> Option<CheckView> {
         AppPhase::Deleting => (
             "it is being deleted".to_owned(),
             format!(
-                "`codeco get events --app {name}` says for whom that waits; `codeco cluster lost` and `codeco node forget` end the wait"
+                "`codeco get events --app {name}` shows what the deletion waits for; `codeco cluster lost` and `codeco node forget` end the wait"
             ),
         ),
         _ => (
-            app.conditions.iter().find(is_open)?.message.clone(),
+            app.conditions.iter().find(is_unsettled)?.message.clone(),
             format!("`codeco describe app/{name} -n {namespace}`"),
         ),
     };

@@ -9,9 +9,15 @@ use crate::acm::fleet::{ApiError, Applied};
 use crate::clock::wall_now;
 use crate::swm::actor::ask;
 
-fn not_found(name: &AppName, what: &str) -> ApiError {
+fn not_found(name: &AppName, subject: &str) -> ApiError {
     let next = "`codeco get apps -A` lists what is known, `codeco describe app/NAME` its services";
-    error(404, codes::APP_NOT_FOUND, Some(format!("app/{name}")), format!("{what} is not known here"), next)
+    error(
+        404,
+        codes::APP_NOT_FOUND,
+        Some(format!("app/{name}")),
+        format!("{subject} is not known here"),
+        next,
+    )
 }
 
 impl MemberFleet {
@@ -45,16 +51,16 @@ impl MemberFleet {
             let (_, app) = home
                 .find(&namespace, &name)
                 .ok_or_else(|| not_found(&name, &format!("app {namespace}/{name}")))?;
-            let all: Vec<ServiceName> =
+            let all_services: Vec<ServiceName> =
                 app.spec.services.iter().map(|service| service.name.clone()).collect();
-            let renew = match service {
-                Some(service) if !all.contains(&service) => {
+            let to_restart = match service {
+                Some(service) if !all_services.contains(&service) => {
                     return Err(not_found(&name, &format!("service {service} of app {name}")));
                 }
                 Some(service) => vec![service],
-                None => all,
+                None => all_services,
             };
-            home.apply_renewing(now, wall_now(), app.spec.clone(), &renew, out)
+            home.apply_renewing(now, wall_now(), app.spec.clone(), &to_restart, out)
                 .map_err(|why| apply_error(&name, &why))
         });
         let applied = applied.await.map_err(|e| {

@@ -61,7 +61,7 @@ struct Copy {
 /// All copies known to this member, newest token first, and the energy use of applications as nodes report
 /// it.
 pub(super) struct Copies {
-    of: BTreeMap<ReplicaId, Vec<Copy>>,
+    by_replica: BTreeMap<ReplicaId, Vec<Copy>>,
     energy: BTreeMap<(AppUid, EnergySource), MicroJoules>,
     /// Nodes that run copies of an application but report no energy use for it.
     unmetered: BTreeMap<AppUid, BTreeSet<String>>,
@@ -72,9 +72,9 @@ impl Copies {
         let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
         let mut energy: BTreeMap<(AppUid, EnergySource), MicroJoules> = BTreeMap::new();
         let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
-        let own = shared_state.own_view(now);
+        let own_view = shared_state.own_view(now);
         shared_state.with_views(|views| {
-            for view in views.iter().chain(std::iter::once(&own)) {
+            for view in views.iter().chain(std::iter::once(&own_view)) {
                 let Some(cluster) = view.identity.cluster() else { continue };
                 let metered = view.energy().map_or(&[][..], |fact| fact.apps.as_slice());
                 for app in metered.iter().take(APPS_METERED_MAX) {
@@ -83,7 +83,7 @@ impl Copies {
                 let node =
                     || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));
                 let liveness = liveness(shared_state, view).unwrap_or(Liveness::Dead);
-                let blind = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
+                let failure = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
                 for fact in view.replicas() {
                     if metered.iter().all(|app| app.app != fact.replica.app) {
                         unmetered.entry(fact.replica.app).or_default().insert(node());
@@ -93,7 +93,7 @@ impl Copies {
                         cluster: cluster.clone(),
                         node: view.member().and_then(|member| NodeName::new(member.name.clone()).ok()),
                         liveness,
-                        tracking_failure: blind.clone(),
+                        tracking_failure: failure.clone(),
                         age_ms: view.age(now).0 / 1_000,
                     });
                 }
@@ -102,12 +102,12 @@ impl Copies {
         for list in copies.values_mut() {
             list.sort_by_key(|copy| std::cmp::Reverse(copy.fact.token));
         }
-        Self { of: copies, energy, unmetered }
+        Self { by_replica: copies, energy, unmetered }
     }
 
     /// Returns the energy that an application has used.
     fn energy_of(&self, app: AppUid) -> EnergyView {
-        let used = self.energy.iter().filter(|((of, _), _)| *of == app);
+        let used = self.energy.iter().filter(|((owner, _), _)| *owner == app);
         EnergyView {
             used: used
                 .map(|((_, source), energy)| UsedEnergy { source: *source, microjoules: *energy })
@@ -118,7 +118,7 @@ impl Copies {
 
     /// Returns the node to ask for a replica's logs, preferring a node that is alive.
     pub(super) fn node_of(&self, replica: &ReplicaId) -> Option<(ClusterName, NodeName)> {
-        let list = self.of.get(replica)?;
+        let list = self.by_replica.get(replica)?;
         let alive = |copy: &&Copy| copy.liveness == Liveness::Alive;
         let copy = list.iter().find(alive).or_else(|| list.first())?;
         Some((copy.cluster.clone(), copy.node.clone()?))
@@ -134,17 +134,20 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
             continue;
         }
         let id = ReplicaId { app: snapshot.uid, service: service.clone(), index: *index };
-        let none = Vec::new();
-        let list = copies.of.get(&id).unwrap_or(&none);
+        let no_copies = Vec::new();
+        let replica_copies = copies.by_replica.get(&id).unwrap_or(&no_copies);
         let accepted = replica.mandate.as_ref().and_then(|mandate| mandate.accepted.as_ref());
-        let main = list
+        // The main row shows the copy that the home has accepted, or else the newest one.
+        let main = replica_copies
             .iter()
             .find(|copy| accepted.is_some_and(|(.., token)| copy.fact.token == *token))
-            .or_else(|| list.first());
+            .or_else(|| replica_copies.first());
         let mut row = main_row(snapshot, service, *index, replica, main);
         mark_finished(&snapshot.app, replica, main.is_some(), &mut row);
         rows.push(row);
-        for copy in list.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token)) {
+        for copy in
+            replica_copies.iter().filter(|copy| main.is_none_or(|main| main.fact.token != copy.fact.token))
+        {
             let mut row = copy_row(snapshot, service, *index, copy);
             if copy.liveness != Liveness::Alive && row.ready {
                 // The copy was running when its node last reported. It has been replaced and must not look
@@ -162,17 +165,21 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
 /// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows
 /// its next run.
 fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
-    let rests =
-        replica.mandate.as_ref().is_some_and(|held| held.run == Some(RunPhase::Finished) && !held.recalling);
-    let service = app.spec.services.iter().find(|service| service.name == row.service).filter(|_| rests);
-    let next = service.and_then(|service| service.spec.schedule()?.next_after(wall_now()));
-    if !app.deleting && !row.ready && (next.is_some() || app.has_finished(&row.service, row.index)) {
+    let is_finished = replica
+        .mandate
+        .as_ref()
+        .is_some_and(|held| held.phase == Some(RunPhase::Finished) && !held.recalling);
+    // Only a finished job can have a next run to show.
+    let service =
+        app.spec.services.iter().find(|service| service.name == row.service).filter(|_| is_finished);
+    let next_run = service.and_then(|service| service.spec.schedule()?.next_after(wall_now()));
+    if !app.deleting && !row.ready && (next_run.is_some() || app.has_finished(&row.service, row.index)) {
         (row.phase, row.stale) = (ReplicaPhase::Finished, false);
         // A drained node no longer holds the finished copy.
         row.node = row.node.take().filter(|_| has_copy);
-        row.message = next.map_or_else(
-            || "it has done its work".to_owned(),
-            |next| format!("its next run is at {}", rfc3339(next)),
+        row.message = next_run.map_or_else(
+            || "it has finished its work".to_owned(),
+            |next_run| format!("its next run is at {}", rfc3339(next_run)),
         );
     }
 }
@@ -180,9 +187,9 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
 /// Returns the reason in `not_ready`, if any, that shows that the node has lost its ledger or workloads
 /// actor. The node's last report on its copies is then stale, however fresh its heartbeat.
 pub(in crate::acm) fn tracking_failure(not_ready: &str) -> Option<String> {
-    let lost = ["/ledger is given up on", "/workloads is given up on"];
-    let of_account = |reason: &&str| lost.iter().any(|end| reason.ends_with(end));
-    not_ready.split("; ").find(of_account).map(ToOwned::to_owned)
+    let suffixes = ["/ledger is given up on", "/workloads is given up on"];
+    let is_tracking_failure = |reason: &&str| suffixes.iter().any(|end| reason.ends_with(end));
+    not_ready.split("; ").find(is_tracking_failure).map(ToOwned::to_owned)
 }
 
 /// Returns the reason why a replica is not ready. Its node reports none unless something has failed.
@@ -194,10 +201,12 @@ fn reason_of(row: &ReplicaView) -> &str {
     }
 }
 
+/// Joins two messages; the second may be empty.
 fn join(first: &str, second: &str) -> String {
     if second.is_empty() { first.to_owned() } else { format!("{first}; {second}") }
 }
 
+/// Builds a replica's first row from its copy, or from the home's mandate if no node reports a copy.
 fn main_row(
     snapshot: &AppSnapshot,
     service: &ServiceName,
@@ -224,16 +233,16 @@ fn main_row(
     } else if let Some((_, node, token)) = &mandate.accepted {
         row.node = mandate.node().cloned();
         row.token = mandate.node().map(|_| token.to_string());
-        match mandate.run {
+        match mandate.phase {
             Some(run) => {
-                row.phase = running(run);
+                row.phase = phase_of_run(run);
                 row.ready = row.phase == ReplicaPhase::Running;
                 row.message =
                     format!("as the lead of {} says; its node has not been heard on it", mandate.cluster);
             }
             None => {
                 row.phase = ReplicaPhase::Unknown;
-                row.message = format!("node {node} has promised it, but says nothing of it");
+                row.message = format!("node {node} has promised to run it, but does not report it");
             }
         }
     } else {
@@ -244,7 +253,7 @@ fn main_row(
     row
 }
 
-fn running(run: RunPhase) -> ReplicaPhase {
+fn phase_of_run(run: RunPhase) -> ReplicaPhase {
     match run {
         RunPhase::Waiting | RunPhase::Starting => ReplicaPhase::Starting,
         RunPhase::Ready => ReplicaPhase::Running,
@@ -287,6 +296,7 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     row.pid = state.pid;
     row.age_ms = copy.age_ms;
     row.stale = copy.age_ms > STALE_MS || copy.tracking_failure.is_some();
+    // Zero means that the node reported no time.
     if copy.fact.since != WallTime(0) {
         row.since = copy.fact.since;
     }
@@ -297,11 +307,11 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
         _ if copy.tracking_failure.is_some() => ReplicaPhase::Unknown,
         (HeldPhase::Stopping, _) => ReplicaPhase::Stopping,
         (HeldPhase::Reserved, _) => ReplicaPhase::Reserving,
-        (HeldPhase::Committed, run) => running(run),
+        (HeldPhase::Committed, run) => phase_of_run(run),
     };
     row.ready = row.phase == ReplicaPhase::Running;
     if let (false, Some(why)) = (silent, &copy.tracking_failure) {
-        row.message = join(&format!("its node cannot tell how it is: {why}"), &row.message);
+        row.message = join(&format!("its node cannot track its state: {why}"), &row.message);
     }
     if silent {
         let node = copy.node.as_ref().map_or_else(|| "its node".to_owned(), |node| format!("node {node}"));
@@ -315,13 +325,17 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
     let app = &snapshot.app;
     let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
     // A replica also counts as ready while its old copy, which is about to be replaced, still serves.
-    let ready_of = |service: &ServiceName| {
+    let ready_count = |service: &ServiceName| {
         let serving =
             rows.iter().filter(|row| row.service == *service && row.ready && app.wants(service, row.index));
         count(serving.map(|row| row.index).collect::<BTreeSet<_>>().into_iter())
     };
-    let ready: u32 =
-        app.spec.services.iter().map(|service| ready_of(&service.name).min(app.count_wanted(service))).sum();
+    let ready: u32 = app
+        .spec
+        .services
+        .iter()
+        .map(|service| ready_count(&service.name).min(app.count_wanted(service)))
+        .sum();
     let is_done = |row: &&ReplicaView| {
         row.phase == ReplicaPhase::Finished && !is_extra_copy(row) && app.wants(&row.service, row.index)
     };
@@ -329,18 +343,20 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
     let mut clusters: Vec<ClusterName> = rows.iter().filter_map(|row| row.cluster.clone()).collect();
     clusters.sort();
     clusters.dedup();
-    let accepted = |key: &(ServiceName, u32), replica: &HomeReplica| {
+    // A replica is settled if it is unwanted, has finished, or is promised at its service's current
+    // generation.
+    let is_settled = |key: &(ServiceName, u32), replica: &HomeReplica| {
         let generation = app.spec.services.iter().find(|s| s.name == key.0).map(|s| s.spec.generation);
         let promised = replica.mandate.as_ref().and_then(|m| m.accepted.as_ref()).map(|(g, ..)| *g);
         !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || promised >= generation
     };
-    let settled = app.replicas.iter().all(|(key, replica)| accepted(key, replica));
+    let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica));
     AppView {
         namespace: app.spec.context.namespace.clone(),
         name: app.spec.context.name.clone(),
         uid: snapshot.uid,
         generation: app.generation,
-        observed_generation: if settled { app.generation } else { app.generation - 1 },
+        observed_generation: if all_settled { app.generation } else { app.generation - 1 },
         phase: phase(app, rows, wanted, ready + finished),
         profile: profile_of(app.spec.context.profile),
         replicas_wanted: wanted,
@@ -362,7 +378,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             .map(|service| ServiceView {
                 name: service.name.clone(),
                 replicas_wanted: app.count_wanted(service),
-                replicas_ready: ready_of(&service.name).min(app.count_wanted(service)),
+                replicas_ready: ready_count(&service.name).min(app.count_wanted(service)),
                 resources: service.spec.resources.clone(),
                 partition_policy: service.spec.partition.into(),
             })
@@ -382,11 +398,13 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
                 delay_max: channel.delay_max,
             })
             .collect(),
-        intents: super::intents::effective(&app.spec.manifest_json),
+        intents: super::intents::effective_intents(&app.spec.manifest_json),
         energy: copies.energy_of(snapshot.uid),
     }
 }
 
+/// Returns `true` if the row shows a copy other than the replica's main one, or has no mandate and has not
+/// finished.
 fn is_extra_copy(row: &ReplicaView) -> bool {
     row.message.starts_with(FURTHER_COPY) || (row.mandate.is_none() && row.phase != ReplicaPhase::Finished)
 }
@@ -397,12 +415,12 @@ pub(super) fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 
 fn phase(app: &App, rows: &[ReplicaView], wanted: u32, ready: u32) -> AppPhase {
     use ReplicaPhase as P;
-    let any = |phases: &[P]| rows.iter().any(|row| !is_extra_copy(row) && phases.contains(&row.phase));
+    let any_in = |phases: &[P]| rows.iter().any(|row| !is_extra_copy(row) && phases.contains(&row.phase));
     if app.deleting {
         AppPhase::Deleting
     } else if ready >= wanted {
         AppPhase::Running
-    } else if any(&[P::Lost, P::Failed, P::Unknown])
+    } else if any_in(&[P::Lost, P::Failed, P::Unknown])
         || rows.iter().any(|row| row.phase == P::Starting && row.restarts > 0)
     {
         AppPhase::Degraded
@@ -420,7 +438,7 @@ fn progressing_condition(
     changes: &[(ServiceName, Progress)],
     rows: &[ReplicaView],
 ) -> Option<Condition> {
-    let stalled = |service: &ServiceName| {
+    let stalled_row = |service: &ServiceName| {
         rows.iter().find(|row| {
             row.service == *service && Some(row.index) == app.stalled(service) && !is_extra_copy(row)
         })
@@ -428,18 +446,18 @@ fn progressing_condition(
     let messages: Vec<String> = changes
         .iter()
         .filter(|(_, progress)| progress.is_under_way())
-        .map(|(service, p)| {
+        .map(|(service, progress)| {
             let list = |indices: &[u32]| indices.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
-            let mut text = format!("{service}: {} of {} are as wanted", p.current, p.wanted);
-            if !p.moving.is_empty() {
-                text += &format!("; being replaced: {}", list(&p.moving));
+            let mut text = format!("{service}: {} of {} are up to date", progress.current, progress.wanted);
+            if !progress.moving.is_empty() {
+                text += &format!("; being replaced: {}", list(&progress.moving));
             }
-            if !p.waiting.is_empty() {
-                text += &format!("; wait until those are ready: {}", list(&p.waiting));
+            if !progress.waiting.is_empty() {
+                text += &format!("; waiting until those are ready: {}", list(&progress.waiting));
             }
-            if let Some(row) = stalled(service) {
+            if let Some(row) = stalled_row(service) {
                 text += &format!(
-                    "; it goes no further, because {service}-{} does not get ready: {}",
+                    "; stalled because {service}-{} does not get ready: {}",
                     row.index,
                     reason_of(row)
                 );
@@ -450,7 +468,7 @@ fn progressing_condition(
     (!messages.is_empty()).then(|| Condition {
         kind: "Progressing".into(),
         status: ConditionStatus::True,
-        reason: if changes.iter().any(|(service, _)| stalled(service).is_some()) {
+        reason: if changes.iter().any(|(service, _)| stalled_row(service).is_some()) {
             "Stalled"
         } else {
             "Replacing"
@@ -461,9 +479,10 @@ fn progressing_condition(
     })
 }
 
+/// Returns the conditions `Placed` and `Ready`.
 fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32, finished: u32) -> Vec<Condition> {
-    let open = || rows.iter().filter(|row| row.phase != ReplicaPhase::Finished);
-    let unplaced: Vec<&ReplicaView> = open().filter(|row| row.token.is_none()).collect();
+    let unfinished = || rows.iter().filter(|row| row.phase != ReplicaPhase::Finished);
+    let unplaced: Vec<&ReplicaView> = unfinished().filter(|row| row.token.is_none()).collect();
     let since = |rows: &[&ReplicaView]| rows.iter().map(|row| row.since).max().unwrap_or_else(wall_now);
     let all: Vec<&ReplicaView> = rows.iter().collect();
     let placed = Condition {
@@ -483,8 +502,8 @@ fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32, finished: u32) -> V
         last_transition_time: since(&all),
     };
     let wanted = wanted.saturating_sub(finished);
-    let missing = open().find(|row| !row.ready && !is_extra_copy(row));
-    let is_ready = Condition {
+    let missing = unfinished().find(|row| !row.ready && !is_extra_copy(row));
+    let ready_condition = Condition {
         kind: "Ready".into(),
         status: if ready >= wanted { ConditionStatus::True } else { ConditionStatus::False },
         reason: if ready >= wanted { "AllReady".into() } else { "ReplicasNotReady".into() },
@@ -503,5 +522,5 @@ fn conditions(rows: &[ReplicaView], wanted: u32, ready: u32, finished: u32) -> V
         },
         last_transition_time: since(&all),
     };
-    vec![placed, is_ready]
+    vec![placed, ready_condition]
 }

@@ -58,7 +58,7 @@ impl FromStr for ApiRole {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let role = Self::ALL.into_iter().find(|role| role.as_str() == text);
-        role.ok_or_else(|| format!("{text:?} is no role: expected viewer, operator or admin"))
+        role.ok_or_else(|| format!("{text:?} is not a role: expected viewer, operator or admin"))
     }
 }
 
@@ -103,7 +103,7 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
         let message = format!("the fleet did not answer within {:?}", shared.limits.request);
         ApiError::new(StatusCode::GATEWAY_TIMEOUT, codes::TIMEOUT, message)
             .about(route)
-            .next("try again; `codeco get nodes` shows who is not heard")
+            .next("try again; `codeco get nodes` shows which node is not heard")
             .into_response()
     });
     if let Ok(member) = HeaderValue::from_str(&shared.member) {
@@ -112,8 +112,9 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
     response
 }
 
+/// Checks the token and role of a request, and records a refusal if it fails.
 fn admit(shared: &Shared, request: &Request, route: &str) -> Result<Bearer, ApiError> {
-    let refuse = |reason, bearer: Option<&Bearer>| {
+    let record_refusal = |reason, bearer: Option<&Bearer>| {
         shared.refusals.record(RefusalReport {
             peer: peer_of(request),
             reason,
@@ -129,16 +130,16 @@ fn admit(shared: &Shared, request: &Request, route: &str) -> Result<Bearer, ApiE
             .next("use a context with a token of this hub: `codeco context list`")
     };
     let Some(token) = bearer_token(request.headers()) else {
-        refuse(RefusalReason::NoToken, None);
+        record_refusal(RefusalReason::NoToken, None);
         return Err(unauthenticated("the request carries no bearer token"));
     };
     let Some(bearer) = shared.tokens.check(token) else {
-        refuse(RefusalReason::BadToken, None);
-        return Err(unauthenticated("this hub did not give out the token, or it was revoked"));
+        record_refusal(RefusalReason::BadToken, None);
+        return Err(unauthenticated("this hub did not issue the token, or it was revoked"));
     };
     let needed = needed_role(request.method(), request.uri().path());
     if bearer.role < needed {
-        refuse(RefusalReason::WrongRole, Some(&bearer));
+        record_refusal(RefusalReason::WrongRole, Some(&bearer));
         let message = format!("token {:?} is of role {}, this needs {needed}", bearer.name, bearer.role);
         return Err(ApiError::new(StatusCode::FORBIDDEN, codes::FORBIDDEN, message)
             .about(route)
@@ -169,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn role_needed_is_viewer_to_read_operator_for_applications_and_admin_for_the_rest() {
+    fn routes_need_their_documented_roles() {
         use ApiRole::{Admin, Operator, Viewer};
         for (method, path, role) in [
             (Method::GET, "/api/v1/apps", Viewer),
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn bearer_token_is_taken_from_exactly_one_header_of_the_right_scheme() {
+    fn bearer_token_needs_exactly_one_bearer_header() {
         let headers = |values: &[&'static str]| {
             let mut headers = HeaderMap::new();
             for value in values {

@@ -23,15 +23,15 @@ impl Peers {
     pub(super) fn try_acquire(
         self: &Arc<Self>,
         peer: IpAddr,
-        of_peer_max: usize,
-        max: usize,
+        per_peer_max: usize,
+        total_max: usize,
     ) -> Option<ConnectionPermit> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_peer = open.get(&peer).copied().unwrap_or(0);
-        if of_peer >= of_peer_max || open.values().sum::<usize>() >= max {
+        let peer_count = open.get(&peer).copied().unwrap_or(0);
+        if peer_count >= per_peer_max || open.values().sum::<usize>() >= total_max {
             return None;
         }
-        open.insert(peer, of_peer + 1);
+        open.insert(peer, peer_count + 1);
         Some(ConnectionPermit { peers: self.clone(), peer })
     }
 }
@@ -53,15 +53,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn place_is_refused_to_a_greedy_peer_and_when_all_are_taken_until_one_is_given_back() {
+    fn permits_are_limited_per_peer_and_in_total() {
         let peers = Arc::new(Peers::default());
         let ip = |last| IpAddr::from([10, 0, 0, last]);
         let first = peers.try_acquire(ip(1), 2, 3);
         let second = peers.try_acquire(ip(1), 2, 3);
         assert!(first.is_some() && second.is_some());
-        assert!(peers.try_acquire(ip(1), 2, 3).is_none(), "two of one peer");
+        assert!(peers.try_acquire(ip(1), 2, 3).is_none(), "the limit is two per peer");
         let third = peers.try_acquire(ip(2), 2, 3);
-        assert!(third.is_some() && peers.try_acquire(ip(3), 2, 3).is_none(), "three in all");
+        assert!(third.is_some() && peers.try_acquire(ip(3), 2, 3).is_none(), "the limit is three in total");
         drop((first, second, third));
         assert!(peers.open.lock().unwrap().is_empty());
     }

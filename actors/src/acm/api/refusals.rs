@@ -88,11 +88,12 @@ pub struct Refusals {
     queue: mpsc::Sender<RefusalReport>,
 }
 
+/// The latest report for one address and reason, and the number of repeats not yet reported.
 #[derive(Debug)]
 struct LastReport {
-    first: RefusalReport,
+    report: RefusalReport,
     at: Instant,
-    since: u64,
+    repeats: u64,
 }
 
 impl Refusals {
@@ -125,10 +126,11 @@ impl Refusals {
         if let Some(last) = reported.get_mut(&key)
             && now.saturating_duration_since(last.at) < REPORT_EVERY
         {
-            last.since += 1;
+            last.repeats += 1;
             return;
         }
-        refused.unreported = reported.get(&key).map_or(0, |last| last.since);
+        refused.unreported = reported.get(&key).map_or(0, |last| last.repeats);
+        // The table is full: drop expired entries, and skip the report if that frees no room.
         if reported.len() >= REMEMBERED_MAX && !reported.contains_key(&key) {
             reported.retain(|_, last| now.saturating_duration_since(last.at) < REPORT_EVERY);
             if reported.len() >= REMEMBERED_MAX {
@@ -137,8 +139,9 @@ impl Refusals {
         }
         let unreported = refused.unreported;
         let first = RefusalReport { unreported: 0, ..refused.clone() };
+        // If the queue is full, this refusal and the earlier unreported ones carry over to the next report.
         let since = if self.queue.try_send(refused).is_ok() { 0 } else { unreported + 1 };
-        reported.insert(key, LastReport { first, at: now, since });
+        reported.insert(key, LastReport { report: first, at: now, repeats: since });
     }
 
     /// Takes the refusals that were counted but not yet reported, each as its first report with the number of
@@ -147,11 +150,11 @@ impl Refusals {
     #[must_use]
     pub fn take_repeats(&self) -> Vec<RefusalReport> {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        let repeated = reported.values_mut().filter(|known| known.since > 0);
+        let repeated = reported.values_mut().filter(|last| last.repeats > 0);
         repeated
-            .map(|known| RefusalReport {
-                unreported: std::mem::take(&mut known.since),
-                ..known.first.clone()
+            .map(|last| RefusalReport {
+                unreported: std::mem::take(&mut last.repeats),
+                ..last.report.clone()
             })
             .collect()
     }
@@ -161,13 +164,13 @@ impl Refusals {
 mod tests {
     use super::*;
 
-    fn refused(last: u8, reason: RefusalReason) -> RefusalReport {
-        let peer = IpAddr::from([10, 0, 0, last]);
+    fn refused(last_octet: u8, reason: RefusalReason) -> RefusalReport {
+        let peer = IpAddr::from([10, 0, 0, last_octet]);
         RefusalReport { peer, reason, role: None, name: None, route: "GET /".to_owned(), unreported: 0 }
     }
 
     #[test]
-    fn refusals_of_one_minute_are_all_counted_and_reported_once_for_each_peer_and_reason() {
+    fn refusals_are_all_counted_but_reported_once_a_minute() {
         let (refusals, mut reports) = Refusals::new();
         let start = Instant::now();
         for second in 0..50 {
@@ -189,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_of_very_many_peers_take_bounded_memory_and_none_blocks() {
+    fn refusals_from_many_peers_use_bounded_memory_and_never_block() {
         let (refusals, _reports) = Refusals::new();
         let now = Instant::now();
         for n in 0..10_000_u32 {

@@ -124,7 +124,8 @@ pub struct BrakeView {
     pub home: bool,
 }
 
-/// A rebalancing plan for a cluster, scored by the same terms as the placement of each replica.
+/// A rebalancing plan for a cluster, scored by the same score components ("terms") as the placement of each
+/// replica.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RebalanceView {

@@ -46,6 +46,7 @@ type FilterQuery = Result<Query<Filter>, axum::extract::rejection::QueryRejectio
 type PathParams<T> = Result<Path<T>, axum::extract::rejection::PathRejection>;
 type Reply<T> = Result<Json<T>, ApiError>;
 
+// Adds a `GET` route for each path, which passes the query's filter to the given method of the fleet.
 macro_rules! lists {
     ($router:expr, $($path:literal => $method:ident),+ $(,)?) => {
         $router$(.route($path, get(|State(shared): State<Arc<Shared>>, ask: FilterQuery| async move {
@@ -91,7 +92,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/clusters/{cluster}/forget", post(forget_cluster))
         .route("/api/v1/homes/{namespace}/{name}", post(take_over))
         .route("/api/v1/logs/{namespace}/{app}/{service}/{index}", get(logs))
-        .route("/api/v1/tokens", post(token))
+        .route("/api/v1/tokens", post(join_token))
         .route("/api/v1/api-tokens", post(api_token))
         .route("/api/v1/faults/panic", post(panic))
         .route("/api/v1/faults", post(fault))
@@ -106,10 +107,11 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .with_state(shared)
 }
 
-fn filter(ask: FilterQuery) -> Result<Filter, ApiError> {
-    let fields = "namespace, app, cluster, node, limit, selector, replica and since are understood";
-    ask.map(|Query(filter)| filter)
-        .map_err(|rejection| ApiError::invalid(format!("the query is wrong: {rejection}")).next(fields))
+fn filter(query: FilterQuery) -> Result<Filter, ApiError> {
+    let hint = "namespace, app, cluster, node, limit, selector, replica and since are understood";
+    query
+        .map(|Query(filter)| filter)
+        .map_err(|rejection| ApiError::invalid(format!("the query is wrong: {rejection}")).next(hint))
 }
 
 fn path_params<T>(path: PathParams<T>) -> Result<T, ApiError> {
@@ -138,12 +140,12 @@ async fn node_maintenance(
 ) -> Reply<serde_json::Value> {
     let (cluster, node) = path_params(path)?;
     let body: MaintenanceRequest = read_json(&shared, request).await?;
-    let upkeep = match body.upkeep {
+    let maintenance = match body.upkeep {
         MaintenanceMode::Open => Maintenance::Open,
         MaintenanceMode::Cordoned => Maintenance::Cordoned,
         MaintenanceMode::Draining => Maintenance::Draining,
     };
-    shared.fleet.node_maintenance(cluster, node, upkeep).await?;
+    shared.fleet.node_maintenance(cluster, node, maintenance).await?;
     Ok(Json(serde_json::json!({})))
 }
 
@@ -244,24 +246,28 @@ async fn electorate(
 
 /// Parses the applications in the body. Errors name the file given in the request's header.
 async fn read_manifests(shared: &Arc<Shared>, request: Request) -> Result<Vec<CodecoApp>, ApiError> {
-    let name = request.headers().get(FILE_NAME_HEADER).map_or_else(
+    let file_name = request.headers().get(FILE_NAME_HEADER).map_or_else(
         || "-".to_owned(),
-        |name| String::from_utf8_lossy(name.as_bytes()).chars().take(FILE_NAME_MAX).collect(),
+        |file_name| String::from_utf8_lossy(file_name.as_bytes()).chars().take(FILE_NAME_MAX).collect(),
     );
     let body = read_body(shared, request).await?;
     // Parsing a large manifest is slow enough to block other tasks.
-    let read = tokio::task::spawn_blocking(move || {
-        let text = text::decode(&body).map_err(|e| ApiError::invalid(format!("{name}: {e}")).about(&name))?;
-        let apps = load_manifests(&name, &text).map_err(|errors| ApiError::manifest(&name, errors))?;
+    let parsed = tokio::task::spawn_blocking(move || {
+        let text = text::decode(&body)
+            .map_err(|e| ApiError::invalid(format!("{file_name}: {e}")).about(&file_name))?;
+        let apps =
+            load_manifests(&file_name, &text).map_err(|errors| ApiError::manifest(&file_name, errors))?;
         if apps.len() > APPS_PER_REQUEST_MAX {
-            let message =
-                format!("{name} has {} applications, one request takes {APPS_PER_REQUEST_MAX}", apps.len());
+            let message = format!(
+                "{file_name} has {} applications, one request takes at most {APPS_PER_REQUEST_MAX}",
+                apps.len()
+            );
             return Err(ApiError::invalid(message).next("send them in parts, as `codeco apply` does"));
         }
         Ok(apps)
     });
-    read.await.map_err(|e| {
-        let message = format!("the reader of manifests failed: {e}");
+    parsed.await.map_err(|e| {
+        let message = format!("parsing the manifests failed: {e}");
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, message)
     })?
 }
@@ -301,6 +307,7 @@ async fn exec(
     let replica = path_params(path)?;
     let step = read_json(&shared, request).await?;
     if let ExecStep::Command(words) = &step {
+        // Three bytes per word allow for the overhead of encoding it.
         let len: usize = words.iter().map(|word| word.len() + 3).sum();
         if !(1..=COMMAND_BYTES_MAX).contains(&len) {
             return Err(ApiError::invalid(format!(
@@ -344,15 +351,15 @@ async fn logs(
         None => shared.fleet.logs(query).await?,
         Some(mark) => {
             let after = (!mark.is_empty()).then(|| mark.parse()).transpose();
-            let after =
-                after.map_err(|_| ApiError::invalid("after is no mark of an earlier answer".to_owned()))?;
+            let after = after
+                .map_err(|_| ApiError::invalid("after is not a mark from an earlier response".to_owned()))?;
             shared.fleet.follow_logs(query, after).await?
         }
     };
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes))
 }
 
-async fn token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewToken> {
+async fn join_token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewToken> {
     let body: TokenRequest = read_json(&shared, request).await?;
     if !(TTL_SECONDS_MIN..=TTL_SECONDS_MAX).contains(&body.ttl_seconds) {
         let message = format!(
@@ -373,14 +380,14 @@ async fn token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<New
 /// Creates an API token. The API server manages these itself, without the fleet.
 async fn api_token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewApiToken> {
     let ApiTokenRequest { name, role } = read_json(&shared, request).await?;
-    let (tokens, wanted) = (shared.tokens.clone(), name.clone());
+    let (tokens, token_name) = (shared.tokens.clone(), name.clone());
     // Blocks, because the token is written to disk before it is returned.
-    let made = tokio::task::spawn_blocking(move || tokens.create(&wanted, role)).await;
+    let created = tokio::task::spawn_blocking(move || tokens.create(&token_name, role)).await;
     let internal = |e: String| {
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, e).next("no token was made")
     };
-    let made = made.map_err(|e| internal(format!("the maker of tokens failed: {e}")))?;
-    let token = made.map_err(|error| match error {
+    let created = created.map_err(|e| internal(format!("creating the token failed: {e}")))?;
+    let token = created.map_err(|error| match error {
         ApiTokensError::Exists { .. } | ApiTokensError::TooMany | ApiTokensError::NotHere => {
             ApiError::new(StatusCode::CONFLICT, codes::API_TOKEN_NOT_MADE, error.to_string())
                 .next("no token was made")
@@ -407,8 +414,8 @@ async fn fault(State(shared): State<Arc<Shared>>, request: Request) -> Reply<ser
     Ok(Json(serde_json::json!({})))
 }
 
-async fn doctor(State(shared): State<Arc<Shared>>, ask: FilterQuery) -> Reply<DoctorView> {
-    Ok(Json(shared.fleet.doctor(filter(ask)?).await?))
+async fn doctor(State(shared): State<Arc<Shared>>, query: FilterQuery) -> Reply<DoctorView> {
+    Ok(Json(shared.fleet.doctor(filter(query)?).await?))
 }
 
 async fn revoke(State(shared): State<Arc<Shared>>, request: Request) -> Reply<RevokedView> {
@@ -446,12 +453,12 @@ async fn read_body(shared: &Shared, request: Request) -> Result<Bytes, ApiError>
     let max = shared.limits.body_bytes_max;
     let peer = peer_of(&request);
     let route = format!("{} {}", request.method(), request.uri().path());
-    let refuse = |reason| {
+    let record_refusal = |reason| {
         let (role, name, unreported) = (None, None, 0);
         shared.refusals.record(RefusalReport { peer, reason, role, name, route: route.clone(), unreported });
     };
     let too_large = || {
-        refuse(RefusalReason::BodyTooLarge);
+        record_refusal(RefusalReason::BodyTooLarge);
         let message = format!("the body is larger than {max} bytes");
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, codes::TOO_LARGE, message)
             .next("apply fewer applications at a time")
@@ -465,7 +472,7 @@ async fn read_body(shared: &Shared, request: Request) -> Result<Bytes, ApiError>
         Ok(Err(rejection)) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => Err(too_large()),
         Ok(Err(rejection)) => Err(ApiError::invalid(rejection.body_text())),
         Err(_) => {
-            refuse(RefusalReason::BodyTooSlow);
+            record_refusal(RefusalReason::BodyTooSlow);
             let message = format!("the body did not arrive within {:?}", shared.limits.body);
             Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, codes::BODY_TIMEOUT, message))
         }

@@ -93,14 +93,15 @@ impl ApiServer {
         loop {
             tokio::select! {
                 () = &mut shutdown => break,
+                // Reaps finished connections.
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept() => {
-                    let Some((stream, place, peer)) = self.admit(accepted, &peers).await else { continue };
+                    let Some((stream, permit, peer)) = self.admit(accepted, &peers).await else { continue };
                     let connection = Connection {
                         tls: self.tls.clone(),
                         shared: self.shared.clone(),
                         peer,
-                        _permit: place,
+                        _permit: permit,
                     };
                     connections.spawn(connection.run(stream, router.clone(), stopping.clone()));
                 }
@@ -128,15 +129,16 @@ impl ApiServer {
             }
         };
         let (peer, limits) = (address.ip().to_canonical(), &self.shared.limits);
-        let place = peers.try_acquire(peer, limits.connections_per_peer_max, limits.connections_max);
-        if place.is_none() {
+        let permit = peers.try_acquire(peer, limits.connections_per_peer_max, limits.connections_max);
+        if permit.is_none() {
             self.shared.refuse(peer, RefusalReason::TooManyConnections, String::new());
         }
-        Some((stream, place?, peer))
+        Some((stream, permit?, peer))
     }
 }
 
 impl Shared {
+    /// Records a refusal that happened before any token was checked.
     fn refuse(&self, peer: IpAddr, reason: RefusalReason, route: String) {
         self.refusals.record(RefusalReport { peer, reason, role: None, name: None, route, unreported: 0 });
     }

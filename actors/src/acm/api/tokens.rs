@@ -159,29 +159,31 @@ impl ApiTokens {
     }
 
     /// Replaces the stored tokens of `hub` with `facts` and persists them. Tokens missing from the list stop
-    /// working; invalid entries are skipped.
+    /// working; invalid entries are skipped. A new hub is ignored if the tokens of `HUBS_MAX` hubs are
+    /// already stored.
     ///
     /// # Errors
     /// [`ApiTokensError::File`]; nothing has changed then.
     pub fn set_hub_tokens(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.entries();
-        let (own, mut entries): (Vec<Entry>, Vec<Entry>) =
+        let (hub_entries, mut entries): (Vec<Entry>, Vec<Entry>) =
             before.iter().cloned().partition(|entry| entry.hub == Some(hub));
         let hubs: std::collections::BTreeSet<_> = entries.iter().map(|entry| entry.hub).collect();
-        if own.is_empty() && hubs.len() >= HUBS_MAX {
+        if hub_entries.is_empty() && hubs.len() >= HUBS_MAX {
             return Ok(());
         }
         entries.extend(facts.iter().take(TOKENS_MAX).filter_map(|fact| {
             let role = fact.role.parse().ok()?;
             let sha256 = URL_SAFE_NO_PAD.encode(fact.sha256);
             let (name, hash) = (fact.name.clone(), fact.sha256);
-            is_name(&name).then_some(Entry { name, role, sha256, hub: Some(hub), hash })
+            is_valid_name(&name).then_some(Entry { name, role, sha256, hub: Some(hub), hash })
         }));
+        // Skip the write if nothing has changed.
         let same =
             |a: &Entry, b: &Entry| (&a.name, a.role, a.hash, a.hub) == (&b.name, b.role, b.hash, b.hub);
-        let known = |entry: &Entry| before.iter().any(|old| same(old, entry));
-        if entries.len() == before.len() && entries.iter().all(known) {
+        let was_stored = |entry: &Entry| before.iter().any(|old| same(old, entry));
+        if entries.len() == before.len() && entries.iter().all(was_stored) {
             return Ok(());
         }
         self.save(entries)
@@ -232,12 +234,13 @@ impl ApiTokens {
         }
         let hash = hash(text);
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        let mut found = u32::MAX;
+        // `u32::MAX` means no match: no entry has that index. The loop never exits early.
+        let mut found_index = u32::MAX;
         for (index, entry) in (0..u32::MAX).zip(entries.iter()) {
             let same: Choice = entry.hash.ct_eq(&hash);
-            found.conditional_assign(&index, same);
+            found_index.conditional_assign(&index, same);
         }
-        let entry = entries.get(usize::try_from(found).ok()?)?;
+        let entry = entries.get(usize::try_from(found_index).ok()?)?;
         Some(Bearer { name: entry.name.clone(), role: entry.role })
     }
 
@@ -245,7 +248,7 @@ impl ApiTokens {
         if !self.is_issuer {
             return Err(ApiTokensError::NotHere);
         }
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(ApiTokensError::BadName { name: name.chars().take(80).collect() });
         }
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
@@ -290,7 +293,7 @@ impl ApiTokens {
     }
 }
 
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_LEN_MAX && name.chars().all(|c| c.is_ascii_graphic())
 }
 
@@ -298,7 +301,8 @@ fn hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.as_bytes()).into()
 }
 
-/// Returns the number of tokens in a file with this content. See [`crate::hostile`].
+/// Parses a token file and returns the number of its tokens. It exposes the private parser to tests with
+/// malformed input; see [`crate::hostile`].
 ///
 /// # Errors
 /// A description of the parse error.
@@ -330,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_made_is_known_after_a_restart_and_its_text_is_not_in_the_file() {
+    fn tokens_survive_a_restart_and_are_stored_only_as_hashes() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("api-tokens.json");
         let tokens = ApiTokens::open(&path).unwrap();
@@ -341,26 +345,29 @@ mod tests {
         for text in [&viewer, &admin] {
             assert!(!content.contains(text.rsplit('.').next().unwrap()), "{content}");
         }
-        let again = ApiTokens::open(&path).unwrap();
-        assert_eq!(again.check(&viewer).unwrap(), Bearer { name: "grafana".into(), role: ApiRole::Viewer });
-        assert_eq!(again.check(&admin).unwrap().role, ApiRole::Admin);
+        let reopened = ApiTokens::open(&path).unwrap();
+        assert_eq!(
+            reopened.check(&viewer).unwrap(),
+            Bearer { name: "grafana".into(), role: ApiRole::Viewer }
+        );
+        assert_eq!(reopened.check(&admin).unwrap().role, ApiRole::Admin);
     }
 
     #[test]
-    fn token_changed_cut_unknown_or_with_another_role_written_in_it_is_nobodys() {
+    fn invalid_tokens_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let tokens = ApiTokens::open(&folder.path().join("t")).unwrap();
         let text = tokens.create("a", ApiRole::Viewer).unwrap();
         let long = "x".repeat(100_000);
-        let raised = text.replace("viewer", "admin");
-        for wrong in ["", "codeco-api.viewer.", &text[..text.len() - 1], &raised, &long] {
+        let forged_role = text.replace("viewer", "admin");
+        for wrong in ["", "codeco-api.viewer.", &text[..text.len() - 1], &forged_role, &long] {
             assert_eq!(tokens.check(wrong), None, "{wrong}");
         }
         assert!(tokens.check(&text).is_some());
     }
 
     #[test]
-    fn token_replaced_or_revoked_stops_to_work_and_a_name_is_taken_once() {
+    fn token_stops_working_when_replaced_or_revoked() {
         let folder = tempfile::tempdir().unwrap();
         let tokens = ApiTokens::open(&folder.path().join("t")).unwrap();
         let old = tokens.create("dev", ApiRole::Admin).unwrap();
@@ -374,31 +381,31 @@ mod tests {
     }
 
     #[test]
-    fn token_of_a_hub_works_at_a_node_that_has_heard_of_it_until_the_hub_leaves_it_out() {
+    fn token_works_at_a_node_while_its_hub_publishes_it() {
         let folder = tempfile::tempdir().unwrap();
         let hub = ApiTokens::open(&folder.path().join("hub")).unwrap();
         let path = folder.path().join("node");
         let node = ApiTokens::open_cache(&path).unwrap();
         let (admin, viewer) =
             (hub.create("alice", ApiRole::Admin).unwrap(), hub.create("bob", ApiRole::Viewer).unwrap());
-        assert_eq!(node.check(&admin), None, "nobody has told");
+        assert_eq!(node.check(&admin), None, "the hub has not published it yet");
         node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
         let node = ApiTokens::open_cache(&path).unwrap();
         assert_eq!(node.check(&admin).unwrap(), Bearer { name: "alice".into(), role: ApiRole::Admin });
         assert!(matches!(node.create("eve", ApiRole::Admin), Err(ApiTokensError::NotHere)));
-        let raised = viewer.replace("viewer", "admin");
-        assert!(node.check(&viewer).is_some() && node.check(&raised).is_none());
+        let forged_role = viewer.replace("viewer", "admin");
+        assert!(node.check(&viewer).is_some() && node.check(&forged_role).is_none());
         hub.revoke("bob").unwrap();
         node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
         node.set_hub_tokens(MemberId(2), &[]).unwrap();
         assert!(node.check(&viewer).is_none() && node.check(&admin).is_some());
-        let strange = ApiTokenFact { name: "x".into(), role: "root".into(), sha256: [1; 32] };
-        node.set_hub_tokens(MemberId(3), &[strange]).unwrap();
+        let unknown_role = ApiTokenFact { name: "x".into(), role: "root".into(), sha256: [1; 32] };
+        node.set_hub_tokens(MemberId(3), &[unknown_role]).unwrap();
         assert_eq!(node.list().len(), 1);
     }
 
     #[test]
-    fn token_file_that_others_may_read_or_that_is_damaged_is_refused() {
+    fn token_file_is_refused_if_damaged_or_readable_by_others() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("t");
         ApiTokens::open(&path).unwrap().create("a", ApiRole::Viewer).unwrap();

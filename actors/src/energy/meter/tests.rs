@@ -21,11 +21,12 @@ struct FakeKepler {
 }
 
 impl FakeKepler {
-    fn new(before_tenth: bool) -> Self {
-        Self { legacy: before_tenth, node: 0, pods: [0; 2], before_restart: (0, [0; 2]) }
+    fn new(legacy: bool) -> Self {
+        Self { legacy, node: 0, pods: [0; 2], before_restart: (0, [0; 2]) }
     }
 
-    fn uses(&mut self, pod: usize, energy: u64) {
+    /// Lets a pod use `energy`; the node uses half as much again.
+    fn consume(&mut self, pod: usize, energy: u64) {
         self.node += energy + energy / 2;
         self.pods[pod] += energy;
     }
@@ -45,13 +46,14 @@ impl FakeKepler {
                 joules(self.node - node)
             )
         } else {
+            // The register starts at an arbitrary value and wraps.
             let register = joules((self.node + 4_000_000) % LARGEST);
             format!(
                 "kepler_node_cpu_joules_total{{zone=\"package\",path=\"/sys/intel-rapl:0\"}} {register}\n"
             )
         };
-        for (at, (used, forgotten)) in self.pods.iter().zip(pods).enumerate() {
-            let counted = joules(used - forgotten);
+        for (at, (used, before_restart)) in self.pods.iter().zip(pods).enumerate() {
+            let counted = joules(used - before_restart);
             text += &if self.legacy {
                 format!(
                     "kepler_container_joules_total{{container_id=\"c\",container_namespace=\"s\",pod_name=\"p{at}\",mode=\"dynamic\"}} {counted}\n"
@@ -66,12 +68,17 @@ impl FakeKepler {
     }
 }
 
-fn pod(at: usize) -> PodName {
-    PodName { namespace: "s".into(), name: format!("p{at}") }
+fn pod(index: usize) -> PodName {
+    PodName { namespace: "s".into(), name: format!("p{index}") }
 }
 
-fn run(at: usize, pod: Option<PodName>) -> MeteredReplica {
-    MeteredReplica { app: AppUid(at as u128), name: ("s".into(), format!("a{at}")), cpu: MilliCpu(500), pod }
+fn replica(index: usize, pod: Option<PodName>) -> MeteredReplica {
+    MeteredReplica {
+        app: AppUid(index as u128),
+        name: ("s".into(), format!("a{index}")),
+        cpu: MilliCpu(500),
+        pod,
+    }
 }
 
 fn reading(at: u64, text: &str) -> Reading {
@@ -82,15 +89,16 @@ fn reading(at: u64, text: &str) -> Reading {
         source: EnergySource::Kepler,
         node: NodeConsumption::Counters(zones),
         pods,
-        replicas: (0..2).map(|at| run(at, Some(pod(at)))).collect(),
+        replicas: (0..2).map(|at| replica(at, Some(pod(at)))).collect(),
         capacity: MilliCpu(4_000),
     }
 }
 
+/// Returns the metered energy of the node, and of the applications 0 and 1.
 fn used(meter: &Meter) -> (u64, [u64; 2]) {
-    let of =
+    let app_energy =
         |app: u128| meter.apps().filter(|(uid, ..)| uid.0 == app).map(|(.., account)| account.energy.0).sum();
-    (meter.node().map(|(_, energy)| energy.0).sum(), [of(0), of(1)])
+    (meter.node().map(|(_, energy)| energy.0).sum(), [app_energy(0), app_energy(1)])
 }
 
 /// A step of a generated test schedule.
@@ -121,7 +129,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
-    fn accounts_are_exact_through_restarts_wraps_gaps_and_answers_that_come_late_or_twice(
+    fn accounts_stay_exact_under_restarts_wraps_and_late_responses(
         steps in steps(), before_tenth: bool,
     ) {
         let mut kepler = FakeKepler::new(before_tenth);
@@ -136,7 +144,7 @@ proptest! {
                 Step::Uses(pod, energy) => {
                     if unread + energy * 2 < LARGEST {
                         unread += energy * 2;
-                        kepler.uses(pod, energy);
+                        kepler.consume(pod, energy);
                     }
                 }
                 Step::Read | Step::Restart => {
@@ -169,60 +177,60 @@ proptest! {
 }
 
 #[test]
-fn energy_used_between_the_last_answer_and_a_restart_is_missing_and_never_too_much() {
+fn energy_just_before_a_kepler_restart_is_lost_not_overcounted() {
     let mut kepler = FakeKepler::new(false);
     let mut meter = Meter::default().resume("boot");
-    kepler.uses(0, 700_000);
+    kepler.consume(0, 700_000);
     meter.record(&reading(1, &kepler.text()));
     assert_eq!(used(&meter), (0, [700_000, 0]), "a pod's count is all its own; the node's began before");
-    kepler.uses(0, 50_000);
+    kepler.consume(0, 50_000);
     kepler.restart();
-    kepler.uses(0, 9_000);
+    kepler.consume(0, 9_000);
     meter.record(&reading(2, &kepler.text()));
     assert_eq!(used(&meter).1, [709_000, 0]);
     assert_eq!(used(&meter).0, 88_500, "a register outlives Kepler");
 }
 
 #[test]
-fn counts_after_another_boot_are_from_zero_and_a_register_tells_nothing_of_the_time_between() {
+fn reboot_resets_pod_counters_and_the_register_baseline() {
     let mut kepler = FakeKepler::new(false);
     let mut meter = Meter::default().resume("first");
-    kepler.uses(1, 100_000);
+    kepler.consume(1, 100_000);
     meter.record(&reading(900, &kepler.text()));
     let mut meter = meter.resume("second");
     kepler.restart();
-    kepler.uses(1, 300_000);
+    kepler.consume(1, 300_000);
     assert_eq!(meter.record(&reading(5, &kepler.text())), None);
     assert_eq!(used(&meter), (0, [0, 400_000]));
 }
 
 #[test]
-fn energy_that_nothing_counts_for_each_application_is_split_by_the_processor_requested() {
+fn energy_without_pod_counters_is_split_by_cpu_request() {
     let zone = |value| Zone {
         name: "package-0".into(),
         value: MicroJoules(value),
         kind: CounterKind::Register(None),
     };
-    let taken = |at: u64, value| Reading {
+    let rapl_reading = |at: u64, value| Reading {
         at: BootTime(at * 1_000_000),
         source: EnergySource::Rapl,
         node: NodeConsumption::Counters(vec![zone(value)]),
         pods: BTreeMap::new(),
-        replicas: vec![run(0, None)],
+        replicas: vec![replica(0, None)],
         capacity: MilliCpu(4_000),
     };
     let mut meter = Meter::default().resume("boot");
-    assert_eq!(meter.record(&taken(1, 1_000)), None);
+    assert_eq!(meter.record(&rapl_reading(1, 1_000)), None);
     assert_eq!(meter.apps().count(), 0, "unknown is not zero");
-    assert_eq!(meter.record(&taken(3, 80_001_000)), Some(MilliWatts(40_000)));
+    assert_eq!(meter.record(&rapl_reading(3, 80_001_000)), Some(MilliWatts(40_000)));
     assert_eq!(used(&meter), (80_000_000, [10_000_000, 0]));
-    assert_eq!(meter.record(&taken(4, 0)), None, "it has gone round, and nobody knows how far");
+    assert_eq!(meter.record(&rapl_reading(4, 0)), None, "the register wrapped at an unknown maximum");
     assert_eq!((used(&meter).0, meter.gaps()), (80_000_000, 1));
 }
 
 #[test]
 fn energy_of_a_declared_power_is_not_counted_while_the_machine_slept() {
-    let taken = |seconds: u64| Reading {
+    let power_reading = |seconds: u64| Reading {
         at: BootTime(seconds * 1_000_000),
         source: EnergySource::Curve,
         node: NodeConsumption::Power(MilliWatts(60_000)),
@@ -232,24 +240,24 @@ fn energy_of_a_declared_power_is_not_counted_while_the_machine_slept() {
     };
     let mut meter = Meter::default().resume("boot");
     for seconds in [10, 40, 40_000, 40_030] {
-        meter.record(&taken(seconds));
+        meter.record(&power_reading(seconds));
     }
     assert_eq!((used(&meter).0, meter.gaps()), (2 * 30 * 60_000_000, 1));
 }
 
 #[test]
-fn accounts_of_more_applications_than_are_kept_lose_those_gone_for_longest() {
+fn least_recently_seen_applications_are_evicted() {
     let mut meter = Meter::default().resume("boot");
     for at in 0..400_usize {
-        let one = Reading {
-            replicas: vec![run(at, None)],
+        let single_reading = Reading {
+            replicas: vec![replica(at, None)],
             at: BootTime(at as u64 * 1_000_000 + 1),
             source: EnergySource::Curve,
             node: NodeConsumption::Power(MilliWatts(1_000)),
             pods: BTreeMap::new(),
             capacity: MilliCpu(1_000),
         };
-        meter.record(&one);
+        meter.record(&single_reading);
     }
     assert_eq!(meter.apps().count(), APPS_METERED_MAX);
     assert!(meter.apps().all(|(app, ..)| app.0 >= 400 - APPS_METERED_MAX as u128));

@@ -26,7 +26,7 @@ pub(super) struct Target {
     /// The member that last answered at this address.
     pub(super) last_member: Option<MemberId>,
     pub(super) backoff: Backoff,
-    pub(super) next: BootTime,
+    pub(super) next_dial: BootTime,
     pub(super) dialling: bool,
     /// True if the target is dialled regardless of other connections.
     pub(super) pinned: bool,
@@ -51,7 +51,7 @@ impl LinksActor {
             state.routes.failed(member, way);
         }
         let wait = target.backoff.next_wait(&mut state.rng);
-        target.next = now + Micros::from(wait);
+        target.next_dial = now + Micros::from(wait);
         if target.backoff.failures() == 1 {
             let member = target.member();
             tracing::warn!(%address, ?member, ?way, %error, "cannot connect; trying again");
@@ -61,8 +61,9 @@ impl LinksActor {
     /// Updates the relays from the current connections, and tries to upgrade relayed connections to direct
     /// ones.
     pub(super) fn update_relays(&self, now: BootTime, state: &mut LinksState) {
-        let asked = state.targets.iter().filter(|(address, _)| self.config.relays.contains(address));
-        let configured: BTreeSet<MemberId> = asked.filter_map(|(_, target)| target.last_member).collect();
+        let relay_targets = state.targets.iter().filter(|(address, _)| self.config.relays.contains(address));
+        let configured: BTreeSet<MemberId> =
+            relay_targets.filter_map(|(_, target)| target.last_member).collect();
         self.shared_state.update_relays(self.config.observer.lead(), &configured);
         for linked in self.shared_state.links().values().filter(|linked| linked.connection.is_relayed()) {
             let identity = linked.connection.identity();
@@ -85,18 +86,18 @@ impl LinksActor {
     /// clusters.
     pub(super) fn update_foreign_targets(&self, now: BootTime, state: &mut LinksState) {
         let cluster = self.shared_state.own.cluster();
-        let of_other =
-            |expected: &ExpectedPeer| matches!(expected, ExpectedPeer::NodeOf(of) if Some(of) != cluster);
-        let leads = self.config.observer.lead() == Some(self.shared_state.own.id);
-        let reaches = cluster.is_some() && (leads || self.shared_state.is_home());
-        let list = if reaches { self.shared_state.foreign_to_dial() } else { Vec::new() };
-        let of_cluster = |(cluster, member, address)| (address, (ExpectedPeer::NodeOf(cluster), member));
+        let is_foreign = |expected: &ExpectedPeer| matches!(expected, ExpectedPeer::NodeOf(target_cluster) if Some(target_cluster) != cluster);
+        let is_lead = self.config.observer.lead() == Some(self.shared_state.own.id);
+        let needs_foreign = cluster.is_some() && (is_lead || self.shared_state.is_home());
+        let to_dial = if needs_foreign { self.shared_state.foreign_to_dial() } else { Vec::new() };
+        let to_target = |(cluster, member, address)| (address, (ExpectedPeer::NodeOf(cluster), member));
         let wanted: BTreeMap<SocketAddr, (ExpectedPeer, MemberId)> =
-            list.into_iter().map(of_cluster).collect();
+            to_dial.into_iter().map(to_target).collect();
         let dialling = |target: &Target| target.dialling;
-        state.targets.retain(|at, target| {
-            let wanted = wanted.get(at).map(|(expected, _)| expected);
-            !of_other(&target.expected) || dialling(target) || wanted == Some(&target.expected)
+        // Drop foreign targets that are no longer wanted, unless a dial is in progress.
+        state.targets.retain(|address, target| {
+            let wanted = wanted.get(address).map(|(expected, _)| expected);
+            !is_foreign(&target.expected) || dialling(target) || wanted == Some(&target.expected)
         });
         for (address, (expected, member)) in wanted {
             let target = state.targets.entry(address).or_insert_with(|| Target::new(expected, now));
@@ -104,39 +105,42 @@ impl LinksActor {
         }
     }
 
+    /// Makes the pinned members of this cluster targets, at their current addresses.
     pub(super) fn update_pinned_targets(&self, now: BootTime, state: &mut LinksState) {
-        let kept = self.config.observer.pinned_members();
-        let own = self.shared_state.own.id;
-        let wanted: BTreeMap<SocketAddr, ExpectedPeer> = kept
+        let pinned = self.config.observer.pinned_members();
+        let own_id = self.shared_state.own.id;
+        let wanted: BTreeMap<SocketAddr, ExpectedPeer> = pinned
             .iter()
-            .filter(|member| **member != own)
+            .filter(|member| **member != own_id)
             .filter_map(|member| state.addresses.get(member))
             .map(|(identity, address)| (*address, ExpectedPeer::Id(identity.clone())))
             .collect();
         // Only pinned members stay targets by identity. A former lead, or one that has moved, is left to the
         // membership core.
-        state.targets.retain(|at, target| {
-            !matches!(target.expected, ExpectedPeer::Id(_)) || wanted.get(at) == Some(&target.expected)
+        state.targets.retain(|address, target| {
+            !matches!(target.expected, ExpectedPeer::Id(_)) || wanted.get(address) == Some(&target.expected)
         });
         for (address, expected) in wanted {
             state.targets.entry(address).or_insert_with(|| Target::new(expected, now)).pinned = true;
         }
     }
 
+    /// Dials every target that is not connected and whose back-off has ended.
     pub(super) fn dial_due(&self, now: BootTime, state: &mut LinksState) {
         let links = self.shared_state.links();
         let cluster = self.shared_state.own.cluster();
+        // Dials in progress count too, so that one tick does not dial all saved addresses.
         let mut contacts = links.values().filter(|l| l.connection.identity().cluster() == cluster).count()
             + state.targets.values().filter(|t| t.dialling && !t.is_pinned()).count();
         let LinksState { targets, routes, .. } = state;
         for (address, target) in targets {
-            let connected = target.last_member.is_some_and(|who| links.contains_key(&who))
+            let connected = target.last_member.is_some_and(|member| links.contains_key(&member))
                 || matches!(&target.expected, ExpectedPeer::Id(id) if links.contains_key(&id.id));
             // Saved addresses may be outdated, and are needed only until the membership core has enough
             // contacts.
-            let spare = !target.is_pinned() && contacts >= CONTACTS;
-            let refuses = target.last_member.is_some_and(|who| routes.is_backing_off(now, who));
-            if connected || target.dialling || target.next > now || spare || refuses {
+            let is_unneeded = !target.is_pinned() && contacts >= CONTACTS;
+            let is_backing_off = target.last_member.is_some_and(|member| routes.is_backing_off(now, member));
+            if connected || target.dialling || target.next_dial > now || is_unneeded || is_backing_off {
                 continue;
             }
             let attempt = self.attempt(routes, target.member(), *address, target.expected.clone());
@@ -167,10 +171,10 @@ impl LinksActor {
         expected: ExpectedPeer,
     ) -> Option<DialAttempt> {
         let relays = member.map(|member| self.shared_state.relays_to(member)).unwrap_or_default();
-        let addressed = !is_relayed(address);
+        let has_address = !is_relayed(address);
         let way = match member {
-            Some(member) => routes.choose(member, addressed, relays.len())?,
-            None if addressed => RouteKind::Direct,
+            Some(member) => routes.choose(member, has_address, relays.len())?,
+            None if has_address => RouteKind::Direct,
             None => return None,
         };
         let through = match (way, member) {
@@ -193,6 +197,8 @@ impl LinksActor {
         self.try_member(member, self.attempt(&state.routes, Some(member), address, expected));
     }
 
+    /// Runs the attempt in the background and reports its outcome to the actor. Without an attempt, the
+    /// member is reported as unreached.
     fn try_member(&self, member: MemberId, attempt: Option<DialAttempt>) {
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
         tokio::spawn(async move {
@@ -226,7 +232,7 @@ impl Target {
             hinted_member: None,
             last_member: None,
             backoff,
-            next: now,
+            next_dial: now,
             dialling: false,
             pinned: false,
         }

@@ -10,7 +10,7 @@ use crate::mailbox::Introspection;
 struct Gated(Arc<Semaphore>);
 
 enum Request {
-    Note,
+    Ignore,
     Double(u32, RpcReplyPort<u32>),
     Drop(#[allow(dead_code)] RpcReplyPort<u32>),
 }
@@ -32,13 +32,14 @@ impl Actor for Gated {
     ) -> Result<(), ActorProcessingErr> {
         self.0.acquire().await?.forget();
         match message.open() {
-            Request::Note | Request::Drop(_) => {}
+            Request::Ignore | Request::Drop(_) => {}
             Request::Double(number, port) => port.send(number * 2)?,
         }
         Ok(())
     }
 }
 
+/// Spawns a `Gated` actor with a mailbox of `limit` messages, which may handle `permits` of them.
 async fn gated(limit: u64, permits: usize) -> (TrackedRef<Request>, Arc<Semaphore>, Introspection) {
     let gate = Arc::new(Semaphore::new(permits));
     let list = Introspection::default();
@@ -50,15 +51,18 @@ async fn gated(limit: u64, permits: usize) -> (TrackedRef<Request>, Arc<Semaphor
 async fn mailbox_at_its_limit_sheds_and_recovers() {
     let (gated, gate, list) = gated(3, 0).await;
     for _ in 0..3 {
-        gated.try_send(Request::Note).unwrap();
+        gated.try_send(Request::Ignore).unwrap();
     }
-    let refused = gated.try_send(Request::Note);
+    let refused = gated.try_send(Request::Ignore);
     assert!(matches!(refused, Err(SendError::Full { limit: 3, .. })));
     let report = list.list().remove(0);
     assert_eq!((report.counters.depth, report.counters.depth_max, report.counters.shed), (3, 3, 1));
 
     gate.add_permits(100);
-    assert_eq!(gated.call(|port| Request::Double(21, port), Duration::from_secs(60)).await, Err(full()));
+    assert_eq!(
+        gated.call(|port| Request::Double(21, port), Duration::from_secs(60)).await,
+        Err(full_error())
+    );
     // The call was shed like any message; `send` is not, and its answer shows that the queue moves again.
     let (sender, answer) = ractor::concurrency::oneshot();
     gated.send(Request::Double(21, sender.into())).unwrap();
@@ -68,12 +72,12 @@ async fn mailbox_at_its_limit_sheds_and_recovers() {
     assert!(counters.wait_p99_us.is_some());
 }
 
-fn full() -> CallError {
+fn full_error() -> CallError {
     CallError::Full { actor: "gated".to_owned() }
 }
 
 #[tokio::test]
-async fn call_without_answer_ends_with_its_cause() {
+async fn failed_call_reports_its_cause() {
     let (gated, _gate, _) = gated(10, 1).await;
     let timeout = Duration::from_millis(20);
     let dropped = gated.call(Request::Drop, Duration::from_secs(60)).await;
@@ -89,11 +93,11 @@ async fn call_without_answer_ends_with_its_cause() {
 async fn messages_lost_with_their_actor_are_not_counted_as_waiting() {
     let (gated, _gate, _) = gated(10, 0).await;
     for _ in 0..5 {
-        gated.send(Request::Note).unwrap();
+        gated.send(Request::Ignore).unwrap();
     }
     gated.actor().kill_and_wait(None).await.unwrap();
-    let refused = gated.send(Request::Note);
-    assert!(matches!(refused, Err(SendError::NotRunning { message: Request::Note, .. })));
+    let refused = gated.send(Request::Ignore);
+    assert!(matches!(refused, Err(SendError::NotRunning { message: Request::Ignore, .. })));
     let counters = gated.entry().counters().snapshot();
     assert_eq!((counters.depth, counters.handled), (0, 0));
 }

@@ -31,7 +31,7 @@ fn model_fact(version: u64, values: Vec<f32>) -> ModelFact {
 }
 
 /// Weights whose P50 for step h is the value twelve steps earlier, with the P95 just above it.
-fn repeating() -> Vec<f32> {
+fn repeating_weights() -> Vec<f32> {
     let mut values = vec![0.0; WEIGHTS];
     for h in 0..HORIZON {
         values[(WINDOW - HORIZON + h) * OUTPUTS + h] = 1.0;
@@ -48,9 +48,9 @@ struct Fixture {
 
 impl Fixture {
     fn new(learning: Learning) -> Self {
-        let judge =
+        let evaluator =
             ForecastEvaluator::new(learning, ClusterName::new("edge-1").unwrap(), STEP_MS, WallTime(0));
-        Self { evaluator: judge, step: 1_000, notes: Vec::new() }
+        Self { evaluator, step: 1_000, notes: Vec::new() }
     }
 
     fn fact(&self, load: impl Fn(u64) -> u16) -> LoadFact {
@@ -65,10 +65,10 @@ impl Fixture {
         for _ in 0..steps {
             self.step += 1;
             let fact = self.fact(&load);
-            let seen = [NodeLoadSummary { node: MemberId(1), name: "n1", fact: &fact }];
+            let summaries = [NodeLoadSummary { node: MemberId(1), name: "n1", fact: &fact }];
             let now = WallTime(self.step * u64::from(STEP_MS) + 7);
-            let told = self.evaluator.observe(now, &seen, model);
-            self.notes.extend(told.into_iter().map(|(_, text)| text));
+            let notes = self.evaluator.observe(now, &summaries, model);
+            self.notes.extend(notes.into_iter().map(|(_, text)| text));
         }
     }
 
@@ -82,99 +82,104 @@ impl Fixture {
 }
 
 #[test]
-fn model_is_promoted_after_it_has_won_and_rolled_back_when_the_load_becomes_another() {
-    let mut stage = Fixture::new(Learning::On);
-    let model = model_fact(3, repeating());
-    stage.run(10, None, wave);
-    assert_eq!(stage.state(), GateState::NoModel);
-    stage.run(20, Some(&model), wave);
-    assert_eq!(stage.state(), GateState::Shadow, "not yet: {:?}", stage.notes);
-    assert_eq!(stage.evaluator.peaks(stage.now()), None);
-    stage.run(10, Some(&model), wave);
-    assert_eq!(stage.state(), GateState::Active, "{:?}", stage.evaluator.fact());
-    assert!(stage.evaluator.label().contains("load-forecast/3, active"));
-    let peak = stage.evaluator.peaks(stage.now()).unwrap()[&MemberId(1)];
+fn model_is_promoted_when_it_wins_and_rolled_back_when_the_load_changes() {
+    let mut fixture = Fixture::new(Learning::On);
+    let model = model_fact(3, repeating_weights());
+    fixture.run(10, None, wave);
+    assert_eq!(fixture.state(), GateState::NoModel);
+    fixture.run(20, Some(&model), wave);
+    assert_eq!(fixture.state(), GateState::Shadow, "not yet: {:?}", fixture.notes);
+    assert_eq!(fixture.evaluator.peaks(fixture.now()), None);
+    fixture.run(10, Some(&model), wave);
+    assert_eq!(fixture.state(), GateState::Active, "{:?}", fixture.evaluator.fact());
+    assert!(fixture.evaluator.label().contains("load-forecast/3, active"));
+    let peak = fixture.evaluator.peaks(fixture.now()).unwrap()[&MemberId(1)];
     assert!((0.65..0.9).contains(&peak.cpu) && (0.28..0.4).contains(&peak.memory), "{peak:?}");
 
     // The model stays active without the hub.
-    stage.run(30, None, wave);
-    assert_eq!(stage.state(), GateState::Active);
+    fixture.run(30, None, wave);
+    assert_eq!(fixture.state(), GateState::Active);
 
     let noise = |step: u64| u16::try_from((step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40) % 1_000).unwrap();
-    stage.run(30, None, noise);
-    assert_eq!(stage.state(), GateState::Shadow, "{:?}", stage.evaluator.fact());
-    assert_eq!(stage.evaluator.peaks(stage.now()), None);
-    assert!(stage.notes.last().unwrap().starts_with("model 3 is rolled back: "), "{:?}", stage.notes);
+    fixture.run(30, None, noise);
+    assert_eq!(fixture.state(), GateState::Shadow, "{:?}", fixture.evaluator.fact());
+    assert_eq!(fixture.evaluator.peaks(fixture.now()), None);
+    assert!(fixture.notes.last().unwrap().starts_with("model 3 is rolled back: "), "{:?}", fixture.notes);
 }
 
 #[test]
-fn summary_that_is_nonsense_rolls_the_model_back_at_once_and_its_node_has_no_forecast() {
-    let mut stage = Fixture::new(Learning::On);
-    let model = model_fact(1, repeating());
-    stage.run(60, Some(&model), wave);
-    assert_eq!(stage.state(), GateState::Active);
-    stage.run(1, None, |_| 60_000);
-    assert_eq!(stage.state(), GateState::Shadow);
-    let told = stage.notes.join("\n");
+fn invalid_summary_rolls_the_model_back_at_once() {
+    let mut fixture = Fixture::new(Learning::On);
+    let model = model_fact(1, repeating_weights());
+    fixture.run(60, Some(&model), wave);
+    assert_eq!(fixture.state(), GateState::Active);
+    fixture.run(1, None, |_| 60_000);
+    assert_eq!(fixture.state(), GateState::Shadow);
+    let notes = fixture.notes.join("\n");
     assert!(
-        told.contains("node n1 is nonsense: cpu: found a load of 60000 ‰, expected 0 to 1000 ‰"),
-        "{told}"
+        notes.contains("node n1 is nonsense: cpu: found a load of 60000 ‰, expected 0 to 1000 ‰"),
+        "{notes}"
     );
-    stage.run(40, None, |_| 60_000);
-    assert_eq!(stage.state(), GateState::Shadow);
-    assert_eq!(stage.notes.iter().filter(|note| note.contains("nonsense")).count(), 2, "{:?}", stage.notes);
-    stage.run(60, None, wave);
-    assert_eq!(stage.state(), GateState::Active, "sound again, proven anew");
+    fixture.run(40, None, |_| 60_000);
+    assert_eq!(fixture.state(), GateState::Shadow);
+    assert_eq!(
+        fixture.notes.iter().filter(|note| note.contains("nonsense")).count(),
+        2,
+        "{:?}",
+        fixture.notes
+    );
+    fixture.run(60, None, wave);
+    assert_eq!(fixture.state(), GateState::Active, "valid again, and promoted again");
 }
 
 #[test]
-fn model_that_does_not_win_stays_in_shadow_and_a_better_one_takes_its_turn() {
-    let mut stage = Fixture::new(Learning::On);
-    stage.run(80, Some(&model_fact(1, vec![0.0; WEIGHTS])), wave);
-    assert_eq!(stage.state(), GateState::Shadow);
-    assert!(stage.evaluator.fact().reason.contains("does not win"), "{}", stage.evaluator.fact().reason);
-    stage.run(60, Some(&model_fact(2, repeating())), wave);
-    assert_eq!((stage.state(), stage.evaluator.fact().version), (GateState::Active, 2));
+fn losing_model_stays_in_shadow_until_a_better_one_replaces_it() {
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(80, Some(&model_fact(1, vec![0.0; WEIGHTS])), wave);
+    assert_eq!(fixture.state(), GateState::Shadow);
+    assert!(fixture.evaluator.fact().reason.contains("does not win"), "{}", fixture.evaluator.fact().reason);
+    fixture.run(60, Some(&model_fact(2, repeating_weights())), wave);
+    assert_eq!((fixture.state(), fixture.evaluator.fact().version), (GateState::Active, 2));
     // A newer, worse model is evaluated alongside and changes nothing.
-    stage.run(80, Some(&model_fact(3, vec![0.0; WEIGHTS])), wave);
-    let fact = stage.evaluator.fact();
+    fixture.run(80, Some(&model_fact(3, vec![0.0; WEIGHTS])), wave);
+    let fact = fixture.evaluator.fact();
     assert_eq!((fact.state, fact.version, fact.trial), (GateState::Active, 2, Some(3)));
 }
 
 #[test]
-fn damaged_model_is_refused_once_and_learning_kept_in_shadow_or_off_never_counts() {
-    let mut broken = model_fact(5, repeating());
+fn damaged_model_is_refused_once_and_shadow_or_off_gives_no_peaks() {
+    let mut broken = model_fact(5, repeating_weights());
     broken.artefact[50] ^= 1;
-    let mut stage = Fixture::new(Learning::On);
-    stage.run(5, Some(&broken), wave);
-    assert_eq!(stage.notes.len(), 1, "{:?}", stage.notes);
-    assert!(stage.notes[0].starts_with("model 5 is refused: checksum"));
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(5, Some(&broken), wave);
+    assert_eq!(fixture.notes.len(), 1, "{:?}", fixture.notes);
+    assert!(fixture.notes[0].starts_with("model 5 is refused: checksum"));
     for learning in [Learning::Shadow, Learning::Off] {
-        let mut stage = Fixture::new(learning);
-        stage.run(100, Some(&model_fact(1, repeating())), wave);
-        assert_eq!(stage.evaluator.peaks(stage.now()), None);
+        let mut fixture = Fixture::new(learning);
+        fixture.run(100, Some(&model_fact(1, repeating_weights())), wave);
+        assert_eq!(fixture.evaluator.peaks(fixture.now()), None);
         let expected = if learning == Learning::Off { GateState::Off } else { GateState::Shadow };
-        assert_eq!(stage.state(), expected);
-        assert_eq!(stage.evaluator.label().is_empty(), learning == Learning::Off);
+        assert_eq!(fixture.state(), expected);
+        assert_eq!(fixture.evaluator.label().is_empty(), learning == Learning::Off);
     }
 }
 
 #[test]
 fn node_that_falls_silent_has_no_forecast() {
-    let mut stage = Fixture::new(Learning::On);
-    stage.run(60, Some(&model_fact(1, repeating())), wave);
-    assert_eq!(stage.evaluator.peaks(stage.now()).unwrap().len(), 1);
-    stage.step += 5;
-    assert_eq!(stage.evaluator.peaks(stage.now()).unwrap().len(), 0, "still active, nothing known");
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(60, Some(&model_fact(1, repeating_weights())), wave);
+    assert_eq!(fixture.evaluator.peaks(fixture.now()).unwrap().len(), 1);
+    fixture.step += 5;
+    assert_eq!(fixture.evaluator.peaks(fixture.now()).unwrap().len(), 0, "still active, nothing known");
 }
 
 proptest! {
     #[test]
-    fn judge_fed_anything_stays_bounded_and_what_it_advises_is_finite(
+    fn evaluator_stays_bounded_and_finite_on_any_summaries(
         facts in proptest::collection::vec((0_u64..200, 0_u64..3, 0_u16..1_200, any::<bool>()), 1..120),
     ) {
         let mut stage = Fixture::new(Learning::On);
-        let model = model_fact(1, repeating());
+        let model = model_fact(1, repeating_weights());
         for (ahead, node, load, whole) in facts {
             let mut fact = stage.fact(|step| (wave(step) + load) % 1_100);
             fact.newest = fact.newest.wrapping_add(ahead).wrapping_sub(100);

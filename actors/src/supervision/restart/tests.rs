@@ -116,7 +116,7 @@ fn rest_for_one_beyond_intensity_gives_up_those_that_need_the_failed_child() {
 }
 
 #[test]
-fn child_given_up_is_tried_once_in_a_while_until_it_lasts() {
+fn given_up_child_is_retried_until_it_outlasts_the_window() {
     let mut core = started(Strategy::RestForOne);
     for round in 1..=2 {
         let _ = core.handle(BootTime(round), Input::Failed(B));
@@ -131,14 +131,14 @@ fn child_given_up_is_tried_once_in_a_while_until_it_lasts() {
     assert_eq!(
         core.handle(now, Input::Failed(B)),
         [Action::Stop(C), give_up(4, &[B, C], 1)],
-        "nothing has changed"
+        "nothing has changed: one failure is enough"
     );
 
     now = now + Micros::from_secs(60);
     assert_eq!(core.handle(now, Input::RestartDue(Ticket(4))), [Action::Start(B)]);
     assert_eq!(core.handle(now, Input::Started(B)), [Action::Start(C)]);
     now = now + Micros::from_secs(11);
-    assert_eq!(core.handle(now, Input::Failed(B)), [restart(5, &[B, C], 100)], "it had lasted");
+    assert_eq!(core.handle(now, Input::Failed(B)), [restart(5, &[B, C], 100)], "it outlasted the window");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn failures_older_than_the_window_are_forgotten() {
 }
 
 #[test]
-fn finished_child_rests_unless_it_is_meant_to_run_for_ever() {
+fn finished_child_is_restarted_only_under_any_exit() {
     let once = Policy { restart_on: RestartOn::Failure, ..policy() };
     let mut core = RestartCore::new(Strategy::OneForOne, &[once, policy()], 7);
     let _ = core.handle(BootTime(0), Input::Begin);
@@ -174,7 +174,7 @@ fn outdated_ticket_starts_nothing() {
 }
 
 #[test]
-fn child_given_up_is_not_tried_before_the_one_it_needs() {
+fn given_up_child_waits_for_the_child_it_depends_on() {
     let mut core = started(Strategy::RestForOne);
     for round in 1..=2 {
         let _ = core.handle(BootTime(round), Input::Failed(C));
@@ -194,6 +194,7 @@ struct Shell {
     up: Vec<bool>,
     given_up: Vec<bool>,
     timers: Vec<(BootTime, Ticket)>,
+    // For each child, the times of the failures that led to a restart.
     restarts: Vec<Vec<BootTime>>,
     strategy: Strategy,
 }
@@ -213,7 +214,8 @@ impl Shell {
         shell
     }
 
-    fn feed(&mut self, now: BootTime, input: Input, starts_well: &mut dyn FnMut(ChildIndex) -> bool) {
+    /// Feeds `input` and all inputs that follow from it; `start_succeeds` decides the outcome of each start.
+    fn feed(&mut self, now: BootTime, input: Input, start_succeeds: &mut dyn FnMut(ChildIndex) -> bool) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             let mut last_stopped = usize::MAX;
@@ -227,7 +229,7 @@ impl Shell {
                             !needs_others || self.up[..child.0].iter().all(|up| *up),
                             "started too early"
                         );
-                        self.up[child.0] = starts_well(child);
+                        self.up[child.0] = start_succeeds(child);
                         inputs.push_back(if self.up[child.0] {
                             Input::Started(child)
                         } else {
@@ -244,6 +246,7 @@ impl Shell {
                         self.up[child.0] = false;
                     }
                     Action::RestartAfter { ticket, children, after } => {
+                        // From the first back-off to the maximum plus 50 % jitter.
                         assert!(after.0 >= 100 && after.0 <= 375, "{after:?}");
                         assert!(children.is_sorted());
                         if let Input::Failed(failed) = input {
@@ -283,6 +286,7 @@ proptest! {
             let due: Vec<Ticket> = shell.timers.extract_if(.., |(at, _)| *at <= now).map(|(_, t)| t).collect();
             for ticket in due {
                 let mut first = true;
+                // Only the first start after this timer may fail.
                 shell.feed(now, Input::RestartDue(ticket), &mut |_| !std::mem::take(&mut first) || starts_well);
             }
             if who < children && shell.up[who] {

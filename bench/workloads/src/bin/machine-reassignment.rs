@@ -12,7 +12,7 @@ use codeco_solver::check;
 use codeco_workloads::reassignment::{Limits, read_assignment, read_model, solve, write_assignment};
 
 /// Part of the time limit that is reserved for writing the solution.
-const RESERVE: Duration = Duration::from_millis(100);
+const WRITE_RESERVE: Duration = Duration::from_millis(100);
 /// The name that `-name` prints.
 const NAME: &str = "codeco";
 
@@ -50,14 +50,15 @@ fn main() -> ExitCode {
     let began = Instant::now();
     // The challenge requires `-name`, which clap would parse as four short options.
     let is_name = |argument: &String| argument == "-name";
-    let all: Vec<String> = std::env::args().collect();
-    if all.iter().any(is_name) {
+    let command_line: Vec<String> = std::env::args().collect();
+    if command_line.iter().any(is_name) {
         println!("{NAME}");
-        if all.len() == 2 {
+        // `-name` was the only argument.
+        if command_line.len() == 2 {
             return ExitCode::SUCCESS;
         }
     }
-    let arguments = Arguments::parse_from(all.into_iter().filter(|argument| !is_name(argument)));
+    let arguments = Arguments::parse_from(command_line.into_iter().filter(|argument| !is_name(argument)));
     match run(&arguments, began) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -74,29 +75,29 @@ fn run(arguments: &Arguments, began: Instant) -> Result<(), Box<dyn std::error::
     }
     let problem = Arc::new(read_model(&arguments.model)?);
     let before = read_assignment(&arguments.initial, &problem)?;
-    let costs = check(&problem, &before, &before)
-        .map_err(|broken| format!("{}: {broken}", arguments.initial.display()))?;
+    let initial_costs = check(&problem, &before, &before)
+        .map_err(|violation| format!("{}: {violation}", arguments.initial.display()))?;
     // Write the initial assignment first, so that a solution exists even if the process is killed.
     write_assignment(&arguments.new, &before)?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let limits = Limits {
-        deadline: began + Duration::from_secs_f64(arguments.time).saturating_sub(RESERVE),
+        deadline: began + Duration::from_secs_f64(arguments.time).saturating_sub(WRITE_RESERVE),
         threads: arguments.threads.unwrap_or(cores).max(1),
         seed: arguments.seed,
     };
     let answer = solve(&problem, &before, limits, &stop)?;
-    let found = check(&problem, &before, &answer.assignment)?;
+    let best_costs = check(&problem, &before, &answer.assignment)?;
     write_assignment(&arguments.new, &answer.assignment)?;
     let moves = before.iter().zip(&answer.assignment).filter(|(from, to)| from != to).count();
     println!(
         "cost {} (load {}, balance {}, processes {}, services {}, machines {}), before {}, {moves} moves, {:.1} s",
-        found.total(),
-        found.load,
-        found.balance,
-        found.replicas,
-        found.services,
-        found.distance,
-        costs.total(),
+        best_costs.total(),
+        best_costs.load,
+        best_costs.balance,
+        best_costs.replicas,
+        best_costs.services,
+        best_costs.distance,
+        initial_costs.total(),
         began.elapsed().as_secs_f64(),
     );
     Ok(())

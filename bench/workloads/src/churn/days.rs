@@ -1,4 +1,5 @@
-//! Generates a cluster and several days of events. Every placer gets the same ones.
+//! Generates a cluster and several days of events. Every placer (placement policy under test) gets the same
+//! ones.
 
 use codeco_protocol::messages::Profile;
 use codeco_protocol::resources::Resources;
@@ -14,8 +15,8 @@ const NODES: usize = 36;
 const SITES: usize = 3;
 /// Application arrivals per hour, and their mean lifetime in hours. Together they request half of the
 /// cluster.
-const ARRIVALS: f64 = 4.0;
-const MEAN_LIFETIME: f64 = 12.0;
+const ARRIVALS_PER_HOUR: f64 = 4.0;
+const MEAN_LIFETIME_HOURS: f64 = 12.0;
 /// Mean hours between two failures of the same node, and between two partitions of the same site.
 const NODE_MTBF: f64 = 120.0;
 const SITE_MTBF: f64 = 36.0;
@@ -24,6 +25,7 @@ const SITE_MTBF: f64 = 36.0;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Machine {
     pub(super) capacity: Resources,
+    // Power draw when idle and at full load.
     pub(super) power: (MilliWatts, MilliWatts),
     /// Price of one core for one hour, in thousandths.
     pub(super) price: u64,
@@ -83,24 +85,26 @@ pub(super) struct Timeline {
 
 impl Timeline {
     pub(super) fn new(seed: u64, hours: u32) -> Self {
+        // The constant spells `churn`; it keeps these random numbers apart from others of the same seed.
         let mut rng = Rng::with_seed(seed ^ 0x6368_7572_6e00);
+        // 200 µs within a site, and 4 to 20 ms between sites.
         let mut delays = vec![Micros(200); SITES * SITES];
         for (one, other) in (0..SITES).flat_map(|one| (0..one).map(move |other| (one, other))) {
             let delay = Micros(rng.u64(4_000..20_000));
             (delays[one * SITES + other], delays[other * SITES + one]) = (delay, delay);
         }
-        let mut days = Self {
-            machines: (0..NODES).map(|node| machine(node, &mut rng)).collect(),
+        let mut timeline = Self {
+            machines: (0..NODES).map(|node| random_machine(node, &mut rng)).collect(),
             delays,
             apps: Vec::new(),
             events: (1..=hours).map(|hour| (hour * HOUR, Event::Hour)).collect(),
         };
-        let judged = (1..=hours / EVALUATION_INTERVAL)
+        let evaluations = (1..=hours / EVALUATION_INTERVAL)
             .map(|time| (time * EVALUATION_INTERVAL * HOUR - HOUR / 2, Event::Evaluate));
-        days.events.extend(judged);
-        days.generate_applications(hours, &mut rng);
+        timeline.events.extend(evaluations);
+        timeline.generate_applications(hours, &mut rng);
         for node in 0..NODES {
-            days.generate_outages(
+            timeline.generate_outages(
                 hours,
                 NODE_MTBF,
                 (60, 240),
@@ -109,7 +113,7 @@ impl Timeline {
             );
         }
         for site in 0..SITES {
-            days.generate_outages(
+            timeline.generate_outages(
                 hours,
                 SITE_MTBF,
                 (10, 60),
@@ -117,8 +121,8 @@ impl Timeline {
                 [Event::SiteCut(site), Event::SiteHealed(site)],
             );
         }
-        days.events.sort_unstable();
-        days
+        timeline.events.sort_unstable();
+        timeline
     }
 
     /// Returns the one-way delay between two nodes.
@@ -132,28 +136,36 @@ impl Timeline {
     /// Generates applications: the steady-state number at the start, then one arrival at a time.
     fn generate_applications(&mut self, hours: u32, rng: &mut Rng) {
         let mut now = 0.0;
-        let mut first = ARRIVALS * MEAN_LIFETIME;
+        // The clock stands still until the initial applications have been created.
+        let mut initial_left = ARRIVALS_PER_HOUR * MEAN_LIFETIME_HOURS;
         while now < f64::from(hours) {
-            let ends = minutes(now + exponential(MEAN_LIFETIME, rng));
+            let ends = minutes(now + exponential(MEAN_LIFETIME_HOURS, rng));
             self.events.push((minutes(now), Event::AppCreated(self.apps.len())));
             self.events.push((ends.max(minutes(now) + 1), Event::AppDeleted(self.apps.len())));
-            self.apps.push(app(rng));
-            first -= 1.0;
-            if first <= 0.0 {
-                now += exponential(1.0 / ARRIVALS, rng);
+            self.apps.push(random_app(rng));
+            initial_left -= 1.0;
+            if initial_left <= 0.0 {
+                now += exponential(1.0 / ARRIVALS_PER_HOUR, rng);
             }
         }
-        self.events.retain(|(at, _)| *at <= hours * HOUR);
+        self.events.retain(|(minute, _)| *minute <= hours * HOUR);
     }
 
-    /// Generates repeated outages. `lasts` is the mean uptime in hours, `away` the range of the downtime in
-    /// minutes.
-    fn generate_outages(&mut self, hours: u32, lasts: f64, away: (u32, u32), rng: &mut Rng, of: [Event; 2]) {
-        let mut now = minutes(exponential(lasts, rng));
+    /// Generates repeated outages. The mean uptime is in hours, the range of the downtime in minutes.
+    /// `events` holds the event that begins an outage and the one that ends it.
+    fn generate_outages(
+        &mut self,
+        hours: u32,
+        mean_uptime: f64,
+        downtime: (u32, u32),
+        rng: &mut Rng,
+        events: [Event; 2],
+    ) {
+        let mut now = minutes(exponential(mean_uptime, rng));
         while now < hours * HOUR {
-            let back = now + rng.u32(away.0..away.1);
-            self.events.extend([(now, of[0]), (back, of[1])]);
-            now = back + 1 + minutes(exponential(lasts, rng));
+            let recovery = now + rng.u32(downtime.0..downtime.1);
+            self.events.extend([(now, events[0]), (recovery, events[1])]);
+            now = recovery + 1 + minutes(exponential(mean_uptime, rng));
         }
     }
 }
@@ -168,10 +180,11 @@ fn minutes(hours: f64) -> u32 {
     (hours * f64::from(HOUR)) as u32
 }
 
-fn machine(node: usize, rng: &mut Rng) -> Machine {
+fn random_machine(node: usize, rng: &mut Rng) -> Machine {
     // Cores, idle and full-load power in watts, price of a core.
     let (cores, idle, full, price) = [(16, 60, 180, 20), (8, 15, 60, 12), (4, 3, 9, 6)][rng.usize(..3)];
     Machine {
+        // 2 GiB per core.
         capacity: Resources::new(MilliCpu(cores * 1_000), Bytes(cores << 31)),
         power: (MilliWatts(idle * 1_000), MilliWatts(full * 1_000)),
         price,
@@ -179,12 +192,14 @@ fn machine(node: usize, rng: &mut Rng) -> Machine {
     }
 }
 
-fn app(rng: &mut Rng) -> App {
+fn random_app(rng: &mut Rng) -> App {
+    // `Balanced` is listed twice, so that it is twice as likely.
     let profiles =
         [Profile::Balanced, Profile::Balanced, Profile::Latency, Profile::Greenness, Profile::Cost];
     let peak = rng.u32(..24);
     let service = |rng: &mut Rng| ChurnService {
         replicas: rng.usize(1..=3),
+        // Memory comes in steps of 128 MiB.
         size: Resources::new(MilliCpu(rng.u64(1..=14) * 100), Bytes(rng.u64(1..=24) << 27)),
         limit: Micros::from_millis(rng.u64(2..=15)),
         peak,

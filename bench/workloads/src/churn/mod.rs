@@ -1,13 +1,13 @@
 //! Churn benchmark: a cluster over several days, in which applications come and go, nodes fail and sites are
 //! temporarily unreachable. Every placer gets the same events and is scored on three metrics.
 //!
-//! - **Regret**: the excess of the `codeco rebalance` objective over that of a clairvoyant replay of the same
-//!   days. The replay knows the desired replicas, the failed nodes and the sites that will be cut off, and
-//!   its moves are free, so no schedule can do better at any moment. Its value is the lowest that a long
-//!   search finds or that any placer has reached.
+//! - **Regret**: the percentage by which a placement's cost, under the objective of `codeco rebalance`,
+//!   exceeds the best known cost at that moment. The best comes from a clairvoyant replay: a long search that
+//!   moves replicas for free, even at sites that are cut off, so no real placer can do better. If a placer
+//!   did reach a lower cost than the search, that cost is used.
 //! - **Misses**: the share of time in which desired replicas did not serve properly. This is independent of
 //!   the objective. A replica misses if it has no node, its node is short of CPU, or the delay to one of its
-//!   partners is above the limit.
+//!   partners (the replicas it communicates with) is above the limit.
 //! - **Moves** per hour. Replacing replicas of a failed node does not count.
 
 mod days;
@@ -15,15 +15,15 @@ mod placers;
 mod run;
 mod state;
 
-use codeco_placement::rebalance::{Survey, lowest};
+use codeco_placement::rebalance::{Survey, current_and_lowest_cost};
 
 use days::Timeline;
 use placers::{Codeco, Placer, baselines};
-use run::{PlacerRun, count, run_placer};
+use run::{PlacerRun, run_placer, to_f64};
 use state::State;
 
 /// CODECO's maximum moves per hour, as if `codeco rebalance --apply --moves 8` ran hourly.
-const MOVES: usize = 8;
+const MOVES_PER_HOUR: usize = 8;
 /// Factor by which the replay searches longer than CODECO does.
 const REPLAY_SEARCH_FACTOR: u32 = 4;
 
@@ -52,39 +52,51 @@ pub const CODECO_VARIANTS: usize = 2;
 /// # Errors
 /// Fails if a placer's choice cannot be applied.
 pub fn outcomes(seed: u64, hours: u32, search_rounds: u32) -> Result<Vec<Outcome>, ChurnError> {
-    let days = Timeline::new(seed, hours);
+    let timeline = Timeline::new(seed, hours);
     let ours: [_; CODECO_VARIANTS] =
-        [MOVES, 0].map(|moves| Box::new(Codeco { moves, search_rounds }) as Box<dyn Placer>);
-    let all = ours.into_iter().chain(baselines(&State::new(&days), seed));
-    let played = all.map(|mut placer| run_placer(&days, placer.as_mut())).collect::<Result<Vec<_>, _>>()?;
-    let mut regrets = vec![Vec::new(); played.len()];
-    for moment in 0..played[0].snapshots.len() {
+        [MOVES_PER_HOUR, 0].map(|moves| Box::new(Codeco { moves, search_rounds }) as Box<dyn Placer>);
+    let all_placers = ours.into_iter().chain(baselines(&State::new(&timeline), seed));
+    let runs = all_placers
+        .map(|mut placer| run_placer(&timeline, placer.as_mut()))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut regrets = vec![Vec::new(); runs.len()];
+    for moment in 0..runs[0].snapshots.len() {
         // If any placer left a replica without a node, objectives are not comparable. That case counts as a
         // miss instead.
-        let seen: Option<Vec<&Survey>> =
-            played.iter().map(|played| played.snapshots[moment].as_ref()).collect();
-        let Some(seen) = seen else { continue };
-        let total = |survey: &&Survey| Ok(lowest(survey, 1, placers::progress_by_calls(0))?.0);
-        let totals = seen.iter().map(total).collect::<Result<Vec<f64>, ChurnError>>()?;
+        let surveys: Option<Vec<&Survey>> = runs.iter().map(|runs| runs.snapshots[moment].as_ref()).collect();
+        let Some(surveys) = surveys else { continue };
+        // `lowest` returns the cost before and after its search. With zero rounds it only evaluates the
+        // placement.
+        let total =
+            |survey: &&Survey| Ok(current_and_lowest_cost(survey, 1, placers::progress_by_calls(0))?.0);
+        let totals = surveys.iter().map(total).collect::<Result<Vec<f64>, ChurnError>>()?;
         // The replay starts from both CODECO's placement and the best baseline's, so that neither is
         // favoured.
-        let others =
-            (CODECO_VARIANTS..seen.len()).min_by(|one, other| totals[*one].total_cmp(&totals[*other]));
+        let best_baseline =
+            (CODECO_VARIANTS..surveys.len()).min_by(|one, other| totals[*one].total_cmp(&totals[*other]));
         let mut best = totals.iter().copied().fold(f64::INFINITY, f64::min);
-        for from in std::iter::once(0).chain(others) {
+        for start in std::iter::once(0).chain(best_baseline) {
             best = best.min(
-                lowest(seen[from], 1, placers::progress_by_calls(search_rounds * REPLAY_SEARCH_FACTOR))?.1,
+                current_and_lowest_cost(
+                    surveys[start],
+                    1,
+                    placers::progress_by_calls(search_rounds * REPLAY_SEARCH_FACTOR),
+                )?
+                .1,
             );
         }
-        regrets.iter_mut().zip(totals).for_each(|(of, total)| of.push((total / best - 1.0) * 100.0));
+        regrets
+            .iter_mut()
+            .zip(totals)
+            .for_each(|(placer_regrets, total)| placer_regrets.push((total / best - 1.0) * 100.0));
     }
     let outcome = |(PlacerRun { name, misses, moves, .. }, regrets): (&PlacerRun, &Vec<f64>)| Outcome {
         name,
-        regret: regrets.iter().sum::<f64>() / count(regrets.len()).max(1.0),
+        regret: regrets.iter().sum::<f64>() / to_f64(regrets.len()).max(1.0),
         misses: *misses,
         moves: *moves,
     };
-    Ok(played.iter().zip(&regrets).map(outcome).collect())
+    Ok(runs.iter().zip(&regrets).map(outcome).collect())
 }
 
 #[cfg(test)]
@@ -93,13 +105,13 @@ mod tests {
 
     #[test]
     #[ignore = "full tier: .ci/run"]
-    fn everybody_sees_the_same_days_and_ours_serves_more_replicas_well() {
+    fn codeco_beats_the_baselines_and_runs_are_repeatable() {
         // Without a search no replica moves, and the replay finds nothing better.
         let all = outcomes(1, 12, 0).unwrap();
         let (ours, others) = all.split_at(CODECO_VARIANTS);
         // Skip the first baseline, which also knows which services communicate.
         let others = &others[1..];
-        let best = |of: fn(&Outcome) -> f64| others.iter().map(of).fold(f64::INFINITY, f64::min);
+        let best = |metric: fn(&Outcome) -> f64| others.iter().map(metric).fold(f64::INFINITY, f64::min);
         for ours in ours {
             assert!(ours.misses < best(|other| other.misses), "{all:#?}");
             assert!(ours.regret < best(|other| other.regret), "{all:#?}");

@@ -9,7 +9,7 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{Micros, MilliWatts};
 
 use super::ChurnError;
-use super::state::{Replica, State, name};
+use super::state::{Replica, State, node_name};
 use crate::policies::{
     BestFit, Cluster, DotProduct, KubeScheduler, Node, NodeId, Nomad, Peaks, Place, Pod, Policy, PowerModel,
     Scorer, Sparrow, TwoChoices,
@@ -26,13 +26,13 @@ pub(super) trait Placer {
     fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, ChurnError> {
         let mut state = state.clone();
         let place = |replica: &usize| {
-            state.replicas[*replica].at = self.place(&state, &state.replicas[*replica])?;
-            Ok(state.replicas[*replica].at)
+            state.replicas[*replica].node = self.place(&state, &state.replicas[*replica])?;
+            Ok(state.replicas[*replica].node)
         };
         replicas.iter().map(place).collect()
     }
 
-    /// Returns better nodes for running replicas, in the order of the moves. Called once per hour.
+    /// Returns the moves to make, in order, as pairs of replica index and target node. Called once per hour.
     fn moves(&mut self, _state: &State<'_>) -> Result<Vec<(usize, usize)>, ChurnError> {
         Ok(Vec::new())
     }
@@ -52,105 +52,116 @@ impl Placer for Codeco {
     }
 
     fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, ChurnError> {
-        let sites = state.free().into_iter().enumerate().filter(|(node, _)| state.is_open(*node));
+        // A `Site` is the ranking's description of one candidate node, not a site of this simulation.
+        let sites = state.free().into_iter().enumerate().filter(|(node, _)| state.is_reachable(*node));
         let size = state.size(replica);
         let site = |(node, free)| {
-            let machine = &state.days.machines[node];
-            let beside = |other: &&Replica| {
-                (other.app, other.service, other.at) == (replica.app, replica.service, Some(node))
+            let machine = &state.timeline.machines[node];
+            let is_sibling_here = |other: &&Replica| {
+                (other.app, other.service, other.node) == (replica.app, replica.service, Some(node))
             };
             let partner = |(other, limit)| Partner {
-                delay: Some(Delay { one_way: state.days.delay(node, other), estimated: false }),
+                delay: Some(Delay { one_way: state.timeline.delay(node, other), estimated: false }),
                 limit: Some(limit),
                 assured: false,
                 channel: "".into(),
                 other: "".into(),
             };
             Site {
-                name: name(node),
+                name: node_name(node),
                 id: MemberId(node as u128),
                 capacity: machine.capacity.clone(),
                 free,
                 labels: Default::default(),
                 power: Some(machine.power),
-                copies: u32::try_from(state.replicas.iter().filter(beside).count()).unwrap_or(u32::MAX),
+                copies: u32::try_from(state.replicas.iter().filter(is_sibling_here).count())
+                    .unwrap_or(u32::MAX),
                 partners: state.partners(replica).map(partner).collect(),
                 bid: None,
                 age: Micros(0),
-                barred: None,
+                ruled_out: None,
                 outlook: Outlook::Off,
-                draws: Some(MilliWatts(machine.power.1.0 * size.cpu.0 / machine.capacity.cpu.0)),
+                // The replica's share of the node's full-load power, in proportion to its CPU request.
+                expected_power: Some(MilliWatts(machine.power.1.0 * size.cpu.0 / machine.capacity.cpu.0)),
                 cost: Some(machine.price * size.cpu.0 / 1_000),
             }
         };
         let sites: Vec<Site> = sites.map(site).collect();
-        let ranking = rank_nodes(&sites, size, &[], state.days.apps[replica.app].profile, &state.usual()?);
+        let ranking =
+            rank_nodes(&sites, size, &[], state.timeline.apps[replica.app].profile, &state.score_scale()?);
         Ok(ranking.best().and_then(|best| usize::try_from(best.id.0).ok()))
     }
 
     fn place_app(&mut self, state: &State<'_>, replicas: &[usize]) -> Result<Vec<Option<usize>>, ChurnError> {
-        let (mut state, mut failed) = (state.clone(), None);
-        let services = |replica: &usize| &state.days.apps[state.replicas[*replica].app].services;
-        let talks = replicas.iter().map(|replica| services(replica).len() > 1);
-        let talks: Vec<bool> = talks.collect();
+        let (mut state, mut failure) = (state.clone(), None);
+        let services = |replica: &usize| &state.timeline.apps[state.replicas[*replica].app].services;
+        // For each replica, `true` if its application has other services to communicate with.
+        let has_partners = replicas.iter().map(|replica| services(replica).len() > 1);
+        let has_partners: Vec<bool> = has_partners.collect();
+        // The second closure chooses a node for one replica, given the tentative nodes of all. It cannot
+        // return an error, so it stores the error in `failure`.
         let places = place_jointly(
             replicas.len(),
-            |at| talks[at],
-            |at, places: &[Option<usize>]| {
-                replicas.iter().zip(places).for_each(|(replica, place)| state.replicas[*replica].at = *place);
-                let place = self.place(&state, &state.replicas[replicas[at]]);
+            |index| has_partners[index],
+            |index, places: &[Option<usize>]| {
+                replicas
+                    .iter()
+                    .zip(places)
+                    .for_each(|(replica, place)| state.replicas[*replica].node = *place);
+                let place = self.place(&state, &state.replicas[replicas[index]]);
                 place.unwrap_or_else(|error| {
-                    failed = Some(error);
+                    failure = Some(error);
                     None
                 })
             },
         );
-        failed.map_or(Ok(places), Err)
+        failure.map_or(Ok(places), Err)
     }
 
     fn moves(&mut self, state: &State<'_>) -> Result<Vec<(usize, usize)>, ChurnError> {
         if self.moves == 0 {
             return Ok(Vec::new());
         }
-        let (survey, numbers) = state.survey()?;
+        let (survey, replica_indices) = state.survey()?;
+        // The `1` is the seed of the search.
         let plan = plan(&survey, self.moves, 1, progress_by_calls(self.search_rounds))?;
-        let number = |step: &codeco_placement::rebalance::Step| {
-            let at = survey.running.iter().position(|running| running.replica == step.replica)?;
-            Some((numbers[at], usize::try_from(step.to.0.0).ok()?))
+        let to_move = |step: &codeco_placement::rebalance::Step| {
+            let position = survey.running.iter().position(|running| running.replica == step.replica)?;
+            Some((replica_indices[position], usize::try_from(step.to.0.0).ok()?))
         };
-        Ok(plan.steps.iter().filter_map(number).collect())
+        Ok(plan.steps.iter().filter_map(to_move).collect())
     }
 }
 
-/// Returns a progress callback that ends a search after `most` calls.
-pub(super) fn progress_by_calls(most: u32) -> impl FnMut() -> f64 {
-    let mut looks = 0;
+/// Returns a progress callback that ends a search after `calls_max` calls.
+pub(super) fn progress_by_calls(calls_max: u32) -> impl FnMut() -> f64 {
+    let mut calls = 0;
     move || {
-        looks += 1;
-        if looks > most { 1.0 } else { f64::from(looks - 1) / f64::from(most) }
+        calls += 1;
+        if calls > calls_max { 1.0 } else { f64::from(calls - 1) / f64::from(calls_max) }
     }
 }
 
 /// Converts the free resources of available nodes, and the replica, to the types that policies use.
 fn policy_input(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), ChurnError> {
-    let amount = |of: u64| u32::try_from(of).unwrap_or(u32::MAX);
+    let amount = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
     let pod = |replica: &Replica| {
         let size = state.size(replica);
         Pod { cpu: amount(size.cpu.0), memory: amount(size.memory.0 >> 20), ..Pod::default() }
     };
-    let machines = state.days.machines.iter().map(|machine| Node {
+    let machines = state.timeline.machines.iter().map(|machine| Node {
         cpu: amount(machine.capacity.cpu.0),
         memory: amount(machine.capacity.memory.0 >> 20),
         gpus: 0,
     });
     let mut cluster = Cluster::new(machines);
-    let nodes = || (0..).map(NodeId).take(state.days.machines.len());
+    let nodes = || (0..).map(NodeId).take(state.timeline.machines.len());
     for other in &state.replicas {
-        if let Some(node) = other.at.and_then(|at| nodes().nth(at)) {
+        if let Some(node) = other.node.and_then(|index| nodes().nth(index)) {
             cluster.place(&pod(other), Place { node, gpus: 0 })?;
         }
     }
-    nodes().filter(|node| !state.is_open(node.index())).for_each(|node| cluster.leave(node));
+    nodes().filter(|node| !state.is_reachable(node.index())).for_each(|node| cluster.leave(node));
     Ok((cluster, pod(replica)))
 }
 
@@ -172,7 +183,7 @@ impl Placer for PolicyPlacer {
 /// communicates with. Resource scores are the defaults, and the affinity score has weight 2, as upstream
 /// (`apis/config/v1/default_plugins.go`, `interpodaffinity/scoring.go`).
 struct Affinity {
-    free: KubeScheduler,
+    least_allocated: KubeScheduler,
     balanced: KubeScheduler,
 }
 
@@ -187,14 +198,18 @@ impl Placer for Affinity {
 
     fn place(&mut self, state: &State<'_>, replica: &Replica) -> Result<Option<usize>, ChurnError> {
         let (cluster, pod) = policy_input(state, replica)?;
-        let site = |node: usize| state.days.machines[node].site;
-        let beside = |node: NodeId| {
-            state.partners(replica).filter(|(at, _)| site(*at) == site(node.index())).count() as u64
+        let site = |node: usize| state.timeline.machines[node].site;
+        let partners_at_site = |node: NodeId| {
+            state
+                .partners(replica)
+                .filter(|(partner_node, _)| site(*partner_node) == site(node.index()))
+                .count() as u64
         };
-        let open = || cluster.feasible(&pod).map(|(node, _)| beside(node));
-        let (least, most) = (open().min().unwrap_or(0), open().max().unwrap_or(0));
-        let place = self.free.choose_with(&cluster, &pod, |node, free| {
-            let affinity = (100 * (beside(node) - least)).checked_div(most - least).unwrap_or(0);
+        let feasible_counts = || cluster.feasible(&pod).map(|(node, _)| partners_at_site(node));
+        let (least, most) = (feasible_counts().min().unwrap_or(0), feasible_counts().max().unwrap_or(0));
+        let place = self.least_allocated.choose_with(&cluster, &pod, |node, free| {
+            // Scale the partner count to a score from 0 to 100 across the feasible nodes.
+            let affinity = (100 * (partners_at_site(node) - least)).checked_div(most - least).unwrap_or(0);
             Self::WEIGHT * affinity + self.balanced.score(free, &pod)
         });
         Ok(place.map(|place| place.node.index()))
@@ -204,9 +219,11 @@ impl Placer for Affinity {
 /// Returns all baselines that are meaningful without GPUs. The power models for Peaks are nearly straight
 /// lines through each node's idle and full-load power.
 pub(super) fn baselines(state: &State<'_>, seed: u64) -> Vec<Box<dyn Placer>> {
+    /// The exponent's factor in Peaks' model `k0 + k1 * exp(k2 * percent)`; so small that the curve is almost
+    /// a line.
     const BEND: f64 = 0.002;
     /// Mean replicas per application, used as Sparrow's job size.
-    const REPLICAS: usize = 5;
+    const MEAN_REPLICAS: usize = 5;
     let model = |machine: &super::days::Machine| {
         let (idle, full) = (machine.power.0.as_f64() / 1_000.0, machine.power.1.as_f64() / 1_000.0);
         let k1 = (full - idle) / ((BEND * 100.0).exp() - 1.0);
@@ -218,15 +235,15 @@ pub(super) fn baselines(state: &State<'_>, seed: u64) -> Vec<Box<dyn Placer>> {
         Box::new(KubeScheduler::new(Scorer::MostAllocated, seed)),
         Box::new(Nomad::service(seed)),
         Box::new(TwoChoices::new(seed)),
-        Box::new(Sparrow::new(REPLICAS, seed)),
+        Box::new(Sparrow::new(MEAN_REPLICAS, seed)),
         Box::new(DotProduct::default()),
         Box::new(BestFit::default()),
-        Box::new(Peaks::new(state.days.machines.iter().map(model).collect())),
+        Box::new(Peaks::new(state.timeline.machines.iter().map(model).collect())),
     ];
     let affinity = Affinity {
-        free: KubeScheduler::new(Scorer::LeastAllocated, seed),
+        least_allocated: KubeScheduler::new(Scorer::LeastAllocated, seed),
         balanced: KubeScheduler::new(Scorer::BalancedAllocation, seed),
     };
-    let known = policies.into_iter().map(|policy| Box::new(PolicyPlacer(policy)) as Box<dyn Placer>);
-    std::iter::once(Box::new(affinity) as Box<dyn Placer>).chain(known).collect()
+    let adapted = policies.into_iter().map(|policy| Box::new(PolicyPlacer(policy)) as Box<dyn Placer>);
+    std::iter::once(Box::new(affinity) as Box<dyn Placer>).chain(adapted).collect()
 }

@@ -19,17 +19,18 @@ pub(super) struct PlacerRun {
     pub(super) moves: f64,
 }
 
-pub(super) fn run_placer(days: &Timeline, placer: &mut dyn Placer) -> Result<PlacerRun, ChurnError> {
-    let mut state = State::new(days);
-    let (mut seen, mut moves, mut last) = (Vec::new(), 0.0, 0);
+/// Feeds all events to a placer, applies its choices, and measures the result.
+pub(super) fn run_placer(timeline: &Timeline, placer: &mut dyn Placer) -> Result<PlacerRun, ChurnError> {
+    let mut state = State::new(timeline);
+    let (mut snapshots, mut moves, mut last_minute) = (Vec::new(), 0.0, 0);
     // In replica-minutes.
     let (mut wanted, mut missed) = (0.0, 0.0);
-    for (now, event) in &days.events {
-        let minutes = f64::from(now - last);
+    for (now, event) in &timeline.events {
+        let minutes = f64::from(now - last_minute);
         if minutes > 0.0 {
-            wanted += minutes * count(state.replicas.len());
-            missed += minutes * count(state.missed(last / HOUR));
-            last = *now;
+            wanted += minutes * to_f64(state.replicas.len());
+            missed += minutes * to_f64(state.count_misses(last_minute / HOUR));
+            last_minute = *now;
         }
         state.apply_event(*event);
         if *event == Event::Hour {
@@ -39,18 +40,19 @@ pub(super) fn run_placer(days: &Timeline, placer: &mut dyn Placer) -> Result<Pla
             }
         }
         if *event == Event::Evaluate {
-            let is_whole = state.replicas.iter().all(|replica| replica.at.is_some());
-            seen.push(if is_whole { Some(state.clairvoyant_survey()?) } else { None });
+            let all_placed = state.replicas.iter().all(|replica| replica.node.is_some());
+            snapshots.push(if all_placed { Some(state.clairvoyant_survey()?) } else { None });
         }
         if let Event::AppCreated(app) = event {
-            let of_app = |replica: &usize| state.replicas[*replica].app == *app;
-            let new: Vec<usize> = (0..state.replicas.len()).filter(of_app).collect();
+            let belongs_to_app = |replica: &usize| state.replicas[*replica].app == *app;
+            let new: Vec<usize> = (0..state.replicas.len()).filter(belongs_to_app).collect();
             for (replica, node) in new.iter().zip(placer.place_app(&state, &new)?) {
                 node.map_or(Ok(()), |node| state.put(*replica, node, placer.name()))?;
             }
         }
+        // After every event, retry the replicas that have no node.
         for replica in 0..state.replicas.len() {
-            if state.replicas[replica].at.is_none()
+            if state.replicas[replica].node.is_none()
                 && let Some(node) = placer.place(&state, &state.replicas[replica])?
             {
                 state.put(replica, node, placer.name())?;
@@ -59,13 +61,14 @@ pub(super) fn run_placer(days: &Timeline, placer: &mut dyn Placer) -> Result<Pla
     }
     Ok(PlacerRun {
         name: placer.name(),
-        snapshots: seen,
+        snapshots,
         misses: missed / f64::max(wanted, 1.0) * 100.0,
-        moves: moves / f64::from(last.max(1)) * f64::from(HOUR),
+        moves: moves / f64::from(last_minute.max(1)) * f64::from(HOUR),
     })
 }
 
+/// Converts a count to a float.
 #[allow(clippy::cast_precision_loss)]
-pub(super) fn count(of: usize) -> f64 {
-    of as f64
+pub(super) fn to_f64(count: usize) -> f64 {
+    count as f64
 }

@@ -6,20 +6,20 @@ use super::Fleet;
 use crate::policies::{Place, Pod, Policy};
 
 /// Steps per hour and per day.
-const HOUR: u32 = 12;
-const DAY: u32 = 24 * HOUR;
+const STEPS_PER_HOUR: u32 = 12;
+const STEPS_PER_DAY: u32 = 24 * STEPS_PER_HOUR;
 /// Mean share of the fleet's CPU that pods request.
-const FILL: f64 = 0.4;
+const REQUESTED_SHARE: f64 = 0.4;
 /// Smallest and largest pod, in CPU units.
-const SIZES: (f64, f64) = (50.0, 5000.0);
+const CPU_RANGE: (f64, f64) = (50.0, 5000.0);
 /// Mean lifetime in hours of a job and of a service, and the share of services among pods.
-const HOURS: (f64, f64) = (2.0, 48.0);
-const SERVICES: f64 = 0.1;
+const MEAN_LIFETIME_HOURS: (f64, f64) = (2.0, 48.0);
+const SERVICE_SHARE: f64 = 0.1;
 /// Grams of carbon dioxide per kilowatt-hour: Germany's mean in the cloud providers' public tables.
-const CARBON: f64 = 319.0;
+const CARBON_INTENSITY: f64 = 319.0;
 /// Relative amplitude of the carbon intensity: lowest at noon, highest at midnight. The public tables have
 /// only means; this is the usual shape in grids with much solar power.
-const SOLAR: f64 = 0.25;
+const SOLAR_AMPLITUDE: f64 = 0.25;
 
 /// A pod and its lifetime.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -67,33 +67,44 @@ impl Totals {
 }
 
 /// The daily cycle: 1 in the afternoon, -1 at night.
-fn wave(step: u32) -> f64 {
-    (TAU * (f64::from(step % DAY) / f64::from(DAY) - 0.375)).sin()
+fn daily_cycle(step: u32) -> f64 {
+    // The offset of nine hours puts the peak at 15:00.
+    (TAU * (f64::from(step % STEPS_PER_DAY) / f64::from(STEPS_PER_DAY) - 0.375)).sin()
 }
 
 /// Generates pods for a fleet for `days` days, plus one day of warm-up.
 #[must_use]
 pub fn days(fleet: &Fleet, days: u32, seed: u64) -> PodSchedule {
     let mut random = fastrand::Rng::with_seed(seed);
-    let steps = (days + 1) * DAY;
-    let all: f64 = fleet.servers.iter().map(|server| f64::from(server.node.cpu)).sum();
-    let mean_size = (SIZES.1 - SIZES.0) / (SIZES.1 / SIZES.0).ln();
-    let mean_hours = HOURS.0 * (1.0 - SERVICES) + HOURS.1 * SERVICES;
-    let rate = FILL * all / mean_size / (mean_hours * f64::from(HOUR));
+    let steps = (days + 1) * STEPS_PER_DAY;
+    let fleet_cpu: f64 = fleet.servers.iter().map(|server| f64::from(server.node.cpu)).sum();
+    // Sizes are log-uniform; this is the mean of that distribution.
+    let mean_size = (CPU_RANGE.1 - CPU_RANGE.0) / (CPU_RANGE.1 / CPU_RANGE.0).ln();
+    let mean_hours = MEAN_LIFETIME_HOURS.0 * (1.0 - SERVICE_SHARE) + MEAN_LIFETIME_HOURS.1 * SERVICE_SHARE;
+    // The arrivals per step that keep `REQUESTED_SHARE` of the fleet requested, by Little's law.
+    let rate = REQUESTED_SHARE * fleet_cpu / mean_size / (mean_hours * f64::from(STEPS_PER_HOUR));
     let (mut pods, mut due) = (Vec::new(), 0.0);
     for from in 0..steps {
-        due += rate * (1.0 + 0.6 * wave(from));
+        // A Poisson process whose rate follows the daily cycle: each step adds its expected arrivals to
+        // `due`, and each pod subtracts an exponentially distributed amount.
+        due += rate * (1.0 + 0.6 * daily_cycle(from));
         while due > 0.0 {
             due += random.f64().ln().max(-20.0);
-            let is_service = random.f64() < SERVICES;
-            let mean = if is_service { HOURS.1 } else { HOURS.0 };
+            let is_service = random.f64() < SERVICE_SHARE;
+            let mean = if is_service { MEAN_LIFETIME_HOURS.1 } else { MEAN_LIFETIME_HOURS.0 };
             let hours = -mean * random.f64().max(1e-9).ln();
-            let cpu = SIZES.0 * (SIZES.1 / SIZES.0).powf(random.f64());
+            let cpu = CPU_RANGE.0 * (CPU_RANGE.1 / CPU_RANGE.0).powf(random.f64());
             let memory = cpu * (0.5 + random.f64());
             #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-            let (cpu, memory, lasts) = (cpu as u32, memory as u32, (hours * f64::from(HOUR)).ceil() as u32);
+            let (cpu, memory, lifetime_steps) =
+                (cpu as u32, memory as u32, (hours * f64::from(STEPS_PER_HOUR)).ceil() as u32);
             let pod = Pod { cpu, memory, ..Pod::default() };
-            pods.push(TimedPod { from, to: from + lasts, pod, peak_usage: 0.3 + 0.9 * random.f64() });
+            pods.push(TimedPod {
+                from,
+                to: from + lifetime_steps,
+                pod,
+                peak_usage: 0.3 + 0.9 * random.f64(),
+            });
         }
     }
     PodSchedule { pods, steps }
@@ -104,68 +115,77 @@ pub fn days(fleet: &Fleet, days: u32, seed: u64) -> PodSchedule {
 /// # Panics
 /// Panics if the policy chooses a place without enough room.
 #[must_use]
-pub fn run_policy(fleet: &Fleet, days: &PodSchedule, policy: &mut dyn Policy, budget: usize) -> Totals {
+pub fn run_policy(fleet: &Fleet, schedule: &PodSchedule, policy: &mut dyn Policy, budget: usize) -> Totals {
     let mut cluster = fleet.cluster();
     let mut running: Vec<(TimedPod, Place)> = Vec::new();
-    let mut coming = days.pods.iter().peekable();
-    let mut measured = vec![0.0; fleet.servers.len()];
-    let (mut totals, mut asked, mut lost, mut used, mut over) = (Totals::default(), 0.0, 0.0, 0.0, 0.0);
-    for step in 0..days.steps {
-        let counts = step >= DAY;
-        policy.measure(&measured);
-        running.retain(|(day, place)| {
-            let ends = day.to <= step;
+    let mut arrivals = schedule.pods.iter().peekable();
+    let mut utilization = vec![0.0; fleet.servers.len()];
+    let (mut totals, mut requested_work, mut unplaced_work, mut used_cpu, mut excess_cpu) =
+        (Totals::default(), 0.0, 0.0, 0.0, 0.0);
+    for step in 0..schedule.steps {
+        // The first day is a warm-up.
+        let is_counted = step >= STEPS_PER_DAY;
+        policy.measure(&utilization);
+        running.retain(|(timed, place)| {
+            let ends = timed.to <= step;
             if ends {
-                cluster.remove(&day.pod, *place);
+                cluster.remove(&timed.pod, *place);
             }
             !ends
         });
-        while let Some(day) = coming.next_if(|day| day.from <= step) {
-            let work = f64::from(day.pod.cpu) * f64::from(day.to.min(days.steps) - step);
-            asked += if counts { work } else { 0.0 };
-            if let Some(place) = policy.choose(&cluster, &day.pod) {
-                assert!(cluster.place(&day.pod, place).is_ok(), "{}: no room at {place:?}", policy.name());
-                running.push((*day, place));
-            } else if counts {
-                lost += work;
+        while let Some(timed) = arrivals.next_if(|timed| timed.from <= step) {
+            let work = f64::from(timed.pod.cpu) * f64::from(timed.to.min(schedule.steps) - step);
+            requested_work += if is_counted { work } else { 0.0 };
+            if let Some(place) = policy.choose(&cluster, &timed.pod) {
+                assert!(cluster.place(&timed.pod, place).is_ok(), "{}: no room at {place:?}", policy.name());
+                running.push((*timed, place));
+            } else if is_counted {
+                unplaced_work += work;
             }
         }
         let mut loads = vec![0.0; fleet.servers.len()];
         let mut awake = vec![false; fleet.servers.len()];
-        let busy = 0.75 + 0.25 * wave(step);
-        let load = |day: &TimedPod| f64::from(day.pod.cpu) * day.peak_usage * busy;
-        if step % HOUR == 0 {
-            let places: Vec<(Pod, Place)> = running.iter().map(|(day, place)| (day.pod, *place)).collect();
+        let activity = 0.75 + 0.25 * daily_cycle(step);
+        let load = |timed: &TimedPod| f64::from(timed.pod.cpu) * timed.peak_usage * activity;
+        if step % STEPS_PER_HOUR == 0 {
+            let places: Vec<(Pod, Place)> =
+                running.iter().map(|(timed, place)| (timed.pod, *place)).collect();
             for (number, place) in policy.rearrange(&cluster, &places, budget).into_iter().take(budget) {
-                let (day, old) = running[number];
-                cluster.remove(&day.pod, old);
-                assert!(cluster.place(&day.pod, place).is_ok(), "{}: no room at {place:?}", policy.name());
+                let (timed, old) = running[number];
+                cluster.remove(&timed.pod, old);
+                assert!(cluster.place(&timed.pod, place).is_ok(), "{}: no room at {place:?}", policy.name());
                 running[number].1 = place;
-                totals.moves += u32::from(counts);
+                totals.moves += u32::from(is_counted);
                 // A moved pod runs on both nodes for one step.
-                loads[old.node.index()] += load(&day);
+                loads[old.node.index()] += load(&timed);
                 awake[old.node.index()] = true;
             }
         }
-        for (day, place) in &running {
-            loads[place.node.index()] += load(day);
+        for (timed, place) in &running {
+            loads[place.node.index()] += load(timed);
             awake[place.node.index()] = true;
         }
         let shares = loads.iter().zip(&fleet.servers).map(|(load, server)| load / f64::from(server.node.cpu));
-        measured = shares.collect();
-        if !counts {
+        utilization = shares.collect();
+        if !is_counted {
             continue;
         }
         let mut watts = 0.0;
         for (server, (load, is_awake)) in fleet.servers.iter().zip(loads.iter().zip(&awake)) {
-            let has = f64::from(server.node.cpu);
-            used += load;
-            over += (load - has).max(0.0);
-            watts += if *is_awake || fleet.is_always_on { server.curve.power(load / has) } else { 0.0 };
+            let capacity = f64::from(server.node.cpu);
+            used_cpu += load;
+            excess_cpu += (load - capacity).max(0.0);
+            watts += if *is_awake || fleet.is_always_on { server.curve.power(load / capacity) } else { 0.0 };
         }
-        let energy = watts / 1e3 / f64::from(HOUR);
+        let energy = watts / 1e3 / f64::from(STEPS_PER_HOUR);
         totals.energy += energy;
-        totals.carbon += energy * CARBON * (1.0 - SOLAR * wave(step + DAY / 8)) / 1e3;
+        // Shifting the cycle by three hours moves its peak, the lowest carbon intensity, to noon.
+        totals.carbon +=
+            energy * CARBON_INTENSITY * (1.0 - SOLAR_AMPLITUDE * daily_cycle(step + STEPS_PER_DAY / 8)) / 1e3;
     }
-    Totals { unplaced: lost / f64::max(asked, 1.0), overloaded: over / f64::max(used, 1.0), ..totals }
+    Totals {
+        unplaced: unplaced_work / f64::max(requested_work, 1.0),
+        overloaded: excess_cpu / f64::max(used_cpu, 1.0),
+        ..totals
+    }
 }

@@ -3,11 +3,11 @@
 use crate::policies::{Cluster, Curve, Node};
 
 /// SPECpower operations per second for one CPU unit. Nodes are compared by throughput, not by cores.
-const OPERATIONS: f64 = 100.0;
+const OPERATIONS_PER_CPU_UNIT: f64 = 100.0;
 /// The earliest year of servers used. With older ones it is too easy to save energy by leaving them idle.
 const YEAR_MIN: u32 = 2015;
 /// Number of load levels that SPECpower measures: 100 %, 90 %, … and idle.
-const LOADS: u32 = 11;
+const LOAD_LEVELS: u32 = 11;
 
 /// A server or single-board computer.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -70,10 +70,10 @@ pub fn fleet(results: &[Server], servers: usize, boards: usize, seed: u64) -> Fl
 /// Fails if a column is missing or no result is usable.
 pub fn parse(text: &str) -> Result<Vec<Server>, String> {
     let mut lines = text.lines().map(cells);
-    let head = lines.next().unwrap_or_default();
+    let header = lines.next().unwrap_or_default();
     let column = |name: &str| {
-        let at = head.iter().position(|cell| cell == name);
-        at.ok_or_else(|| format!("there is no column {name}"))
+        let index = header.iter().position(|cell| cell == name);
+        index.ok_or_else(|| format!("there is no column {name}"))
     };
     let columns = [
         column("ssj_ops @ 100%")?,
@@ -83,32 +83,38 @@ pub fn parse(text: &str) -> Result<Vec<Server>, String> {
         column("Total Memory (GB)")?,
     ];
     let (nodes, date) = (column("Nodes")?, column("Date Submitted")?);
-    let read = |line: Vec<String>| {
+    let parse_row = |row: Vec<String>| {
         let number =
-            |at: usize| line.get(at)?.replace(',', "").parse::<f64>().ok().filter(|value| *value > 0.0);
-        let year: u32 = line.get(date)?.rsplit(' ').next()?.parse().ok()?;
-        if line.get(nodes)? != "1" || year < YEAR_MIN {
+            |index: usize| row.get(index)?.replace(',', "").parse::<f64>().ok().filter(|value| *value > 0.0);
+        let year: u32 = row.get(date)?.rsplit(' ').next()?.parse().ok()?;
+        if row.get(nodes)? != "1" || year < YEAR_MIN {
             return None;
         }
-        let [work, full, idle, per_watt, memory] = columns.map(number);
-        let (work, full, idle) = (work?, full?, idle?);
-        let mean = work * 0.5 / per_watt?;
+        let [full_throughput, full, idle, per_watt, memory] = columns.map(number);
+        let (full_throughput, full, idle) = (full_throughput?, full?, idle?);
+        // The mean throughput over all load levels is half of the full one.
+        let mean_watts = full_throughput * 0.5 / per_watt?;
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let node = Node { cpu: (work / OPERATIONS) as u32, memory: (memory? * 1024.0) as u32, gpus: 0 };
-        Some(Server { node, curve: Curve { idle, full, bend: bend((mean - idle) / (full - idle))? } })
+        let node = Node {
+            cpu: (full_throughput / OPERATIONS_PER_CPU_UNIT) as u32,
+            memory: (memory? * 1024.0) as u32,
+            gpus: 0,
+        };
+        Some(Server { node, curve: Curve { idle, full, bend: bend((mean_watts - idle) / (full - idle))? } })
     };
-    let all: Vec<Server> = lines.filter_map(read).collect();
-    if all.is_empty() { Err("there is no result that can be used".into()) } else { Ok(all) }
+    let servers: Vec<Server> = lines.filter_map(parse_row).collect();
+    if servers.is_empty() { Err("there is no result that can be used".into()) } else { Ok(servers) }
 }
 
-/// Returns the exponent of the curve with this mean power over all loads, scaled from idle (0) to full load
-/// (1).
+/// Finds by bisection the exponent of the curve `load^bend` that has the given mean over all load levels.
+/// `mean` is scaled from idle power (0) to full-load power (1).
 fn bend(mean: f64) -> Option<f64> {
     let mean_of = |bend: f64| {
-        let loads = (1..LOADS).map(|load| (f64::from(load) / f64::from(LOADS - 1)).powf(bend));
-        loads.sum::<f64>() / f64::from(LOADS)
+        let loads = (1..LOAD_LEVELS).map(|load| (f64::from(load) / f64::from(LOAD_LEVELS - 1)).powf(bend));
+        loads.sum::<f64>() / f64::from(LOAD_LEVELS)
     };
     let (mut low, mut high) = (0.1, 10.0);
+    // A larger exponent gives a lower mean.
     if !(mean_of(high)..mean_of(low)).contains(&mean) {
         return None;
     }

@@ -6,6 +6,7 @@ use codeco_solver::{Search, check};
 
 use super::*;
 
+/// Searches for `blocks` steps and returns the lowest cost found.
 fn best_cost_found(case: &Case, seed: u64, blocks: u32) -> u64 {
     let mut search = Search::new(&case.problem, &case.before, seed).unwrap();
     for block in 0..blocks {
@@ -15,7 +16,7 @@ fn best_cost_found(case: &Case, seed: u64, blocks: u32) -> u64 {
 }
 
 #[test]
-fn case_of_any_seed_is_small_allowed_and_never_beaten_below_its_proven_optimum() {
+fn cases_are_small_and_search_never_beats_their_proven_optimum() {
     assert_eq!(optima().count(), 40);
     for (seed, optimum) in optima() {
         let case = case(seed);
@@ -29,7 +30,7 @@ fn case_of_any_seed_is_small_allowed_and_never_beaten_below_its_proven_optimum()
 }
 
 #[test]
-fn planted_problem_starts_at_a_cost_and_can_be_solved_at_none() {
+fn search_finds_the_zero_cost_solution_of_planted_problems() {
     for kind in [PlantedSolution::Packing, PlantedSolution::Communities] {
         let case = planted(kind, 8, 70, 1);
         assert!(check(&case.problem, &case.before, &case.before).unwrap().total() > 0, "{kind:?}");

@@ -103,8 +103,8 @@ impl State {
     #[must_use]
     pub fn fits(&self, pod: &Pod) -> bool {
         let has_gpus = || {
-            let enough = self.gpus().iter().filter(|free| **free >= pod.gpu_share).count();
-            enough >= usize::from(pod.gpus)
+            let gpus_with_room = self.gpus().iter().filter(|free| **free >= pod.gpu_share).count();
+            gpus_with_room >= usize::from(pod.gpus)
         };
         self.is_up && self.cpu >= pod.cpu && self.memory >= pod.memory && (pod.gpus == 0 || has_gpus())
     }
@@ -115,9 +115,10 @@ impl State {
     pub fn tightest_gpus(&self, pod: &Pod) -> Option<u16> {
         let mut mask = 0_u16;
         for _ in 0..pod.gpus {
-            let open = self.gpus().iter().enumerate();
-            let open = open.filter(|(gpu, free)| **free >= pod.gpu_share && mask & (1 << gpu) == 0);
-            let (gpu, _) = open.min_by_key(|(_, free)| **free)?;
+            let candidates = self.gpus().iter().enumerate();
+            let candidates =
+                candidates.filter(|(gpu, free)| **free >= pod.gpu_share && mask & (1 << gpu) == 0);
+            let (gpu, _) = candidates.min_by_key(|(_, free)| **free)?;
             mask |= 1 << gpu;
         }
         Some(mask)
@@ -128,7 +129,7 @@ impl State {
     pub fn with(mut self, pod: &Pod, gpus: u16) -> Self {
         self.cpu = self.cpu.saturating_sub(pod.cpu);
         self.memory = self.memory.saturating_sub(pod.memory);
-        for free in chosen(&mut self.gpus, gpus) {
+        for free in masked_gpus(&mut self.gpus, gpus) {
             *free = free.saturating_sub(pod.gpu_share);
         }
         self.pods += 1;
@@ -141,7 +142,7 @@ impl State {
     pub fn without(mut self, pod: &Pod, gpus: u16) -> Self {
         self.cpu = (self.cpu + pod.cpu).min(self.node.cpu);
         self.memory = (self.memory + pod.memory).min(self.node.memory);
-        for free in chosen(&mut self.gpus, gpus) {
+        for free in masked_gpus(&mut self.gpus, gpus) {
             *free = (*free + pod.gpu_share).min(WHOLE_GPU);
         }
         self.pods = self.pods.saturating_sub(1);
@@ -152,14 +153,16 @@ impl State {
     /// Returns the used shares of CPU, memory and GPUs, from 0 to 1. The share of an absent resource is 0.
     #[must_use]
     pub fn in_use(&self) -> [f64; 3] {
-        let share = |free: u32, has: u32| if has == 0 { 0.0 } else { 1.0 - f64::from(free) / f64::from(has) };
+        let share = |free: u32, capacity: u32| {
+            if capacity == 0 { 0.0 } else { 1.0 - f64::from(free) / f64::from(capacity) }
+        };
         let gpus = u32::from(self.node.gpus) * u32::from(WHOLE_GPU);
         [share(self.cpu, self.node.cpu), share(self.memory, self.node.memory), share(self.gpu_total(), gpus)]
     }
 }
 
 /// Iterates over the GPUs in a mask.
-fn chosen(gpus: &mut [u16; GPUS_MAX], mask: u16) -> impl Iterator<Item = &mut u16> {
+fn masked_gpus(gpus: &mut [u16; GPUS_MAX], mask: u16) -> impl Iterator<Item = &mut u16> {
     gpus.iter_mut().enumerate().filter_map(move |(gpu, free)| (mask & (1 << gpu) != 0).then_some(free))
 }
 
@@ -220,9 +223,10 @@ impl Cluster {
         let error = NoRoom { pod: *pod, place };
         let state = self.nodes.get_mut(place.node.index()).ok_or(error)?;
         let mut gpus = state.gpus;
-        let is_free = chosen(&mut gpus, place.gpus).all(|free| *free >= pod.gpu_share);
-        let in_node = u32::from(place.gpus) >> state.gpus().len() == 0;
-        if !state.fits(pod) || !is_free || !in_node || place.gpus.count_ones() != u32::from(pod.gpus) {
+        let is_free = masked_gpus(&mut gpus, place.gpus).all(|free| *free >= pod.gpu_share);
+        // The mask must not name a GPU that the node does not have.
+        let mask_is_valid = u32::from(place.gpus) >> state.gpus().len() == 0;
+        if !state.fits(pod) || !is_free || !mask_is_valid || place.gpus.count_ones() != u32::from(pod.gpus) {
             return Err(error);
         }
         *state = state.with(pod, place.gpus);

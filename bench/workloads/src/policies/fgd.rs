@@ -13,7 +13,7 @@ pub struct Mix {
 
 impl Mix {
     /// The most frequent kinds are kept until they cover this share of all pods.
-    const POPULAR: f64 = 0.95;
+    const COVERED_SHARE: f64 = 0.95;
 
     /// Returns the mix of some pods, without the rarest kinds. Memory is ignored when grouping pods into
     /// kinds.
@@ -23,19 +23,19 @@ impl Mix {
         for pod in pods {
             *counts.entry(Pod { memory: 0, ..*pod }).or_default() += 1;
         }
-        let all = f64::from(counts.values().sum::<u32>());
+        let total = f64::from(counts.values().sum::<u32>());
         let mut sorted: Vec<_> = counts.into_iter().collect();
         sorted.sort_by_key(|(pod, count)| std::cmp::Reverse((*count, *pod)));
         let mut kinds = Vec::new();
-        let mut sum = 0.0;
+        let mut covered = 0.0;
         for (pod, count) in sorted {
-            if sum >= Self::POPULAR * all {
+            if covered >= Self::COVERED_SHARE * total {
                 break;
             }
-            sum += f64::from(count);
+            covered += f64::from(count);
             kinds.push((pod, f64::from(count)));
         }
-        kinds.iter_mut().for_each(|(_, share)| *share /= sum);
+        kinds.iter_mut().for_each(|(_, share)| *share /= covered);
         Self { kinds }
     }
 
@@ -43,33 +43,37 @@ impl Mix {
     /// cannot use. For a pod without GPUs that is all of it.
     #[must_use]
     pub fn fragment(&self, state: &State) -> f64 {
-        let all = state.gpu_total();
-        if all == 0 {
+        let free_total = state.gpu_total();
+        if free_total == 0 {
             return 0.0;
         }
-        let useless = self.kinds.iter().map(|(pod, share)| share * f64::from(useless(state, pod, all)));
-        useless.sum()
+        let unusable = self
+            .kinds
+            .iter()
+            .map(|(pod, share)| share * f64::from(unusable_capacity(state, pod, free_total)));
+        unusable.sum()
     }
 }
 
-/// Returns the part of a node's free GPU capacity, `all`, that a pod cannot use.
-fn useless(state: &State, pod: &Pod, all: u32) -> u32 {
+/// Returns the part of a node's free GPU capacity, `free_total`, that a pod cannot use.
+fn unusable_capacity(state: &State, pod: &Pod, free_total: u32) -> u32 {
     if pod.gpus == 0 || state.cpu < pod.cpu {
-        return all;
+        return free_total;
     }
-    let (mut open, mut sum) = (0, 0);
+    let (mut gpus_with_room, mut usable) = (0, 0);
     for free in state.gpus() {
         if *free >= pod.gpu_share {
-            open += 1;
-            sum += u32::from(*free);
+            gpus_with_room += 1;
+            usable += u32::from(*free);
         }
     }
-    if open >= pod.gpus { all - sum } else { all }
+    if gpus_with_room >= pod.gpus { free_total - usable } else { free_total }
 }
 
 /// A node's best GPUs for a kind of pod, and the resulting drop in fragmentation, in thousandths of a GPU.
 #[derive(Debug, Clone, Copy)]
 struct Gain {
+    // The node's revision for which this gain was computed.
     revision: u32,
     gpus: u16,
     gain: f64,
@@ -84,6 +88,7 @@ struct Gain {
 pub struct Fgd {
     mix: Mix,
     is_rounded: bool,
+    // Cached gains, by kind of pod and by node.
     gains: BTreeMap<Pod, Vec<Option<Gain>>>,
 }
 
@@ -104,26 +109,28 @@ impl Fgd {
 
 /// Returns the candidate GPU masks for a pod: one per distinct free share if the pod shares a GPU, otherwise
 /// one mask of whole GPUs.
-pub(super) fn choices(state: &State, pod: &Pod) -> impl Iterator<Item = u16> {
+pub(super) fn gpu_choices(state: &State, pod: &Pod) -> impl Iterator<Item = u16> {
     let shares_one = pod.gpus == 1 && pod.gpu_share < super::WHOLE_GPU;
     let whole = if shares_one { None } else { state.tightest_gpus(pod) };
     let gpus = if shares_one { state.gpus() } else { &[] };
     let single = gpus.iter().enumerate().filter_map(move |(gpu, free)| {
+        // GPUs with the same free share are equivalent, so only the first is a candidate.
         let is_first = !gpus[..gpu].contains(free);
         (*free >= pod.gpu_share && is_first).then_some(1 << gpu)
     });
     single.chain(whole)
 }
 
-/// Converts a gain in thousandths of a GPU to a kube-scheduler score.
+/// Converts a gain in thousandths of a GPU to a kube-scheduler score from 0 to 100, through a sigmoid.
 fn rounded(gain: f64) -> f64 {
     (100.0 / (1.0 + (-gain / f64::from(super::WHOLE_GPU)).exp())).floor()
 }
 
-fn gain(mix: &Mix, is_rounded: bool, state: &State, pod: &Pod) -> Gain {
+/// Finds the GPUs of a node on which the pod leaves the least fragmentation.
+fn best_gain(mix: &Mix, is_rounded: bool, state: &State, pod: &Pod) -> Gain {
     let before = mix.fragment(state);
     let mut best = Gain { revision: state.revision, gpus: 0, gain: f64::NEG_INFINITY };
-    for gpus in choices(state, pod) {
+    for gpus in gpu_choices(state, pod) {
         let gain = before - mix.fragment(&state.with(pod, gpus));
         let gain = if is_rounded { rounded(gain) } else { gain };
         if gain > best.gain {
@@ -143,10 +150,10 @@ impl Policy for Fgd {
         gains.resize(cluster.nodes().len(), None);
         let mut best: Option<(f64, Place)> = None;
         for (node, state) in cluster.feasible(pod) {
-            let known = &mut gains[node.index()];
-            let Gain { gpus, gain, .. } = match known {
-                Some(known) if known.revision == state.revision => *known,
-                _ => *known.insert(gain(&self.mix, self.is_rounded, state, pod)),
+            let cached = &mut gains[node.index()];
+            let Gain { gpus, gain, .. } = match cached {
+                Some(cached) if cached.revision == state.revision => *cached,
+                _ => *cached.insert(best_gain(&self.mix, self.is_rounded, state, pod)),
             };
             if best.is_none_or(|(highest, _)| gain > highest) {
                 best = Some((gain, Place { node: NodeId(node.0), gpus }));

@@ -1,6 +1,6 @@
 //! The scores of kube-scheduler's plugins `NodeResourcesFit` and `NodeResourcesBalancedAllocation`.
 
-use super::{Cluster, NodeId, Place, Pod, Policy, State, WHOLE_GPU, tightest};
+use super::{Cluster, NodeId, Place, Pod, Policy, State, WHOLE_GPU, tightest_place};
 
 /// Highest score of a node.
 const SCORE_MAX: u64 = 100;
@@ -44,40 +44,45 @@ impl KubeScheduler {
         &mut self,
         cluster: &Cluster,
         pod: &Pod,
-        others: impl Fn(NodeId, &State) -> u64,
+        other_scores: impl Fn(NodeId, &State) -> u64,
     ) -> Option<Place> {
         let mut best: Option<(u64, NodeId)> = None;
-        let mut equals = 0;
+        let mut ties = 0;
         for (node, state) in cluster.feasible(pod) {
-            let score = self.score(state, pod) + others(node, state);
+            let score = self.score(state, pod) + other_scores(node, state);
             match best {
                 Some((highest, _)) if score < highest => continue,
-                Some((highest, _)) if score == highest => equals += 1,
-                _ => equals = 1,
+                Some((highest, _)) if score == highest => ties += 1,
+                _ => ties = 1,
             }
-            if self.random.u32(..equals) == 0 {
+            // The n-th tied node replaces the best with probability 1/n, so that all are equally likely to
+            // win.
+            if self.random.u32(..ties) == 0 {
                 best = Some((score, node));
             }
         }
-        tightest(cluster, pod, best?.1)
+        tightest_place(cluster, pod, best?.1)
     }
 
     /// Returns a node's score, from 0 to 100.
     pub(crate) fn score(&self, state: &State, pod: &Pod) -> u64 {
         let gpus = u32::from(state.node.gpus) * u32::from(WHOLE_GPU);
-        let all = [
+        // For each resource: the amount left after placing the pod, and the capacity.
+        let resources = [
             (state.cpu - pod.cpu, state.node.cpu),
             (state.memory - pod.memory, state.node.memory),
             // Only the total GPU capacity counts, and only for pods that request GPUs.
             (state.gpu_total() - pod.gpu_total(), if self.counts_gpus && pod.gpus > 0 { gpus } else { 0 }),
         ];
         // Resources that the node lacks are ignored.
-        let known = all.into_iter().filter(|(_, has)| *has > 0);
-        let known = known.map(|(free, has)| (u64::from(free), u64::from(has)));
+        let present = resources.into_iter().filter(|(_, capacity)| *capacity > 0);
+        let present = present.map(|(free, capacity)| (u64::from(free), u64::from(capacity)));
         match self.scorer {
-            Scorer::LeastAllocated => mean(known.map(|(free, has)| free * SCORE_MAX / has)),
-            Scorer::MostAllocated => mean(known.map(|(free, has)| (has - free) * SCORE_MAX / has)),
-            Scorer::BalancedAllocation => balance(known),
+            Scorer::LeastAllocated => mean(present.map(|(free, capacity)| free * SCORE_MAX / capacity)),
+            Scorer::MostAllocated => {
+                mean(present.map(|(free, capacity)| (capacity - free) * SCORE_MAX / capacity))
+            }
+            Scorer::BalancedAllocation => balance(present),
         }
     }
 }
@@ -88,9 +93,11 @@ fn mean(scores: impl Iterator<Item = u64>) -> u64 {
     sum.checked_div(count).unwrap_or_default()
 }
 
+/// Returns the `BalancedAllocation` score, from the free amount and capacity of each resource.
 #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-fn balance(known: impl Iterator<Item = (u64, u64)>) -> u64 {
-    let used: Vec<f64> = known.map(|(free, has)| (has - free) as f64 / has as f64).collect();
+fn balance(resources: impl Iterator<Item = (u64, u64)>) -> u64 {
+    let used: Vec<f64> =
+        resources.map(|(free, capacity)| (capacity - free) as f64 / capacity as f64).collect();
     let count = used.len().max(1) as f64;
     let mean = used.iter().sum::<f64>() / count;
     let deviation = (used.iter().map(|share| (share - mean).powi(2)).sum::<f64>() / count).sqrt();

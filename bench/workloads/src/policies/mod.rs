@@ -38,8 +38,8 @@ pub trait Policy {
     /// only requests.
     fn measure(&mut self, _loads: &[f64]) {}
 
-    /// Returns at most `budget` moves of running pods. Each move must fit once the earlier ones are done.
-    /// Most policies move nothing.
+    /// Returns at most `budget` moves, each as an index into `running` and the pod's new place. Each move
+    /// must fit once the earlier ones are done. Most policies move nothing.
     fn rearrange(
         &mut self,
         _cluster: &Cluster,
@@ -51,7 +51,7 @@ pub trait Policy {
 }
 
 /// Returns the feasible node with the highest score, and its best-fitting GPUs. The first node wins a tie.
-fn highest(cluster: &Cluster, pod: &Pod, score: impl Fn(&State) -> f64) -> Option<Place> {
+fn highest_scoring(cluster: &Cluster, pod: &Pod, score: impl Fn(&State) -> f64) -> Option<Place> {
     let mut best: Option<(f64, NodeId)> = None;
     for (node, state) in cluster.feasible(pod) {
         let score = score(state);
@@ -59,11 +59,11 @@ fn highest(cluster: &Cluster, pod: &Pod, score: impl Fn(&State) -> f64) -> Optio
             best = Some((score, node));
         }
     }
-    tightest(cluster, pod, best?.1)
+    tightest_place(cluster, pod, best?.1)
 }
 
 /// Returns the place on a node's GPUs that fit the pod most tightly.
-fn tightest(cluster: &Cluster, pod: &Pod, node: NodeId) -> Option<Place> {
+fn tightest_place(cluster: &Cluster, pod: &Pod, node: NodeId) -> Option<Place> {
     let gpus = cluster.nodes().get(node.index())?.tightest_gpus(pod)?;
     Some(Place { node, gpus })
 }

@@ -1,15 +1,16 @@
 //! Packing policies based on a node's remaining resources: best fit and dot product.
 
-use super::{Cluster, Place, Pod, Policy, State, WHOLE_GPU, highest};
+use super::{Cluster, Place, Pod, Policy, State, WHOLE_GPU, highest_scoring};
 
-/// CPU, memory and GPUs. Scores use shares, or the resource with the largest numbers would dominate.
+/// Amounts of CPU, memory and GPUs. Scores convert them to shares; otherwise the resource with the largest
+/// numbers would dominate.
 type Amounts = [f64; 3];
 
 fn free(state: &State) -> Amounts {
     [state.cpu, state.memory, state.gpu_total()].map(f64::from)
 }
 
-fn asked(pod: &Pod) -> Amounts {
+fn requests(pod: &Pod) -> Amounts {
     [pod.cpu, pod.memory, pod.gpu_total()].map(f64::from)
 }
 
@@ -24,17 +25,19 @@ fn largest(cluster: &Cluster) -> Amounts {
         .nodes()
         .iter()
         .map(capacity)
-        .fold([0.0; 3], |most, has| std::array::from_fn(|of| has[of].max(most[of])))
+        .fold([0.0; 3], |max, amounts| std::array::from_fn(|resource| amounts[resource].max(max[resource])))
 }
 
 /// Returns `amounts` as shares of `whole`; 0 for an absent resource.
 fn shares(amounts: Amounts, whole: Amounts) -> Amounts {
-    std::array::from_fn(|of| if whole[of] > 0.0 { amounts[of] / whole[of] } else { 0.0 })
+    std::array::from_fn(
+        |resource| if whole[resource] > 0.0 { amounts[resource] / whole[resource] } else { 0.0 },
+    )
 }
 
-/// Returns the score of the simulator of Weng et al., which ignores memory. It is a kube-scheduler score, an
-/// integer from 0 to 100, and is higher for lower sums.
-fn released(sums: Amounts) -> f64 {
+/// Returns the score used in the simulator that Weng et al. released, from the shares of CPU and GPUs; memory
+/// is ignored. It is a kube-scheduler score, an integer from 0 to 100, and is higher for lower shares.
+fn released_score(sums: Amounts) -> f64 {
     (100.0 * (1.0 - (sums[0] + sums[2]) / 2.0)).floor()
 }
 
@@ -42,6 +45,7 @@ fn released(sums: Amounts) -> f64 {
 /// shares of the largest node's capacity.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct BestFit {
+    // True for the variant in the simulator that Weng et al. released.
     is_released: bool,
 }
 
@@ -61,11 +65,11 @@ impl Policy for BestFit {
     }
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
-        let (largest, asked) = (largest(cluster), asked(pod));
-        highest(cluster, pod, |state| {
+        let (largest, asked) = (largest(cluster), requests(pod));
+        highest_scoring(cluster, pod, |state| {
             let free = free(state);
-            let left = shares(std::array::from_fn(|of| free[of] - asked[of]), largest);
-            if self.is_released { released(left) } else { -left.iter().sum::<f64>() }
+            let left = shares(std::array::from_fn(|resource| free[resource] - asked[resource]), largest);
+            if self.is_released { released_score(left) } else { -left.iter().sum::<f64>() }
         })
     }
 }
@@ -76,6 +80,7 @@ impl Policy for BestFit {
 /// the order is fixed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DotProduct {
+    // True for the variant in the simulator that Weng et al. released.
     is_released: bool,
 }
 
@@ -95,12 +100,12 @@ impl Policy for DotProduct {
     }
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
-        let (largest, asked) = (largest(cluster), asked(pod));
-        highest(cluster, pod, |state| {
+        let (largest, asked) = (largest(cluster), requests(pod));
+        highest_scoring(cluster, pod, |state| {
             let whole = if self.is_released { largest } else { capacity(state) };
             let (free, asked) = (shares(free(state), whole), shares(asked, whole));
-            let products = std::array::from_fn(|of| free[of] * asked[of]);
-            if self.is_released { released(products) } else { products.iter().sum() }
+            let products = std::array::from_fn(|resource| free[resource] * asked[resource]);
+            if self.is_released { released_score(products) } else { products.iter().sum() }
         })
     }
 }

@@ -1,6 +1,6 @@
-//! Peaks, the plugin for kube-scheduler of the Kepler project that places pods where power rises least.
+//! Peaks, the Kepler project's plugin for kube-scheduler, which places pods where power rises least.
 
-use super::{Cluster, Place, Pod, Policy, tightest};
+use super::{Cluster, Place, Pod, Policy, tightest_place};
 
 /// Power of a node as k0 + k1 · e^(k2 · utilisation), with the utilisation in per cent and k0 and k1 in
 /// watts.
@@ -36,6 +36,7 @@ impl PowerModel {
 #[derive(Debug, Clone)]
 pub struct Peaks {
     models: Vec<PowerModel>,
+    // The last measured CPU utilisation of each node.
     loads: Vec<f64>,
 }
 
@@ -56,13 +57,13 @@ impl Policy for Peaks {
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
         let rises = cluster.feasible(pod).map(|(node, state)| {
             let load = self.loads.get(node.index()).copied().unwrap_or_else(|| state.in_use()[0]);
-            let more = f64::from(pod.cpu) / f64::from(state.node.cpu.max(1));
+            let added_load = f64::from(pod.cpu) / f64::from(state.node.cpu.max(1));
             let model = self.models.get(node.index()).copied().unwrap_or_default();
-            (model.rise(100.0 * load, 100.0 * (load + more)), node)
+            (model.rise(100.0 * load, 100.0 * (load + added_load)), node)
         });
         // The first node wins a tie.
         let best = rises.min_by(|one, other| one.0.total_cmp(&other.0));
-        tightest(cluster, pod, best?.1)
+        tightest_place(cluster, pod, best?.1)
     }
 
     fn measure(&mut self, loads: &[f64]) {

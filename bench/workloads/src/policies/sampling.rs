@@ -1,17 +1,18 @@
 //! Policies that consider only a small random sample of nodes.
 
-use super::{Cluster, NodeId, Place, Pod, Policy, State, tightest};
+use super::{Cluster, NodeId, Place, Pod, Policy, State, tightest_place};
 
 /// Returns up to `count` random nodes with room, in random order.
 fn sample(cluster: &Cluster, pod: &Pod, count: usize, random: &mut fastrand::Rng) -> Vec<NodeId> {
-    let mut open: Vec<_> = cluster.feasible(pod).map(|(node, _)| node).collect();
-    let count = count.min(open.len());
-    for at in 0..count {
-        let other = random.usize(at..open.len());
-        open.swap(at, other);
+    let mut candidates: Vec<_> = cluster.feasible(pod).map(|(node, _)| node).collect();
+    let count = count.min(candidates.len());
+    // A partial Fisher-Yates shuffle of the first `count` entries.
+    for index in 0..count {
+        let other = random.usize(index..candidates.len());
+        candidates.swap(index, other);
     }
-    open.truncate(count);
-    open
+    candidates.truncate(count);
+    candidates
 }
 
 /// Returns a node's load: the largest used share of any resource.
@@ -47,7 +48,7 @@ impl Policy for TwoChoices {
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
         let nodes = sample(cluster, pod, 2, &mut self.random);
-        tightest(cluster, pod, least_loaded(cluster, nodes)?)
+        tightest_place(cluster, pod, least_loaded(cluster, nodes)?)
     }
 }
 
@@ -60,20 +61,25 @@ impl Policy for TwoChoices {
 #[derive(Debug, Clone)]
 pub struct Sparrow {
     random: fastrand::Rng,
-    tasks: usize,
-    left: usize,
+    tasks_per_job: usize,
+    tasks_left: usize,
     /// Probed nodes that have no task of the current job yet.
     probed: Vec<NodeId>,
 }
 
 impl Sparrow {
     /// Probes per task.
-    const RATIO: usize = 2;
+    const PROBES_PER_TASK: usize = 2;
 
     /// Creates the policy for jobs of `tasks` pods, with a seed for the choice of nodes.
     #[must_use]
     pub fn new(tasks: usize, seed: u64) -> Self {
-        Self { random: fastrand::Rng::with_seed(seed), tasks: tasks.max(1), left: 0, probed: Vec::new() }
+        Self {
+            random: fastrand::Rng::with_seed(seed),
+            tasks_per_job: tasks.max(1),
+            tasks_left: 0,
+            probed: Vec::new(),
+        }
     }
 }
 
@@ -83,25 +89,31 @@ impl Policy for Sparrow {
     }
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
-        if self.left == 0 {
-            self.left = self.tasks;
-            self.probed = sample(cluster, &Pod::default(), Self::RATIO * self.tasks, &mut self.random);
+        if self.tasks_left == 0 {
+            self.tasks_left = self.tasks_per_job;
+            // An empty pod fits everywhere, so the probes go to any nodes.
+            self.probed = sample(
+                cluster,
+                &Pod::default(),
+                Self::PROBES_PER_TASK * self.tasks_per_job,
+                &mut self.random,
+            );
         }
-        self.left -= 1;
-        let open = self.probed.iter().copied().filter(|node| cluster.nodes()[node.index()].fits(pod));
-        let node = least_loaded(cluster, open).or_else(|| {
-            let others = sample(cluster, pod, Self::RATIO, &mut self.random);
+        self.tasks_left -= 1;
+        let with_room = self.probed.iter().copied().filter(|node| cluster.nodes()[node.index()].fits(pod));
+        let node = least_loaded(cluster, with_room).or_else(|| {
+            let others = sample(cluster, pod, Self::PROBES_PER_TASK, &mut self.random);
             least_loaded(cluster, others)
         })?;
         self.probed.retain(|probed| *probed != node);
-        tightest(cluster, pod, node)
+        tightest_place(cluster, pod, node)
     }
 }
 
-/// Nomad's bin packing: among a few random nodes with room, chooses the highest 20 − (10^free CPU + 10^free
-/// memory), both as shares of the node after placing the pod (`ScoreFitBinPack` in `nomad/structs/funcs.go`,
-/// after Google's best fit v3; `scheduler/feasible/stack.go`, 03d1848). Nomad's anti-affinity between copies
-/// of a service is not modelled.
+/// Nomad's bin packing: among a few random nodes with room, chooses the highest `20 - (10^cpu + 10^memory)`,
+/// where `cpu` and `memory` are the shares left free after placing the pod (`ScoreFitBinPack` in
+/// `nomad/structs/funcs.go`, after Google's best fit v3; `scheduler/feasible/stack.go`, 03d1848). Nomad's
+/// anti-affinity between replicas of a service is not modelled.
 #[derive(Debug, Clone)]
 pub struct Nomad {
     random: fastrand::Rng,
@@ -121,8 +133,10 @@ impl Nomad {
         Self { random: fastrand::Rng::with_seed(seed), is_batch: false }
     }
 
+    /// Returns a node's score, from 0 (empty) to 18 (full). The pod must fit.
     pub(super) fn score(state: &State, pod: &Pod) -> f64 {
-        let free = |free: u32, asked: u32, has: u32| f64::from(free - asked) / f64::from(has.max(1));
+        let free =
+            |free: u32, asked: u32, capacity: u32| f64::from(free - asked) / f64::from(capacity.max(1));
         let total = 10_f64.powf(free(state.cpu, pod.cpu, state.node.cpu))
             + 10_f64.powf(free(state.memory, pod.memory, state.node.memory));
         (20.0 - total).clamp(0.0, 18.0)
@@ -135,12 +149,13 @@ impl Policy for Nomad {
     }
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
-        let all = cluster.nodes().iter().filter(|state| state.is_up).count().max(1);
-        let looks = if self.is_batch { 2 } else { (all.next_power_of_two().ilog2() as usize).max(2) };
-        let nodes = sample(cluster, pod, looks, &mut self.random).into_iter();
+        let node_count = cluster.nodes().iter().filter(|state| state.is_up).count().max(1);
+        let sample_size =
+            if self.is_batch { 2 } else { (node_count.next_power_of_two().ilog2() as usize).max(2) };
+        let nodes = sample(cluster, pod, sample_size, &mut self.random).into_iter();
         let scores = nodes.map(|node| (Self::score(&cluster.nodes()[node.index()], pod), node));
         // The first node wins a tie, as in all of Nomad's iterators.
         let best = scores.reduce(|best, next| if next.0 > best.0 { next } else { best });
-        tightest(cluster, pod, best?.1)
+        tightest_place(cluster, pod, best?.1)
     }
 }

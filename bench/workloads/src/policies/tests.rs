@@ -2,15 +2,18 @@
 
 use super::*;
 
-fn node(cpu: u32, gpus: u8) -> Node {
-    Node { cpu: cpu * 1000, memory: cpu * 4096, gpus }
+/// A node with 4 GiB per core.
+fn node(cores: u32, gpus: u8) -> Node {
+    Node { cpu: cores * 1000, memory: cores * 4096, gpus }
 }
 
-fn pod(cpu: u32, gpus: u8, gpu_share: u16) -> Pod {
-    Pod { cpu: cpu * 1000, memory: cpu * 1024, gpus, gpu_share }
+/// A pod with 1 GiB per core. `gpu_share` is in thousandths of each GPU.
+fn pod(cores: u32, gpus: u8, gpu_share: u16) -> Pod {
+    Pod { cpu: cores * 1000, memory: cores * 1024, gpus, gpu_share }
 }
 
-fn all(pods: &[Pod]) -> Vec<Box<dyn Policy>> {
+/// Returns one of each policy. `pods` is the mix that `Fgd` knows in advance.
+fn all_policies(pods: &[Pod]) -> Vec<Box<dyn Policy>> {
     let model = PowerModel { k0: 50.0, k1: 100.0, k2: 0.01 };
     vec![
         Box::new(KubeScheduler::new(Scorer::LeastAllocated, 1)),
@@ -40,13 +43,13 @@ fn pods(count: usize, seed: u64) -> Vec<Pod> {
 }
 
 #[test]
-fn every_policy_places_a_pod_as_long_as_there_is_room_and_never_after() {
+fn every_policy_places_a_pod_exactly_when_there_is_room() {
     let pods = pods(600, 3);
-    for mut policy in all(&pods) {
-        let mut cluster = Cluster::new((0..30).map(|at| node(64, [0, 2, 8][at % 3])));
+    for mut policy in all_policies(&pods) {
+        let mut cluster = Cluster::new((0..30).map(|index| node(64, [0, 2, 8][index % 3])));
         let mut running = Vec::new();
         let mut refused = 0;
-        for (at, pod) in pods.iter().enumerate() {
+        for (index, pod) in pods.iter().enumerate() {
             let place = policy.choose(&cluster, pod);
             assert_eq!(place.is_some(), cluster.feasible(pod).next().is_some(), "{}", policy.name());
             match place {
@@ -56,7 +59,8 @@ fn every_policy_places_a_pod_as_long_as_there_is_room_and_never_after() {
                 }
                 None => refused += 1,
             }
-            if at == 400 {
+            // Change the cluster midway, so that stale cached values would show.
+            if index == 400 {
                 for (pod, place) in running.drain(..).step_by(2) {
                     cluster.remove(&pod, place);
                 }
@@ -69,7 +73,7 @@ fn every_policy_places_a_pod_as_long_as_there_is_room_and_never_after() {
 }
 
 #[test]
-fn pod_that_ends_leaves_the_cluster_as_it_was_but_for_revisions() {
+fn removing_a_pod_restores_its_node_except_the_revision() {
     let mut cluster = Cluster::new([node(64, 4)]);
     let mut before = cluster.nodes()[0];
     let place = Place { node: NodeId(0), gpus: 0b0110 };
@@ -87,73 +91,76 @@ fn place_without_room_is_refused() {
     assert!(place(pod(1, 1, 600), 0b01));
     assert!(!place(pod(1, 1, 600), 0b01), "that GPU has 400 left");
     assert!(!place(pod(1, 1, 600), 0b100), "there is no third GPU");
-    assert!(!place(pod(1, 1, 600), 0b00), "it needs one");
+    assert!(!place(pod(1, 1, 600), 0b00), "the mask names no GPU");
     assert!(!place(pod(65, 0, 0), 0));
     assert!(place(pod(1, 1, 600), 0b10));
 }
 
 /// Returns the node that a policy chooses out of two, of which the second is already in use.
-fn choice(policy: &mut dyn Policy, pod: &Pod) -> u32 {
+fn chosen_node(policy: &mut dyn Policy, pod: &Pod) -> u32 {
     let mut cluster = Cluster::new([node(64, 4), node(64, 4)]);
-    let there = Pod { cpu: 32_000, memory: 64_000, gpus: 2, gpu_share: 1000 };
-    cluster.place(&there, Place { node: NodeId(1), gpus: 0b11 }).unwrap();
+    let running = Pod { cpu: 32_000, memory: 64_000, gpus: 2, gpu_share: 1000 };
+    cluster.place(&running, Place { node: NodeId(1), gpus: 0b11 }).unwrap();
     policy.choose(&cluster, pod).unwrap().node.0
 }
 
 #[test]
 fn some_policies_spread_and_some_pack() {
     let pod = pod(8, 1, 1000);
-    assert_eq!(choice(&mut KubeScheduler::new(Scorer::LeastAllocated, 1), &pod), 0);
-    assert_eq!(choice(&mut KubeScheduler::new(Scorer::MostAllocated, 1), &pod), 1);
-    assert_eq!(choice(&mut BestFit::default(), &pod), 1);
-    assert_eq!(choice(&mut DotProduct::default(), &pod), 0);
-    assert_eq!(choice(&mut DotProduct::released(), &pod), 1);
-    assert_eq!(choice(&mut Nomad::batch(1), &pod), 1);
-    assert_eq!(choice(&mut TwoChoices::new(1), &pod), 0);
-    assert_eq!(choice(&mut Sparrow::new(1, 1), &pod), 0);
+    assert_eq!(chosen_node(&mut KubeScheduler::new(Scorer::LeastAllocated, 1), &pod), 0);
+    assert_eq!(chosen_node(&mut KubeScheduler::new(Scorer::MostAllocated, 1), &pod), 1);
+    assert_eq!(chosen_node(&mut BestFit::default(), &pod), 1);
+    assert_eq!(chosen_node(&mut DotProduct::default(), &pod), 0);
+    assert_eq!(chosen_node(&mut DotProduct::released(), &pod), 1);
+    assert_eq!(chosen_node(&mut Nomad::batch(1), &pod), 1);
+    assert_eq!(chosen_node(&mut TwoChoices::new(1), &pod), 0);
+    assert_eq!(chosen_node(&mut Sparrow::new(1, 1), &pod), 0);
 }
 
 #[test]
-fn balanced_allocation_evens_out_processor_and_memory() {
+fn balanced_allocation_evens_out_cpu_and_memory() {
     let mut cluster = Cluster::new([node(64, 0), node(64, 0)]);
     let place = |node| Place { node: NodeId(node), gpus: 0 };
     cluster.place(&Pod { cpu: 32_000, ..Pod::default() }, place(0)).unwrap();
     cluster.place(&Pod { memory: 128 * 1024, ..Pod::default() }, place(1)).unwrap();
     let mut policy = KubeScheduler::new(Scorer::BalancedAllocation, 1);
-    let asks = Pod { memory: 64 * 1024, ..Pod::default() };
-    assert_eq!(policy.choose(&cluster, &asks), Some(place(0)));
+    let memory_only = Pod { memory: 64 * 1024, ..Pod::default() };
+    assert_eq!(policy.choose(&cluster, &memory_only), Some(place(0)));
 }
 
 #[test]
-fn kube_scheduler_scores_in_whole_numbers_and_only_what_a_pod_asks_for() {
+fn kube_scheduler_scores_are_integers_and_ignore_unrequested_gpus() {
     let state = State::new(Node { cpu: 1000, memory: 1000, gpus: 1 });
-    let uses = |cpu, memory| Pod { cpu, memory, ..Pod::default() };
+    let requesting = |cpu, memory| Pod { cpu, memory, ..Pod::default() };
     let least = KubeScheduler::with_gpus(Scorer::LeastAllocated, 1);
     // 33.6 % and 50.6 % are free, so the score is (33 + 50) / 2, not 42.1. The GPU that the pod does not
     // request is ignored.
-    assert_eq!(least.score(&state, &uses(664, 494)), 41);
-    assert_eq!(least.score(&state, &Pod { gpus: 1, gpu_share: 1000, ..uses(664, 494) }), 27);
+    assert_eq!(least.score(&state, &requesting(664, 494)), 41);
+    assert_eq!(least.score(&state, &Pod { gpus: 1, gpu_share: 1000, ..requesting(664, 494) }), 27);
     let balanced = KubeScheduler::new(Scorer::BalancedAllocation, 1);
-    assert_eq!(balanced.score(&state, &uses(500, 250)), 87);
+    assert_eq!(balanced.score(&state, &requesting(500, 250)), 87);
 }
 
 #[test]
-fn packing_looks_at_memory_too() {
+fn packing_considers_memory() {
     let mut cluster = Cluster::new([node(64, 0), node(64, 0)]);
     let second = Place { node: NodeId(1), gpus: 0 };
     cluster.place(&Pod { memory: 128 * 1024, ..Pod::default() }, second).unwrap();
-    let asks = Pod { memory: 64 * 1024, ..Pod::default() };
-    assert_eq!(BestFit::default().choose(&cluster, &asks), Some(second));
-    assert_eq!(DotProduct::default().choose(&cluster, &asks), Some(Place { node: NodeId(0), gpus: 0 }));
+    let memory_only = Pod { memory: 64 * 1024, ..Pod::default() };
+    assert_eq!(BestFit::default().choose(&cluster, &memory_only), Some(second));
+    assert_eq!(
+        DotProduct::default().choose(&cluster, &memory_only),
+        Some(Place { node: NodeId(0), gpus: 0 })
+    );
 }
 
 #[test]
-fn sparrow_gives_each_node_that_it_has_asked_one_task_of_a_job() {
+fn sparrow_gives_each_probed_node_at_most_one_task_per_job() {
     let mut cluster = Cluster::new([node(64, 0); 10]);
-    // All nodes but the first two have room for only one task. A policy that used only loads would pick the
-    // first two every time.
-    for at in 2..10 {
-        cluster.place(&pod(60, 0, 0), Place { node: NodeId(at), gpus: 0 }).unwrap();
+    // All nodes but the first two are nearly full. A policy that used only loads would pick the first two
+    // every time.
+    for index in 2..10 {
+        cluster.place(&pod(60, 0, 0), Place { node: NodeId(index), gpus: 0 }).unwrap();
     }
     let mut policy = Sparrow::new(5, 1);
     let mut nodes = std::collections::BTreeSet::new();
@@ -166,7 +173,7 @@ fn sparrow_gives_each_node_that_it_has_asked_one_task_of_a_job() {
 }
 
 #[test]
-fn nomad_scores_as_its_source_does() {
+fn nomad_scores_match_the_upstream_formula() {
     let state = State::new(node(10, 0));
     // Half of both is free: 20 − 2 · √10. A full node has 18, an empty one 0.
     let half = Nomad::score(&state, &Pod { cpu: 5_000, memory: 20_480, ..Pod::default() });
@@ -185,17 +192,17 @@ fn peaks_takes_the_node_whose_power_rises_least() {
     let chosen = Peaks::new(vec![steep, flat]).choose(&cluster, &pod).unwrap();
     assert_eq!(chosen.node, NodeId(1));
     // A flattening curve, as Kepler has measured, attracts pods to nodes in use.
-    let flattens = PowerModel { k0: 300.0, k1: -200.0, k2: -0.03 };
-    assert_eq!(choice(&mut Peaks::new(vec![flattens; 2]), &pod), 1);
+    let flattening = PowerModel { k0: 300.0, k1: -200.0, k2: -0.03 };
+    assert_eq!(chosen_node(&mut Peaks::new(vec![flattening; 2]), &pod), 1);
     // If the running pods use less than they request, the nodes are equal and the first one wins.
-    let mut measures = Peaks::new(vec![flattens; 2]);
-    measures.measure(&[0.1, 0.1]);
-    assert_eq!(choice(&mut measures, &pod), 0);
-    assert!((flattens.rise(0.0, 50.0) - (flattens.power(50.0) - flattens.power(0.0))).abs() < 1e-9);
+    let mut with_measurements = Peaks::new(vec![flattening; 2]);
+    with_measurements.measure(&[0.1, 0.1]);
+    assert_eq!(chosen_node(&mut with_measurements, &pod), 0);
+    assert!((flattening.rise(0.0, 50.0) - (flattening.power(50.0) - flattening.power(0.0))).abs() < 1e-9);
 }
 
 #[test]
-fn fragment_is_what_a_pod_of_the_mix_cannot_use() {
+fn fragment_is_the_capacity_that_expected_pods_cannot_use() {
     let mix = Mix::of(&[pod(8, 1, 500), pod(8, 1, 1000)]);
     let state = State::new(node(16, 2)).with(&pod(4, 1, 600), 0b01);
     // 400 and 1000 are free. Both kinds can use only the second GPU.
@@ -208,7 +215,7 @@ fn fragment_is_what_a_pod_of_the_mix_cannot_use() {
 }
 
 #[test]
-fn fgd_shares_a_gpu_that_is_shared_already() {
+fn fgd_prefers_a_partly_used_gpu() {
     let mix = Mix::of(&[pod(1, 1, 400), pod(1, 1, 1000)]);
     let mut cluster = Cluster::new([node(64, 2), node(64, 2)]);
     let mut policy = Fgd::new(mix);
@@ -218,20 +225,20 @@ fn fgd_shares_a_gpu_that_is_shared_already() {
 }
 
 #[test]
-fn watts_wakes_a_good_node_rather_than_filling_a_bad_one_that_is_awake() {
+fn watts_prefers_an_efficient_sleeping_node_to_an_inefficient_awake_one() {
     let curve = |idle, full| Curve { idle, full, bend: 1.0 };
     let (bad, good) = (curve(100.0, 400.0), curve(50.0, 150.0));
-    assert_eq!(choice(&mut Watts::new(vec![good, bad]), &pod(8, 0, 0)), 0);
+    assert_eq!(chosen_node(&mut Watts::new(vec![good, bad]), &pod(8, 0, 0)), 0);
     // Among equal nodes, the one that is awake wins.
-    assert_eq!(choice(&mut Watts::new(vec![good; 2]), &pod(8, 0, 0)), 1);
+    assert_eq!(chosen_node(&mut Watts::new(vec![good; 2]), &pod(8, 0, 0)), 1);
 }
 
 #[test]
-fn watts_counts_what_nodes_draw_when_idle_only_if_they_can_sleep() {
+fn watts_charges_idle_power_only_if_nodes_can_sleep() {
     let curve = |idle, full| Curve { idle, full, bend: 1.0 };
     let policy = || Watts::new(vec![curve(0.0, 200.0), curve(150.0, 200.0)]);
-    assert_eq!(choice(&mut policy(), &pod(8, 0, 0)), 0);
-    assert_eq!(choice(&mut policy().awake(), &pod(8, 0, 0)), 1);
+    assert_eq!(chosen_node(&mut policy(), &pod(8, 0, 0)), 0);
+    assert_eq!(chosen_node(&mut policy().always_on(), &pod(8, 0, 0)), 1);
 }
 
 #[test]
@@ -244,7 +251,7 @@ fn watts_empties_a_node_if_its_budget_is_enough() {
         cluster.place(pod, *place).unwrap();
     }
     let mut policy = Watts::moving(vec![curve; 2]);
-    assert_eq!(policy.rearrange(&cluster, &running, 10), [(0, on(1))], "one move does it");
+    assert_eq!(policy.rearrange(&cluster, &running, 10), [(0, on(1))], "one move empties a node");
     assert_eq!(policy.rearrange(&cluster, &running, 0), []);
     assert_eq!(Watts::new(vec![curve; 2]).rearrange(&cluster, &running, 10), []);
 }

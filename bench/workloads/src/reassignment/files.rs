@@ -40,48 +40,52 @@ pub fn read_model(path: &Path) -> Result<Problem, FileError> {
     let text = read(path)?;
     let mut numbers = Numbers::new(path, &text);
     let mut problem = Problem::default();
-    for of in 0..numbers.next(&"number of resources")? {
+    for index in 0..numbers.next(&"number of resources")? {
         problem.resources.push(Resource {
-            transient: numbers.below(2, &format_args!("whether resource {of} is transient"))? == 1,
-            weight: numbers.next(&format_args!("load weight of resource {of}"))?,
+            transient: numbers.below(2, &format_args!("whether resource {index} is transient"))? == 1,
+            weight: numbers.next(&format_args!("load weight of resource {index}"))?,
         });
     }
     let nodes = numbers.next(&"number of machines")?;
-    for of in 0..nodes {
-        problem.nodes.push(numbers.machine(of, problem.resources.len())?);
+    for index in 0..nodes {
+        problem.nodes.push(numbers.machine(index, problem.resources.len())?);
         for to in 0..nodes {
-            let what = format_args!("cost of a move from machine {of} to machine {to}");
-            problem.distances.push(numbers.next(&what)?);
+            let meaning = format_args!("cost of a move from machine {index} to machine {to}");
+            problem.distances.push(numbers.next(&meaning)?);
         }
     }
     let services = numbers.next(&"number of services")?;
-    for of in 0..services {
-        let zones_min = numbers.next(&format_args!("spread of service {of}"))?;
+    for index in 0..services {
+        let zones_min = numbers.next(&format_args!("spread of service {index}"))?;
         let mut needs = Vec::new();
-        for _ in 0..numbers.next(&format_args!("number of services that service {of} depends on"))? {
-            needs.push(numbers.below(services, &format_args!("a service that service {of} depends on"))?);
+        for _ in 0..numbers.next(&format_args!("number of services that service {index} depends on"))? {
+            needs.push(numbers.below(services, &format_args!("a service that service {index} depends on"))?);
         }
         problem.services.push(Service { zones_min, needs, ..Service::default() });
     }
-    for of in 0..numbers.next(&"number of processes")? {
-        let service = numbers.below(services, &format_args!("service of process {of}"))?;
-        let demand = numbers.row(problem.resources.len(), &format_args!("requirements of process {of}"))?;
-        let move_cost = numbers.next(&format_args!("move cost of process {of}"))?;
+    for index in 0..numbers.next(&"number of processes")? {
+        let service = numbers.below(services, &format_args!("service of process {index}"))?;
+        let demand =
+            numbers.row(problem.resources.len(), &format_args!("requirements of process {index}"))?;
+        let move_cost = numbers.next(&format_args!("move cost of process {index}"))?;
         problem.replicas.push(Replica { service, demand, move_cost, pinned: false });
     }
-    let kinds = u32::try_from(problem.resources.len()).unwrap_or(u32::MAX);
-    for of in 0..numbers.next(&"number of balance costs")? {
+    let resource_count = u32::try_from(problem.resources.len()).unwrap_or(u32::MAX);
+    for index in 0..numbers.next(&"number of balance costs")? {
         problem.balances.push(Balance {
-            of: numbers.below(kinds, &format_args!("first resource of balance cost {of}"))? as usize,
-            other: numbers.below(kinds, &format_args!("second resource of balance cost {of}"))? as usize,
-            target: numbers.next(&format_args!("target of balance cost {of}"))?,
-            weight: numbers.next(&format_args!("weight of balance cost {of}"))?,
+            resource: numbers
+                .below(resource_count, &format_args!("first resource of balance cost {index}"))?
+                as usize,
+            other: numbers.below(resource_count, &format_args!("second resource of balance cost {index}"))?
+                as usize,
+            target: numbers.next(&format_args!("target of balance cost {index}"))?,
+            weight: numbers.next(&format_args!("weight of balance cost {index}"))?,
         });
     }
     problem.replica_weight = numbers.next(&"weight of process move costs")?;
     problem.service_weight = numbers.next(&"weight of service move costs")?;
     problem.distance_weight = numbers.next(&"weight of machine move costs")?;
-    numbers.end()?;
+    numbers.expect_end()?;
     Ok(problem)
 }
 
@@ -93,9 +97,9 @@ pub fn read_assignment(path: &Path, problem: &Problem) -> Result<Vec<u32>, FileE
     let text = read(path)?;
     let mut numbers = Numbers::new(path, &text);
     let machines = u32::try_from(problem.nodes.len()).unwrap_or(u32::MAX);
-    let one = |of| numbers.below(machines, &format_args!("machine of process {of}"));
-    let assignment = (0..problem.replicas.len()).map(one).collect::<Result<_, _>>()?;
-    numbers.end()?;
+    let read_machine = |process| numbers.below(machines, &format_args!("machine of process {process}"));
+    let assignment = (0..problem.replicas.len()).map(read_machine).collect::<Result<_, _>>()?;
+    numbers.expect_end()?;
     Ok(assignment)
 }
 
@@ -107,13 +111,13 @@ pub fn write_assignment(path: &Path, assignment: &[u32]) -> Result<(), FileError
     let text = assignment.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ") + "\n";
     let io = |error| FileError::Io { path: path.to_owned(), error };
     // Pipes and devices cannot be replaced.
-    if path.metadata().is_ok_and(|there| !there.is_file()) {
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return std::fs::write(path, text).map_err(io);
     }
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".part");
-    std::fs::write(&beside, text).map_err(io)?;
-    std::fs::rename(&beside, path).map_err(io)
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".part");
+    std::fs::write(&temporary, text).map_err(io)?;
+    std::fs::rename(&temporary, path).map_err(io)
 }
 
 /// Maximum file size. A model of 5,000 machines has 50 MB of distances.
@@ -124,7 +128,7 @@ fn read(path: &Path) -> Result<String, FileError> {
         .map_err(|error| FileError::Io { path: path.to_owned(), error })
 }
 
-/// A reader for the numbers of a file.
+/// A reader for the numbers of a file. Each method takes the meaning of the number, for error messages.
 struct Numbers<'a> {
     path: &'a Path,
     lines: std::iter::Enumerate<std::str::Lines<'a>>,
@@ -147,46 +151,50 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    fn next(&mut self, what: &dyn fmt::Display) -> Result<u32, FileError> {
+    fn next(&mut self, meaning: &dyn fmt::Display) -> Result<u32, FileError> {
         let word = self.next_token();
         let number = word.and_then(|word| word.parse().ok());
-        number.ok_or_else(|| self.error(what, "a whole number from 0 to 4294967295", word))
+        number.ok_or_else(|| self.error(meaning, "a whole number from 0 to 4294967295", word))
     }
 
-    fn below(&mut self, end: u32, what: &dyn fmt::Display) -> Result<u32, FileError> {
-        let number = self.next(what)?;
+    /// Reads a number that must be less than `end`.
+    fn below(&mut self, end: u32, meaning: &dyn fmt::Display) -> Result<u32, FileError> {
+        let number = self.next(meaning)?;
         if number < end {
             return Ok(number);
         }
-        Err(self.error(what, &format!("a number below {end}"), Some(&number.to_string())))
+        Err(self.error(meaning, &format!("a number below {end}"), Some(&number.to_string())))
     }
 
-    fn row(&mut self, length: usize, what: &dyn fmt::Display) -> Result<Vec<u32>, FileError> {
-        (0..length).map(|_| self.next(what)).collect()
+    /// Reads `length` numbers.
+    fn row(&mut self, length: usize, meaning: &dyn fmt::Display) -> Result<Vec<u32>, FileError> {
+        (0..length).map(|_| self.next(meaning)).collect()
     }
 
-    fn machine(&mut self, of: u32, kinds: usize) -> Result<Node, FileError> {
+    /// Reads one machine. The challenge's neighbourhood becomes the cluster, and its location the zone.
+    fn machine(&mut self, index: u32, resource_count: usize) -> Result<Node, FileError> {
         Ok(Node {
-            cluster: self.next(&format_args!("neighbourhood of machine {of}"))?,
-            zone: self.next(&format_args!("location of machine {of}"))?,
-            capacity: self.row(kinds, &format_args!("capacities of machine {of}"))?,
-            safe: self.row(kinds, &format_args!("safety capacities of machine {of}"))?,
+            cluster: self.next(&format_args!("neighbourhood of machine {index}"))?,
+            zone: self.next(&format_args!("location of machine {index}"))?,
+            capacity: self.row(resource_count, &format_args!("capacities of machine {index}"))?,
+            safe: self.row(resource_count, &format_args!("safety capacities of machine {index}"))?,
             ..Node::default()
         })
     }
 
-    fn end(&mut self) -> Result<(), FileError> {
+    /// Fails if anything follows the last number.
+    fn expect_end(&mut self) -> Result<(), FileError> {
         match self.next_token() {
             None => Ok(()),
             word => Err(self.error(&"after the last number", "the end of the file", word)),
         }
     }
 
-    fn error(&self, what: &dyn fmt::Display, expected: &str, word: Option<&str>) -> FileError {
+    fn error(&self, meaning: &dyn fmt::Display, expected: &str, word: Option<&str>) -> FileError {
         let found = word.map_or("the end of the file".to_owned(), |word| {
             format!("{:?}", word.chars().take(40).collect::<String>())
         });
         let (path, line) = (self.path.to_owned(), self.line);
-        FileError::Number { path, line, what: what.to_string(), expected: expected.to_owned(), found }
+        FileError::Number { path, line, what: meaning.to_string(), expected: expected.to_owned(), found }
     }
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use codeco_solver::{InvalidProblem, Problem, Search};
 
 /// Fractions of the time limit at which the parallel searches synchronise: all continue from the cheapest
-/// placement. Earlier, the temperature is too high for the cost to predict the result; later, the searches
-/// hardly change.
+/// placement. Before these, the annealing temperature is too high for the cost to predict the result; after
+/// them, the placements hardly change.
 const SYNC_POINTS: [f64; 5] = [0.5, 0.6, 0.7, 0.8, 0.9];
 /// The fraction of the time limit between publishing a placement and reading the best one. No search waits
 /// for another.
@@ -35,7 +35,7 @@ pub struct Answer {
 }
 
 /// The best placement published at each synchronisation point.
-type Table = Mutex<[Option<Answer>; SYNC_POINTS.len()]>;
+type BestPlacements = Mutex<[Option<Answer>; SYNC_POINTS.len()]>;
 
 /// Searches until the deadline, or until `stop` is set.
 ///
@@ -48,19 +48,19 @@ pub fn solve(
     stop: &AtomicBool,
 ) -> Result<Answer, InvalidProblem> {
     let began = Instant::now();
-    let all = limits.deadline.saturating_duration_since(began).max(Duration::from_millis(1));
-    let table = Table::default();
+    let time_limit = limits.deadline.saturating_duration_since(began).max(Duration::from_millis(1));
+    let table = BestPlacements::default();
     let search = |thread: usize| {
         let seed = limits.seed.wrapping_mul(limits.threads as u64).wrapping_add(thread as u64);
         let mut search = Search::new(problem, before, seed)?;
-        let mut guest = SyncParticipant { table: &table, next: 0, published_cost: None };
+        let mut participant = SyncParticipant { table: &table, next: 0, published_cost: None };
         while !stop.load(Ordering::Relaxed) {
-            let progress = began.elapsed().as_secs_f64() / all.as_secs_f64();
+            let progress = began.elapsed().as_secs_f64() / time_limit.as_secs_f64();
             if progress >= 1.0 {
                 break;
             }
             if limits.threads > 1 {
-                guest.synchronise(&mut search, progress);
+                participant.synchronise(&mut search, progress);
             }
             search.advance(progress);
         }
@@ -84,7 +84,7 @@ pub fn solve(
 
 /// One search's progress through the synchronisation points.
 struct SyncParticipant<'a> {
-    table: &'a Table,
+    table: &'a BestPlacements,
     /// Index of the current or next synchronisation point.
     next: usize,
     /// The cost of the placement that this search has published there.
@@ -92,6 +92,8 @@ struct SyncParticipant<'a> {
 }
 
 impl SyncParticipant<'_> {
+    /// Handles a synchronisation point in two calls: the first publishes this search's placement; the first
+    /// after `SYNC_WINDOW` adopts the best published one, if it is cheaper.
     fn synchronise(&mut self, search: &mut Search, progress: f64) {
         let Some(begin) = SYNC_POINTS.get(self.next).filter(|begin| progress >= **begin) else { return };
         let Some(cost) = self.published_cost else {

@@ -19,9 +19,9 @@ const DISK: usize = 2;
 /// MiB of memory per millicore.
 const MEMORY_PER_CPU: u32 = 4;
 /// Total requests as a share of total capacity.
-const FILL: f64 = 0.65;
+const REQUESTED_SHARE: f64 = 0.65;
 /// The share of a node that can be used without cost.
-const SAFE: f64 = 0.8;
+const SAFE_SHARE: f64 = 0.8;
 
 /// A fleet and its placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,13 +48,13 @@ pub fn drifted(replicas: usize, nodes: usize, seed: u64) -> Fleet {
             Resource { transient: false, weight: 10 },
             Resource { transient: true, weight: 0 },
         ],
-        balances: vec![Balance { of: CPU, other: MEMORY, target: MEMORY_PER_CPU, weight: 1 }],
+        balances: vec![Balance { resource: CPU, other: MEMORY, target: MEMORY_PER_CPU, weight: 1 }],
         replica_weight: 100,
         service_weight: 1_000,
         distance_weight: 100,
         ..Problem::default()
     };
-    let (problem, placement) = services::placed(problem, replicas, &mut rng);
+    let (problem, placement) = services::generate_and_place(problem, replicas, &mut rng);
     Fleet { problem: Arc::new(problem), placement }
 }
 
@@ -65,12 +65,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fleet_keeps_all_rules_and_is_the_same_by_seed() {
+    fn drifted_fleet_is_valid_and_deterministic() {
         for seed in 0..5 {
             let fleet = drifted(1_000, 50, seed);
             assert_eq!(fleet.problem.replicas.len(), 1_000);
             let costs = check(&fleet.problem, &fleet.placement, &fleet.placement).unwrap();
-            assert!(costs.load > 0, "{seed}: nothing is hot");
+            assert!(costs.load > 0, "{seed}: no node is above its safe capacity");
             assert_eq!(fleet, drifted(1_000, 50, seed));
         }
     }

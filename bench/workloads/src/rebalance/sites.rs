@@ -5,40 +5,41 @@
 use codeco_solver::Node;
 use fastrand::Rng;
 
-use super::SAFE;
+use super::SAFE_SHARE;
 
 /// CPU, memory and disk of edge boxes, servers and large servers.
 const KINDS: [[u32; 3]; 3] = [[8_000, 16_384, 250], [32_000, 131_072, 2_000], [96_000, 393_216, 4_000]];
-/// The distribution of node kinds over ten clusters.
-const CLUSTERS: [usize; 10] = [0, 0, 0, 0, 1, 1, 1, 1, 2, 2];
+/// The index into `KINDS` of ten typical clusters; each new cluster draws one entry.
+const CLUSTER_KINDS: [usize; 10] = [0, 0, 0, 0, 1, 1, 1, 1, 2, 2];
 /// Nodes per cluster.
-const NODES: std::ops::RangeInclusive<usize> = 5..=40;
+const NODES_PER_CLUSTER: std::ops::RangeInclusive<usize> = 5..=40;
 /// One node in this many gets a random kind instead of its cluster's.
-const ODD: usize = 8;
+const OTHER_KIND_ONE_IN: usize = 8;
 
 /// The cost of a move within a zone, within a cluster, and between clusters.
 const MOVE_COSTS: [u32; 3] = [1, 2, 10];
 
-pub(super) fn nodes(number: usize, rng: &mut Rng) -> Vec<Node> {
-    let mut nodes = Vec::with_capacity(number);
-    let (mut cluster, mut zone) = (0, 0);
-    while nodes.len() < number {
-        let (kind, zones) = (CLUSTERS[rng.usize(..CLUSTERS.len())], rng.u32(1..=4));
-        for _ in 0..rng.usize(NODES).min(number - nodes.len()) {
-            let kind = if rng.usize(..ODD) == 0 { rng.usize(..KINDS.len()) } else { kind };
+pub(super) fn nodes(count: usize, rng: &mut Rng) -> Vec<Node> {
+    let mut nodes = Vec::with_capacity(count);
+    let (mut cluster, mut first_zone) = (0, 0);
+    while nodes.len() < count {
+        let (kind, zones) = (CLUSTER_KINDS[rng.usize(..CLUSTER_KINDS.len())], rng.u32(1..=4));
+        for _ in 0..rng.usize(NODES_PER_CLUSTER).min(count - nodes.len()) {
+            let kind = if rng.usize(..OTHER_KIND_ONE_IN) == 0 { rng.usize(..KINDS.len()) } else { kind };
             nodes.push(Node {
                 cluster,
-                zone: zone + rng.u32(..zones),
+                zone: first_zone + rng.u32(..zones),
                 capacity: KINDS[kind].to_vec(),
-                safe: KINDS[kind].iter().map(|has| (f64::from(*has) * SAFE) as u32).collect(),
+                safe: KINDS[kind].iter().map(|capacity| (f64::from(*capacity) * SAFE_SHARE) as u32).collect(),
                 ..Node::default()
             });
         }
-        (cluster, zone) = (cluster + 1, zone + zones);
+        (cluster, first_zone) = (cluster + 1, first_zone + zones);
     }
     nodes
 }
 
+/// Returns the cost of a move for every pair of nodes, row by row.
 pub(super) fn distances(nodes: &[Node]) -> Vec<u32> {
     let distance = |(from, one): (usize, &Node), (to, other): (usize, &Node)| match () {
         () if from == to => 0,
@@ -46,6 +47,6 @@ pub(super) fn distances(nodes: &[Node]) -> Vec<u32> {
         () if one.cluster == other.cluster => MOVE_COSTS[1],
         () => MOVE_COSTS[2],
     };
-    let all = |from| nodes.iter().enumerate().map(move |to| distance(from, to));
-    nodes.iter().enumerate().flat_map(all).collect()
+    let row = |from| nodes.iter().enumerate().map(move |to| distance(from, to));
+    nodes.iter().enumerate().flat_map(row).collect()
 }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::policies::{GPUS_MAX, Node, Pod, WHOLE_GPU};
 
 /// The node list, which all traces share.
-const NODES: &str = "traces/openb_node_list_all_node.csv";
+const NODES_FILE: &str = "traces/openb_node_list_all_node.csv";
 
 /// The nodes of a trace, and its pods in order of arrival.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -45,10 +45,10 @@ pub enum Fault {
         share: u16,
     },
     /// A pod requests a specific GPU model, which the policies do not support.
-    #[error("line {0}: pods that ask for a model of GPU cannot be played")]
+    #[error("line {0}: pods that ask for a specific GPU model are not supported")]
     Model(usize),
     /// The file has no lines after the header.
-    #[error("there are no lines after the first")]
+    #[error("there are no lines after the header")]
     Empty,
 }
 
@@ -73,20 +73,23 @@ pub enum TraceError {
     },
 }
 
-/// Reads a trace from a folder of public data: its nodes, and the pods of the mix `name`, such as `default`
-/// or
+/// Reads a trace from a folder of public data: its nodes, and the pod list `name`, such as `default` or
 /// `cpu100`.
 ///
 /// # Errors
 /// Fails if a file is missing or invalid.
 pub fn read(data: &Path, name: &str) -> Result<Trace, TraceError> {
     let pods = format!("traces/openb_pod_list_{name}.csv");
-    Ok(Trace { nodes: parse(data.join(NODES), parse_nodes)?, pods: parse(data.join(pods), parse_pods)? })
+    Ok(Trace {
+        nodes: parse_file(data.join(NODES_FILE), parse_nodes)?,
+        pods: parse_file(data.join(pods), parse_pods)?,
+    })
 }
 
 const FILE_BYTES_MAX: usize = 1 << 30;
 
-fn parse<T>(path: PathBuf, parse: fn(&str) -> Result<Vec<T>, Fault>) -> Result<Vec<T>, TraceError> {
+/// Reads a file and parses it, adding the path to any error.
+fn parse_file<T>(path: PathBuf, parse: fn(&str) -> Result<Vec<T>, Fault>) -> Result<Vec<T>, TraceError> {
     match codeco_protocol::text::read_file(&path, FILE_BYTES_MAX) {
         Ok(text) => parse(&text).map_err(|fault| TraceError::Text { path, fault }),
         Err(source) => Err(TraceError::File { path, source }),
@@ -95,15 +98,15 @@ fn parse<T>(path: PathBuf, parse: fn(&str) -> Result<Vec<T>, Fault>) -> Result<V
 
 /// The cells of one line. Cells in these files never contain a comma.
 struct Line<'a> {
-    head: &'a [&'a str],
+    header: &'a [&'a str],
     number: usize,
     cells: Vec<&'a str>,
 }
 
 impl Line<'_> {
     fn text(&self, column: &'static str) -> Result<&str, Fault> {
-        let at = self.head.iter().position(|name| *name == column).ok_or(Fault::NoColumn(column))?;
-        Ok(self.cells.get(at).copied().unwrap_or_default())
+        let index = self.header.iter().position(|name| *name == column).ok_or(Fault::NoColumn(column))?;
+        Ok(self.cells.get(index).copied().unwrap_or_default())
     }
 
     fn number<N: FromStr>(&self, column: &'static str) -> Result<N, Fault> {
@@ -112,13 +115,14 @@ impl Line<'_> {
     }
 }
 
-fn lines<T>(text: &str, read: impl Fn(&Line<'_>) -> Result<T, Fault>) -> Result<Vec<T>, Fault> {
+/// Parses each line below the header with `read`. Fails if there is none.
+fn parse_lines<T>(text: &str, read: impl Fn(&Line<'_>) -> Result<T, Fault>) -> Result<Vec<T>, Fault> {
     let mut lines = text.lines();
-    let head: Vec<&str> = lines.next().unwrap_or_default().split(',').collect();
+    let header: Vec<&str> = lines.next().unwrap_or_default().split(',').collect();
     let cells = lines.map(|line| line.split(',').collect());
-    let lines = (2..).zip(cells).map(|(number, cells)| Line { head: &head, number, cells });
-    let all = lines.map(|line| read(&line)).collect::<Result<Vec<T>, Fault>>()?;
-    if all.is_empty() { Err(Fault::Empty) } else { Ok(all) }
+    let lines = (2..).zip(cells).map(|(number, cells)| Line { header: &header, number, cells });
+    let items = lines.map(|line| read(&line)).collect::<Result<Vec<T>, Fault>>()?;
+    if items.is_empty() { Err(Fault::Empty) } else { Ok(items) }
 }
 
 /// Reads a list of nodes.
@@ -126,7 +130,7 @@ fn lines<T>(text: &str, read: impl Fn(&Line<'_>) -> Result<T, Fault>) -> Result<
 /// # Errors
 /// Fails if the text is not a valid node list.
 pub fn parse_nodes(text: &str) -> Result<Vec<Node>, Fault> {
-    lines(text, |line| {
+    parse_lines(text, |line| {
         let gpus = line.number("gpu")?;
         if usize::from(gpus) > GPUS_MAX {
             return Err(Fault::Gpus { line: line.number, count: gpus, share: WHOLE_GPU });
@@ -140,7 +144,7 @@ pub fn parse_nodes(text: &str) -> Result<Vec<Node>, Fault> {
 /// # Errors
 /// Fails if the text is not a valid pod list.
 pub fn parse_pods(text: &str) -> Result<Vec<Pod>, Fault> {
-    lines(text, |line| {
+    parse_lines(text, |line| {
         let (count, share) = (line.number("num_gpu")?, line.number("gpu_milli")?);
         let is_possible = match count {
             0 => share == 0,

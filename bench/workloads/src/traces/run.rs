@@ -32,6 +32,7 @@ pub fn arrivals(trace: &Trace, load: u64, seed: u64) -> Vec<Pod> {
     let mut pods = trace.pods.clone();
     random.shuffle(&mut pods);
     let goal = capacity(trace) * load / 100;
+    // Without GPU requests, resampling would never reach the goal.
     if trace.pods.iter().all(|pod| pod.gpus == 0) {
         return pods;
     }
@@ -59,27 +60,28 @@ pub fn run_trace(trace: &Trace, pods: &[Pod], policy: &mut dyn Policy, loads: &[
     let mut cluster = Cluster::new(trace.nodes.iter().copied());
     let (mix, capacity) = (Mix::of(&trace.pods), capacity(trace));
     let mut figures = TraceStats::default();
-    let mut told = Vec::new();
+    let mut snapshots = Vec::new();
     for pod in pods {
-        let asks = u64::from(pod.gpu_total());
-        figures.asked += asks;
+        let request = u64::from(pod.gpu_total());
+        figures.asked += request;
         match policy.choose(&cluster, pod) {
             Some(place) => {
                 let placed = cluster.place(pod, place);
                 assert!(placed.is_ok(), "{}: {placed:?}", policy.name());
             }
             None => {
-                figures.unplaced += asks;
+                figures.unplaced += request;
                 figures.refused += 1;
             }
         }
-        while loads.get(told.len()).is_some_and(|load| figures.asked * 100 >= load * capacity) {
-            told.push(TraceStats {
+        // Take a snapshot for each load level that this pod has reached.
+        while loads.get(snapshots.len()).is_some_and(|load| figures.asked * 100 >= load * capacity) {
+            snapshots.push(TraceStats {
                 nodes: cluster.nodes().iter().map(|state| u32::from(state.pods > 0)).sum(),
                 fragment: cluster.nodes().iter().map(|state| mix.fragment(state)).sum(),
                 ..figures
             });
         }
     }
-    told
+    snapshots
 }

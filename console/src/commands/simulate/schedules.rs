@@ -1,4 +1,5 @@
-//! `codeco simulate schedules`: the simulator's level that runs placement alone.
+//! `codeco simulate schedules`: simulates only the placement protocol, under random schedules of steps and
+//! faults.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -15,7 +16,7 @@ pub(super) const NAME: &str = "schedules";
 pub(super) const ABOUT: &str =
     "Placement alone: crashes between any two steps; lost, repeated and late messages; restored disks";
 
-/// A short search may miss a kind of fault by chance. One with this many seeds must meet them all.
+/// Number of seeds from which every kind of fault must occur. A shorter search may miss one by chance.
 const SEEDS_FOR_ALL_FAULTS: u64 = 1_000;
 
 /// The result as `-o json` and `-o yaml` print it.
@@ -47,13 +48,13 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
     } else {
         schedules::run(seed, arguments.trace).map(|one| (one.counts, one.digest))
     };
-    let (counts, digest) = result.map_err(|failure| violated(session, &failure))?;
+    let (counts, digest) = result.map_err(|failure| violation_failure(session, &failure))?;
     let digest = format!("{digest:016x}");
-    if let Some(yaml) = arguments.output.yaml() {
+    if let Some(as_yaml) = arguments.output.yaml() {
         let counts = counts.lines().into_iter().collect();
         session.write_value(
             &Summary { scenario: NAME, seeds: (seeds.start, seeds.end), digest, counts },
-            yaml,
+            as_yaml,
         )?;
     } else {
         writeln!(session.stdout, "{counts}{total} seeds, no promise broken; digest {digest}")?;
@@ -66,7 +67,8 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
     Err(Failure::new(ExitClass::Error, codes::SIMULATION_SHOWS_NOTHING, message).next("run more seeds"))
 }
 
-fn violated(session: &mut Session<'_>, failure: &schedules::Failure) -> Failure {
+/// Prints the last events of a failed run, and builds its error with a replay command.
+fn violation_failure(session: &mut Session<'_>, failure: &schedules::Failure) -> Failure {
     for line in &failure.tail[failure.tail.len().saturating_sub(TAIL)..] {
         // The failure is reported even if standard error is closed.
         let _ = writeln!(session.stderr, "{line}");

@@ -1,4 +1,4 @@
-//! Fuzz targets for the elector and the lead inside it.
+//! Fuzz targets for the elector (the core that votes and replicates records) and the lead inside it.
 
 use codeco_placement::election::elector::{
     ElectionRecord, Elector, ElectorConfig, ElectorInput, ElectorOutput, RecoveredJournal, founding_journal,
@@ -23,16 +23,17 @@ pub(crate) mod recover_elector {
 
     pub(crate) fn run(data: &[u8]) {
         let journal = records::<ElectionRecord>(data);
-        let written = RecoveredJournal::read(&journal);
-        let recovered = Elector::recover(config(), &journal, samples::LIFE, BootTime(0));
-        assert_eq!(written.is_ok(), recovered.is_ok(), "one that reads is one that is restored");
+        let parsed = RecoveredJournal::read(&journal);
+        let recovered = Elector::recover(config(), &journal, samples::INCARNATION, BootTime(0));
+        assert_eq!(parsed.is_ok(), recovered.is_ok(), "a journal recovers exactly if it parses");
         let Ok((mut elector, mut out)) = recovered else { return };
         let snapshot = elector.snapshot();
-        let again = Elector::recover(config(), &snapshot, samples::LIFE, BootTime(0));
+        let from_snapshot = Elector::recover(config(), &snapshot, samples::INCARNATION, BootTime(0));
+        // The snapshot must recover too, unless the input left no valid electorate.
         assert!(
-            elector.electorate().is_none_or(|electorate| !electorate.is_valid()) || again.is_ok(),
-            "a compacted journal reads: {:?}",
-            again.err()
+            elector.electorate().is_none_or(|electorate| !electorate.is_valid()) || from_snapshot.is_ok(),
+            "a compacted journal must recover: {:?}",
+            from_snapshot.err()
         );
         let mut now = BootTime(0);
         for _ in 0..8 {
@@ -40,6 +41,7 @@ pub(crate) mod recover_elector {
             elector.handle(now, ElectorInput::Tick, &mut out);
             let _ = elector.next_tick(now);
         }
+        // Only check that these calls do not panic.
         let _ = (elector.lead().snapshot(), elector.peers().count(), elector.last());
     }
 
@@ -67,22 +69,27 @@ pub(crate) mod play_elector {
     use crate::input::{Input, Seed};
 
     fn me() -> Voter {
-        Voter { member: samples::OWN, incarnation: samples::LIFE }
+        Voter { member: samples::OWN, incarnation: samples::INCARNATION }
     }
 
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
+        // The first byte selects the journal: 0 that of a sole voter, 1 that of a voter that is receiving
+        // member 2's snapshot, 2 that of a member that is not yet a voter.
         let mut journal = match input.byte() % 3 {
             0 => founding_journal(me(), Vec::new()),
             1 => samples::elector_records()[..5].to_vec(),
-            _ => vec![ElectionRecord::Incarnation(samples::LIFE)],
+            _ => vec![ElectionRecord::Incarnation(samples::INCARNATION)],
         };
         let mut now = BootTime(1_000_000);
-        let (mut elector, mut out) = Elector::recover(config(), &journal, samples::LIFE, now)
+        let (mut elector, mut out) = Elector::recover(config(), &journal, samples::INCARNATION, now)
             .unwrap_or_else(|error| unreachable!("the samples' journal: {error}"));
+        // Let enough time pass for a sole voter to elect itself.
         now.0 += 30_000_000;
         elector.handle(now, ElectorInput::Tick, &mut out);
         for _ in 0..STEPS_MAX {
+            // Each step starts with a byte: 0 to 3 delivers messages, 4 advances the clock, 5 gossips an
+            // electorate.
             match input.byte() % 6 {
                 0..=3 => {
                     let from = member(input.byte());
@@ -96,8 +103,9 @@ pub(crate) mod play_elector {
                 }
                 _ => {
                     let (number, version) = (input.read_u16(), input.byte());
-                    let voter =
-                        |id| (Voter { member: member(id), incarnation: samples::LIFE }, VoterRole::Member);
+                    let voter = |id| {
+                        (Voter { member: member(id), incarnation: samples::INCARNATION }, VoterRole::Member)
+                    };
                     let electorate =
                         Electorate::from_unchecked(u64::from(version), (1..=version % 4).map(voter));
                     let term = samples::term(u64::from(number), samples::OTHER);
@@ -113,26 +121,27 @@ pub(crate) mod play_elector {
                 break;
             }
         }
-        let written = RecoveredJournal::read(&journal).expect("what it has written itself reads");
-        assert_eq!(written.promised, elector.voter_state().promised(), "the vote is on disk");
-        assert_eq!(written.last, elector.last(), "so is every record");
-        assert_eq!(written.electorate.as_ref(), elector.electorate(), "and who votes");
+        let persisted = RecoveredJournal::read(&journal).expect("the elector's own journal parses");
+        assert_eq!(persisted.promised, elector.voter_state().promised(), "the vote is on disk");
+        assert_eq!(persisted.last, elector.last(), "every record is on disk");
+        assert_eq!(persisted.electorate.as_ref(), elector.electorate(), "the electorate is on disk");
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        // The bytes are steps of `run`: deliver the message from member 2, then advance the clock by 50 ms.
         let send = |seed: Seed, message: ControlMessage| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message])).byte(4).push_u16(50)
         };
-        let leads =
+        let lead_messages =
             || samples::control().into_iter().filter(|message| message.addressee() == Addressee::Lead);
         let elections = || samples::election().into_iter().map(ControlMessage::Election);
-        let lead = leads().fold(Seed::default().byte(0), send);
-        let twice = leads().chain(leads()).fold(Seed::default().byte(0), send);
+        let lead = lead_messages().fold(Seed::default().byte(0), send);
+        let twice = lead_messages().chain(lead_messages()).fold(Seed::default().byte(0), send);
         let voter = elections().fold(Seed::default().byte(1), send);
-        let fresh = elections().fold(Seed::default().byte(2), send);
-        let late = leads()
+        let non_voter = elections().fold(Seed::default().byte(2), send);
+        let slow = lead_messages()
             .fold(Seed::default().byte(0), |seed, message| send(seed, message).byte(4).push_u16(3_500));
-        [lead, twice, voter, fresh, late].map(|seed| seed.0).to_vec()
+        [lead, twice, voter, non_voter, slow].map(|seed| seed.0).to_vec()
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {
@@ -140,12 +149,12 @@ pub(crate) mod play_elector {
             .into_iter()
             .filter(|message| message.addressee() == Addressee::Lead)
             .partition(|message| !matches!(message, ControlMessage::Election(_)));
-        let soon = |seed: Seed| seed.byte(4).push_u16(50);
-        let late = |seed: Seed| seed.byte(4).push_u16(1_200);
+        let short_wait = |seed: Seed| seed.byte(4).push_u16(50);
+        let long_wait = |seed: Seed| seed.byte(4).push_u16(1_200);
         [
-            extreme_sequences(&Seed::default().byte(0), &lead, &soon),
-            extreme_sequences(&Seed::default().byte(1), &elections, &soon),
-            extreme_sequences(&Seed::default().byte(1), &elections, &late),
+            extreme_sequences(&Seed::default().byte(0), &lead, &short_wait),
+            extreme_sequences(&Seed::default().byte(1), &elections, &short_wait),
+            extreme_sequences(&Seed::default().byte(1), &elections, &long_wait),
         ]
         .concat()
     }

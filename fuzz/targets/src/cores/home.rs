@@ -38,15 +38,15 @@ pub(crate) mod recover_home {
         let journal = records::<HomeRecord>(data);
         let mut home = Home::recover(config(), &journal);
         let snapshot = home.snapshot();
-        let again = Home::recover(config(), &snapshot);
+        let from_snapshot = Home::recover(config(), &snapshot);
         let apps =
             |home: &Home| home.apps().map(|(uid, app)| (uid, app.epoch, app.generation)).collect::<Vec<_>>();
-        assert_eq!(apps(&again), apps(&home), "no application is lost by compaction");
+        assert_eq!(apps(&from_snapshot), apps(&home), "no application is lost by compaction");
         let mut out = Vec::new();
-        for (at, input) in
+        for (millis, input) in
             [(1, clusters()), (2, HomeInput::Keepers(vec![samples::OTHER])), (3_000, HomeInput::Tick)]
         {
-            home.handle(BootTime(at * 1_000), input, &mut out);
+            home.handle(BootTime(millis * 1_000), input, &mut out);
         }
         let _ = home.next_tick(BootTime(1));
         for (uid, _) in home.apps() {
@@ -84,6 +84,8 @@ pub(crate) mod play_home {
         let _ = home.apply(now, WallTime(1), samples::app_spec(), &mut out);
         let mut journal = Vec::new();
         for _ in 0..STEPS_MAX {
+            // Each step starts with a byte: 0 to 2 delivers messages, 3 advances the clock, 4 reports the
+            // live peers as a bit mask, 5 rescales the application.
             match input.byte() % 6 {
                 0..=2 => {
                     let from = member(input.byte());
@@ -96,8 +98,8 @@ pub(crate) mod play_home {
                     home.handle(now, HomeInput::Tick, &mut out);
                 }
                 4 => {
-                    let alive = input.byte();
-                    let alive = (0..6).filter(|n| alive & (1 << n) != 0).map(member).collect();
+                    let mask = input.byte();
+                    let alive = (0..6).filter(|n| mask & (1 << n) != 0).map(member).collect();
                     home.handle(
                         now,
                         HomeInput::Peers(PeerOverview { alive, ..PeerOverview::default() }),
@@ -119,16 +121,18 @@ pub(crate) mod play_home {
                 break;
             }
         }
-        let revived = Home::recover(config(), &journal);
+        let recovered = Home::recover(config(), &journal);
         let apps = |home: &Home| {
             let app = |(uid, app): (_, &codeco_placement::home::App)| {
                 (uid, app.epoch, app.generation, app.deleting)
             };
             home.apps().map(app).collect::<Vec<_>>()
         };
-        assert_eq!(apps(&revived), apps(&home), "what was said is on disk");
+        assert_eq!(apps(&recovered), apps(&home), "every application is on disk");
     }
 
+    /// Wraps a message as the input that the home expects. Messages from a lead also need the sender's
+    /// cluster.
     fn home_input(from: codeco_protocol::ids::MemberId, message: ControlMessage) -> HomeInput {
         if message.is_backup_message() || message.addressee() != Addressee::Home {
             return HomeInput::Backup { from, message };
@@ -139,14 +143,20 @@ pub(crate) mod play_home {
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        // The bytes are steps of `run`: `0, 1` delivers a message from member 2, `3` waits, `4, 1` reports
+        // only this member as alive, and `5, n` scales to `n` replicas.
         let send = |seed: Seed, message: &ControlMessage| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()]))
         };
         let all = samples::control();
-        let homes: Vec<_> = all.iter().filter(|message| message.addressee() == Addressee::Home).collect();
+        let home_messages: Vec<_> =
+            all.iter().filter(|message| message.addressee() == Addressee::Home).collect();
         let wait = |seed: Seed| seed.byte(3).push_u16(400);
-        let story = homes.iter().fold(wait(Seed::default()), |seed, message| wait(send(seed, message)));
-        let adopted = homes.iter().filter(|message| matches!(message, ControlMessage::Keep { .. }));
+        let all_messages =
+            home_messages.iter().fold(wait(Seed::default()), |seed, message| wait(send(seed, message)));
+        // Store a backup, then let its home stay silent for longer than `adoptAfter`.
+        let adopted =
+            home_messages.iter().filter(|message| matches!(message, ControlMessage::StoreBackup { .. }));
         let adopted = adopted
             .fold(Seed::default(), |seed, message| send(seed, message))
             .byte(4)
@@ -157,16 +167,19 @@ pub(crate) mod play_home {
             .byte(1)
             .byte(3)
             .push_u16(65_000);
-        let scaled = wait(wait(story.clone()).byte(5).byte(1)).byte(5).byte(3);
+        let scaled = wait(wait(all_messages.clone()).byte(5).byte(1)).byte(5).byte(3);
         let nested = send(Seed::default(), &samples::keep(samples::nested_backups(400)));
-        [story, adopted, scaled, nested].map(|seed| seed.0).to_vec()
+        [all_messages, adopted, scaled, nested].map(|seed| seed.0).to_vec()
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {
         let all = samples::control();
-        let homes: Vec<_> =
+        let home_messages: Vec<_> =
             all.into_iter().filter(|message| message.addressee() == Addressee::Home).collect();
-        let before = Seed::default().byte(3).push_u16(400);
-        extreme_sequences(&before, &homes, &|seed| seed.byte(3).push_u16(400).byte(5).byte(1).byte(5).byte(3))
+        let prefix = Seed::default().byte(3).push_u16(400);
+        // After each message: wait 400 ms, scale to one replica, then to three.
+        extreme_sequences(&prefix, &home_messages, &|seed| {
+            seed.byte(3).push_u16(400).byte(5).byte(1).byte(5).byte(3)
+        })
     }
 }

@@ -26,14 +26,14 @@ fn capacity() -> LedgerInput {
 fn check(ledger: &Ledger) {
     assert!(ledger.entries().count() <= SLOTS_MAX, "replicas are bounded");
     let snapshot = ledger.snapshot();
-    let (again, _) = Ledger::recover(config(), &snapshot, samples::LIFE);
-    assert_eq!((again.term(), again.incarnation()), (ledger.term(), ledger.incarnation()));
-    assert_eq!(again.allocated(), ledger_promises(ledger), "no promise is lost by compaction");
+    let (recovered, _) = Ledger::recover(config(), &snapshot, samples::INCARNATION);
+    assert_eq!((recovered.term(), recovered.incarnation()), (ledger.term(), ledger.incarnation()));
+    assert_eq!(recovered.allocated(), ledger_promises(ledger), "no promise is lost by compaction");
 }
 
 /// The promised resources that survive a restart, which ends all reservations.
 fn ledger_promises(ledger: &Ledger) -> codeco_protocol::resources::Resources {
-    let (restarted, _) = Ledger::recover(config(), &ledger.snapshot(), samples::LIFE);
+    let (restarted, _) = Ledger::recover(config(), &ledger.snapshot(), samples::INCARNATION);
     restarted.allocated()
 }
 
@@ -45,17 +45,19 @@ pub(crate) mod recover_ledger {
 
     pub(crate) fn run(data: &[u8]) {
         let journal = records::<LedgerRecord>(data);
-        let (mut ledger, mut out) = Ledger::recover(config(), &journal, samples::LIFE);
+        let (mut ledger, mut out) = Ledger::recover(config(), &journal, samples::INCARNATION);
         check(&ledger);
         // The ledger must keep working, even if the journal holds absurd resource amounts.
         for input in [LedgerInput::Listed(vec![]), LedgerInput::LeadIs(samples::OTHER), LedgerInput::Tick] {
             ledger.handle(BootTime(1_000), input, &mut out);
         }
+        // Only check that these calls do not panic.
         let _ = (ledger.facts(), ledger.free(), ledger.held(), ledger.next_tick());
-        let roomy = journal
+        let promises_nothing = journal
             .iter()
             .all(|record| !matches!(record, LedgerRecord::Committed { .. } | LedgerRecord::Reserved { .. }));
-        if roomy {
+        // The capacity is reported only if the journal promises no resources.
+        if promises_nothing {
             ledger.handle(BootTime(2_000), capacity(), &mut out);
         }
     }
@@ -83,7 +85,7 @@ pub(crate) mod play_ledger {
 
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
-        let (mut ledger, mut out) = Ledger::recover(config(), &[], samples::LIFE);
+        let (mut ledger, mut out) = Ledger::recover(config(), &[], samples::INCARNATION);
         let mut now = BootTime(1_000_000);
         ledger.handle(now, capacity(), &mut out);
         ledger.handle(now, LedgerInput::Listed(vec![]), &mut out);
@@ -91,16 +93,18 @@ pub(crate) mod play_ledger {
         let (mut started, mut stopping): (Vec<Workload>, Vec<_>) = (Vec::new(), Vec::new());
         let mut journal = Vec::new();
         for _ in 0..STEPS_MAX {
-            let mut fed = Vec::new();
+            let mut step_inputs = Vec::new();
+            // Each step starts with a byte: 0 to 3 delivers messages, 4 advances the clock, 5 reports on the
+            // copy started last, 6 completes a stop, 7 sets the maintenance state.
             match input.byte() % 8 {
                 0..=3 => {
                     let from = member(input.byte());
                     let inputs = messages(&mut input).into_iter();
-                    fed.extend(inputs.map(|message| LedgerInput::Message { from, message }));
+                    step_inputs.extend(inputs.map(|message| LedgerInput::Message { from, message }));
                 }
                 4 => {
                     advance_clock(&mut now, &mut input);
-                    fed.push(LedgerInput::Tick);
+                    step_inputs.push(LedgerInput::Tick);
                 }
                 5 => {
                     let facts = [
@@ -114,22 +118,22 @@ pub(crate) mod play_ledger {
                     let fact = facts[usize::from(input.byte()) % facts.len()].clone();
                     if let Some(workload) = started.last() {
                         let (replica, token) = (workload.replica.clone(), workload.token);
-                        fed.push(LedgerInput::Runtime { replica, token, fact });
+                        step_inputs.push(LedgerInput::Runtime { replica, token, fact });
                     }
                 }
-                6 => fed.extend(stopping.pop().map(|(replica, token)| LedgerInput::Runtime {
+                6 => step_inputs.extend(stopping.pop().map(|(replica, token)| LedgerInput::Runtime {
                     replica,
                     token,
                     fact: RuntimeFact::Stopped,
                 })),
                 _ => {
-                    let upkeep = [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining]
+                    let maintenance = [Maintenance::Open, Maintenance::Cordoned, Maintenance::Draining]
                         [usize::from(input.byte() % 3)];
-                    fed.push(LedgerInput::Maintenance(upkeep));
+                    step_inputs.push(LedgerInput::Maintenance(maintenance));
                 }
             }
-            for each in fed {
-                ledger.handle(now, each, &mut out);
+            for step_input in step_inputs {
+                ledger.handle(now, step_input, &mut out);
             }
             for output in out.drain(..) {
                 match output {
@@ -144,31 +148,34 @@ pub(crate) mod play_ledger {
             }
         }
         check(&ledger);
-        let (revived, _) = Ledger::recover(config(), &journal, samples::LIFE);
-        assert_eq!(revived.term(), ledger.term(), "what was obeyed is on disk");
+        let (recovered, _) = Ledger::recover(config(), &journal, samples::INCARNATION);
+        assert_eq!(recovered.term(), ledger.term(), "the accepted term is on disk");
         let held = |ledger: &Ledger| {
             ledger.held().into_iter().map(|held| (held.brief.replica, held.brief.token)).collect::<Vec<_>>()
         };
-        let reserved = ledger
+        // A restart ends all reservations, so the copies are compared only if there are none.
+        let has_reservation = ledger
             .held_briefs()
             .iter()
             .any(|held| held.phase == codeco_protocol::messages::HeldPhase::Reserved);
-        assert!(reserved || held(&revived) == held(&ledger), "what was promised is on disk");
+        assert!(has_reservation || held(&recovered) == held(&ledger), "every promise is on disk");
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        let send = |seed: Seed, at: usize| {
-            let message = samples::control().swap_remove(at);
+        // The bytes are steps of `run`. Samples 0 to 4 are `Fence`, `LeaseGrant`, `Reserve`, `Commit` and
+        // `Close`.
+        let send = |seed: Seed, index: usize| {
+            let message = samples::control().swap_remove(index);
             seed.byte(0).byte(1).message(&samples::batch(vec![message]))
         };
-        let begun = send(send(send(send(Seed::default(), 0), 1), 2), 3);
-        let ready = begun.clone().byte(5).byte(1);
+        let committed = send(send(send(send(Seed::default(), 0), 1), 2), 3);
+        let ready = committed.clone().byte(5).byte(1);
         let ended = send(ready.clone(), 4).byte(6).byte(4).push_u16(61_000);
         let drained = ready.clone().byte(7).byte(2).byte(4).push_u16(400).byte(4).push_u16(5_000);
         let all = samples::control().into_iter().fold(Seed::default(), |seed, message| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message]))
         });
-        [begun, ready, ended, drained, all].map(|seed| seed.0).to_vec()
+        [committed, ready, ended, drained, all].map(|seed| seed.0).to_vec()
     }
 
     pub(crate) fn extremes() -> Vec<Vec<u8>> {

@@ -12,7 +12,7 @@ use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
 use codeco_protocol::wire;
 
 use super::{
-    APP, LIFE, OTHER, OWN, app_records, cluster, context, epoch, lead_records, node_facts, node_name,
+    APP, INCARNATION, OTHER, OWN, app_records, cluster, context, epoch, lead_records, node_facts, node_name,
     reference, replica, resources, rules, term, token, workload_spec,
 };
 use codeco_placement::home::{AppRecords, HomeRecord};
@@ -33,51 +33,53 @@ fn held() -> HeldBrief {
 /// Messages between lead and node, between lead and home, and between homes.
 pub(crate) fn control() -> Vec<ControlMessage> {
     use ControlMessage as M;
-    let (lead, own) = (term(1, OTHER), term(1, OWN));
-    let ordered = token(1, lead, 1);
-    let told = ReportOrder { life: 3, number: 1 };
+    // The term of a peer that leads, and the term in which the member under test leads.
+    let (peer_term, own_term) = (term(1, OTHER), term(1, OWN));
+    let peer_token = token(1, peer_term, 1);
+    let order = ReportOrder { life: 3, number: 1 };
     let mandate = MandateId(1);
+    // The ledger's seeds pick the first five messages by index.
     let mut messages = vec![
-        M::Fence { term: lead },
+        M::Fence { term: peer_term },
         M::LeaseGrant {
             nonce: 0,
-            term: lead,
+            term: peer_term,
             duration: Micros::from_secs(3),
-            revoke: vec![(replica(3), ordered)],
+            revoke: vec![(replica(3), peer_token)],
         },
         M::Reserve {
-            incarnation: LIFE,
+            incarnation: INCARNATION,
             replica: replica(0),
-            token: ordered,
+            token: peer_token,
             resources: resources(100),
             ttl: Micros::from_secs(1),
         },
-        M::Commit { incarnation: LIFE, replica: replica(0), token: ordered, spec: workload_spec() },
-        M::Close { term: lead, replica: replica(0), token: ordered },
+        M::Commit { incarnation: INCARNATION, replica: replica(0), token: peer_token, spec: workload_spec() },
+        M::Close { term: peer_term, replica: replica(0), token: peer_token },
         M::LeaseRequest {
             nonce: 4,
-            term_seen: own,
-            incarnation: LIFE,
-            facts: Some(node_facts("n2", LIFE)),
+            term_seen: own_term,
+            incarnation: INCARNATION,
+            facts: Some(node_facts("n2", INCARNATION)),
             held: vec![held()],
-            order: told,
+            order,
         },
         M::Report {
-            term: own,
-            facts: node_facts("n2", LIFE),
+            term: own_term,
+            facts: node_facts("n2", INCARNATION),
             held: vec![HeldReplica { brief: held(), spec: workload_spec() }],
-            order: told,
+            order,
         },
-        M::Reserved { replica: replica(0), token: token(1, own, 1) },
-        M::Committed { replica: replica(0), token: token(1, own, 1) },
+        M::Reserved { replica: replica(0), token: token(1, own_term, 1) },
+        M::Committed { replica: replica(0), token: token(1, own_term, 1) },
         M::Closed {
             replica: replica(0),
-            token: token(1, own, 1),
+            token: token(1, own_term, 1),
             reason: ClosedReason::NoRoom("cpu".to_owned()),
             free: resources(1),
         },
         M::Stale { highest: term(2, OTHER) },
-        M::Status { replica: replica(0), token: token(1, own, 1), run: RunPhase::Failed, order: told },
+        M::Status { replica: replica(0), token: token(1, own_term, 1), run: RunPhase::Failed, order },
         M::BidRequest {
             request: 8,
             context: context(),
@@ -86,12 +88,12 @@ pub(crate) fn control() -> Vec<ControlMessage> {
                 resources: resources(100),
                 node_selector: vec![("zone".to_owned(), "a".to_owned())],
                 rules: rules(),
-                once: true,
+                has_fence_policy: true,
             }],
         },
-        M::Bid { request: 1, term: lead, cluster: cluster("c"), lines: bid_lines() },
+        M::Bid { request: 1, term: peer_term, cluster: cluster("c"), lines: bid_lines() },
         M::Offer {
-            term: own,
+            term: own_term,
             epoch: epoch(1, OTHER),
             mandate,
             replica: replica(0),
@@ -99,53 +101,53 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             node_selector: vec![],
             context: context(),
             replace: ReplacePolicy::Overlap,
-            replaces: Some(token(1, own, 1)),
+            replaces: Some(token(1, own_term, 1)),
             rules: super::PlaceRules::default(),
         },
         M::Accepted {
-            term: lead,
+            term: peer_term,
             mandate,
             replica: replica(0),
             generation: 1,
             node: node_name("n2"),
-            token: ordered,
+            token: peer_token,
             run: RunPhase::Ready,
             leaving: DrainOutlook::MustLeaveCluster,
             number: 1,
             uplink: BitsPerSecond(5),
         },
         M::Declined {
-            term: lead,
+            term: peer_term,
             epoch: epoch(1, OWN),
             mandate,
             replica: replica(0),
             reason: "full".to_owned(),
         },
         M::Recall { epoch: epoch(1, OTHER), mandate, replica: replica(0) },
-        M::Returned { term: lead, epoch: epoch(1, OWN), mandate, replica: replica(0) },
+        M::Returned { term: peer_term, epoch: epoch(1, OWN), mandate, replica: replica(0) },
         M::LeadIs { term: term(2, OTHER), cluster: cluster("c") },
         keep(app_records()),
-        M::Kept { app: APP, epoch: epoch(1, OWN), revision: 3 },
-        M::Watch { nonce: 5, term: lead, allowance: Micros::from_secs(3) },
-        M::Watched { nonce: 0, term: own, lost: vec![(replica(0), mandate)] },
-        M::Drop { app: APP, epoch: epoch(1, OTHER) },
-        M::Left { replica: replica(0), token: token(1, own, 1), reference: reference() },
-        M::Taken { term: lead, replica: replica(0), token: ordered },
+        M::BackupStored { app: APP, epoch: epoch(1, OWN), revision: 3 },
+        M::Watch { nonce: 5, term: peer_term, allowance: Micros::from_secs(3) },
+        M::Watched { nonce: 0, term: own_term, lost: vec![(replica(0), mandate)] },
+        M::DropBackup { app: APP, epoch: epoch(1, OTHER) },
+        M::Left { replica: replica(0), token: token(1, own_term, 1), reference: reference() },
+        M::Taken { term: peer_term, replica: replica(0), token: peer_token },
         M::HandedBack {
-            term: lead,
+            term: peer_term,
             epoch: epoch(1, OWN),
             mandate,
             replica: replica(0),
             declined: None,
             checkpoint: Checkpoint { reference: reference(), fresh: true },
         },
-        M::Holds { term: lead, epoch: epoch(1, OWN), mandate, replica: replica(0) },
-        M::AskCopy { app: APP },
-        M::CopyIs {
+        M::Holds { term: peer_term, epoch: epoch(1, OWN), mandate, replica: replica(0) },
+        M::RequestBackup { app: APP },
+        M::BackupReply {
             app: APP,
             answer: BackupAnswer::Stored(wire::encode(&AppRecords(app_records())).unwrap_or_default().into()),
         },
-        M::CopyIs { app: APP, answer: BackupAnswer::Deleted(epoch(1, OWN)) },
+        M::BackupReply { app: APP, answer: BackupAnswer::Deleted(epoch(1, OWN)) },
         M::TakeOver { app: APP, epoch: epoch(2, OTHER) },
     ];
     messages.extend(election().into_iter().map(M::Election));
@@ -155,11 +157,12 @@ pub(crate) fn control() -> Vec<ControlMessage> {
 /// A backup of an application whose home is member 2.
 pub(crate) fn keep(records: Vec<HomeRecord>) -> ControlMessage {
     let records = wire::encode(&AppRecords(records)).unwrap_or_default().into();
-    ControlMessage::Keep { app: APP, epoch: epoch(1, OTHER), revision: 3, records }
+    ControlMessage::StoreBackup { app: APP, epoch: epoch(1, OTHER), revision: 3, records }
 }
 
 fn bid_lines() -> Vec<BidLine> {
-    let short = FilterReason::Insufficient(vec![Shortage { resource: "cpu".to_owned(), wanted: 9, free: 1 }]);
+    let insufficient =
+        FilterReason::Insufficient(vec![Shortage { resource: "cpu".to_owned(), wanted: 9, free: 1 }]);
     let power = FilterReason::Power { draws: Some(MilliWatts(7)), max: MilliWatts(u64::MAX) };
     let delay = FilterReason::Delay {
         channel: "x".to_owned(),
@@ -167,8 +170,13 @@ fn bid_lines() -> Vec<BidLine> {
         delay: None,
         max: Micros(u64::MAX),
     };
-    let obstacles =
-        [short, power, delay, FilterReason::Silent(Some(Micros(u64::MAX))), FilterReason::Silent(None)];
+    let reasons = [
+        insufficient,
+        power,
+        delay,
+        FilterReason::Silent(Some(Micros(u64::MAX))),
+        FilterReason::Silent(None),
+    ];
     vec![
         BidLine {
             replica: replica(0),
@@ -180,7 +188,7 @@ fn bid_lines() -> Vec<BidLine> {
         BidLine {
             replica: replica(1),
             answer: Err("no node".to_owned()),
-            filter_reasons: obstacles.map(|obstacle| (node_name("n2"), obstacle)).to_vec(),
+            filter_reasons: reasons.map(|reason| (node_name("n2"), reason)).to_vec(),
             power: None,
             cost: None,
         },
@@ -190,25 +198,25 @@ fn bid_lines() -> Vec<BidLine> {
 /// Messages between a candidate or lead (member 2) and a voter.
 pub(crate) fn election() -> Vec<ElectionMessage> {
     use ElectionMessage as E;
-    let theirs = term(1, OTHER);
-    let at = Position { term: theirs, sequence: 0 };
+    let peer_term = term(1, OTHER);
+    let position = Position { term: peer_term, sequence: 0 };
     let pages = super::records::pages();
     let entry =
         wire::encode(&codeco_placement::election::elector::Entry::Lead(lead_records().swap_remove(0)));
     vec![
-        E::Ask { life: LIFE, nonce: 1, term: theirs, last: at, pre_vote: true },
-        E::Ask { life: LIFE, nonce: 2, term: theirs, last: at, pre_vote: false },
-        E::Granted { life: LIFE, nonce: 1, term: term(1, OWN), pre_vote: false, last: at },
-        E::Refused { life: LIFE, promised: term(9, MemberId(3)) },
+        E::Ask { life: INCARNATION, nonce: 1, term: peer_term, last: position, pre_vote: true },
+        E::Ask { life: INCARNATION, nonce: 2, term: peer_term, last: position, pre_vote: false },
+        E::Granted { life: INCARNATION, nonce: 1, term: term(1, OWN), pre_vote: false, last: position },
+        E::Refused { life: INCARNATION, promised: term(9, MemberId(3)) },
         E::Invite,
-        E::Life { life: LIFE },
-        E::Page { life: LIFE, at, number: 0, pages: 1, bytes: pages.into() },
-        E::Taken { life: LIFE, at, pages: 1 },
+        E::Life { life: INCARNATION },
+        E::Page { life: INCARNATION, at: position, number: 0, pages: 1, bytes: pages.into() },
+        E::Taken { life: INCARNATION, at: position, pages: 1 },
         E::Append {
-            life: LIFE,
-            at: Position { sequence: 1, ..at },
+            life: INCARNATION,
+            at: Position { sequence: 1, ..position },
             record: entry.unwrap_or_default().into(),
         },
-        E::Stored { life: LIFE, last: at },
+        E::Stored { life: INCARNATION, last: position },
     ]
 }

@@ -28,8 +28,8 @@ struct IdentitySamples {
 }
 
 fn cached() -> &'static IdentitySamples {
-    static MADE: OnceLock<IdentitySamples> = OnceLock::new();
-    MADE.get_or_init(|| make().unwrap_or_else(|error| panic!("no samples without keys: {error}")))
+    static SAMPLES: OnceLock<IdentitySamples> = OnceLock::new();
+    SAMPLES.get_or_init(|| make().unwrap_or_else(|error| panic!("cannot generate the sample keys: {error}")))
 }
 
 fn make() -> Result<IdentitySamples, Box<dyn std::error::Error>> {
@@ -37,9 +37,9 @@ fn make() -> Result<IdentitySamples, Box<dyn std::error::Error>> {
     let ca = Ca::create(&TrustDomain::new(DOMAIN)?, NOW)?;
     let validity = Validity::starting(NOW, Duration::from_secs(86_400));
     let request = key.signing_request()?;
-    let own = ca.issue(&request, &node(1), validity)?;
+    let member_certificate = ca.issue(&request, &node(1), validity)?;
     let issuer = ca.issue_for_cluster(&request, &cluster("c"), OWN, validity)?;
-    let chain = vec![own.der.clone(), issuer, ca.certificate().to_vec()];
+    let chain = vec![member_certificate.der.clone(), issuer, ca.certificate().to_vec()];
     let folder = std::env::temp_dir().join(format!("codeco-fuzz-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
     let mut book = TokenBook::open(&folder.join("tokens"), TokenBookLimits::default())?;
@@ -94,8 +94,8 @@ pub(crate) fn renew_replies() -> Vec<RenewReply> {
         certificate: chain[0].clone(),
         issuer: None,
         ca: chain[2].clone(),
-        made_issuer: Some(chain[1].clone()),
-        life_ms: 86_400_000,
+        granted_issuer: Some(chain[1].clone()),
+        lifetime_ms: 86_400_000,
         trust: Some(signed_trust().clone()),
     };
     vec![RenewReply::Granted(Box::new(grant)), RenewReply::Refused("no".to_owned())]
@@ -104,7 +104,7 @@ pub(crate) fn renew_replies() -> Vec<RenewReply> {
 /// A trust store with only the sample CA.
 pub(crate) fn trust() -> Trust {
     let ca = &cached().ca;
-    Trust::in_authority(ca.trust_domain(), ca.certificate(), ca.key_hash())
+    Trust::with_authority(ca.trust_domain(), ca.certificate(), ca.key_hash())
         .unwrap_or_else(|error| panic!("the samples' authority: {error}"))
 }
 

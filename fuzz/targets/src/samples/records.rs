@@ -14,12 +14,12 @@ use codeco_protocol::units::{Micros, WallTime};
 use codeco_protocol::wire;
 
 use super::{
-    APP, LIFE, OTHER, OWN, cluster, context, epoch, node_name, reference, replica, resources, rules, service,
-    term, token, workload_spec,
+    APP, INCARNATION, OTHER, OWN, cluster, context, epoch, node_name, reference, replica, resources, rules,
+    service, term, token, workload_spec,
 };
 
 pub(crate) fn app_spec() -> AppSpec {
-    let one = |name: &str| ServiceSpec {
+    let service_spec = |name: &str| ServiceSpec {
         name: service(name),
         replicas: 2,
         spec: workload_spec(),
@@ -30,13 +30,17 @@ pub(crate) fn app_spec() -> AppSpec {
         spread: Default::default(),
         regions: vec![],
     };
-    AppSpec { context: context(), services: vec![one("front"), one("back")], manifest_json: "{}".to_owned() }
+    AppSpec {
+        context: context(),
+        services: vec![service_spec("front"), service_spec("back")],
+        manifest_json: "{}".to_owned(),
+    }
 }
 
 pub(crate) fn ledger_records() -> Vec<LedgerRecord> {
     let token = token(1, term(1, OTHER), 1);
     vec![
-        LedgerRecord::Opened { node: OWN, incarnation: LIFE },
+        LedgerRecord::Opened { node: OWN, incarnation: INCARNATION },
         LedgerRecord::Term(term(1, OTHER)),
         LedgerRecord::Admitted,
         LedgerRecord::Reserved { replica: replica(0), token, resources: resources(100) },
@@ -53,7 +57,7 @@ pub(crate) fn ledger_records() -> Vec<LedgerRecord> {
 pub(crate) fn home_records() -> Vec<HomeRecord> {
     let (mandate, first) = (MandateId(1), replica(0));
     let replica = || first.clone();
-    let copy = AppRecords(vec![HomeRecord::Applied {
+    let backup = AppRecords(vec![HomeRecord::Applied {
         app: APP,
         epoch: epoch(1, OTHER),
         generation: 1,
@@ -93,7 +97,7 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
             app: codeco_protocol::ids::AppUid(6),
             epoch: epoch(1, OTHER),
             revision: 4,
-            records: wire::encode(&copy).unwrap_or_default().into(),
+            records: wire::encode(&backup).unwrap_or_default().into(),
         },
         HomeRecord::Deleting { app: APP },
         HomeRecord::Retired { app: APP, common: vec![(replica(), mandate)] },
@@ -102,7 +106,7 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
 
 /// The subset of [`home_records`] that describes one application, changed to belong to another home.
 pub(crate) fn app_records() -> Vec<HomeRecord> {
-    let others = |record: &HomeRecord| {
+    let is_excluded = |record: &HomeRecord| {
         matches!(
             record,
             HomeRecord::ClusterDrained { .. }
@@ -112,9 +116,9 @@ pub(crate) fn app_records() -> Vec<HomeRecord> {
         )
     };
     let mut records = home_records();
-    records.retain(|record| !others(record));
-    if let HomeRecord::Applied { epoch: right, .. } = &mut records[0] {
-        *right = epoch(1, OTHER);
+    records.retain(|record| !is_excluded(record));
+    if let HomeRecord::Applied { epoch: home_epoch, .. } = &mut records[0] {
+        *home_epoch = epoch(1, OTHER);
     }
     records
 }
@@ -156,11 +160,11 @@ pub(crate) fn lead_records() -> Vec<LeadRecord> {
 }
 
 fn me() -> Voter {
-    Voter { member: OWN, incarnation: LIFE }
+    Voter { member: OWN, incarnation: INCARNATION }
 }
 
 fn electorate() -> Electorate {
-    let other = |id| (Voter { member: MemberId(id), incarnation: LIFE }, VoterRole::Member);
+    let other = |id| (Voter { member: MemberId(id), incarnation: INCARNATION }, VoterRole::Member);
     Electorate::from_unchecked(3, [(me(), VoterRole::Member), other(2), other(3)])
 }
 
@@ -173,17 +177,17 @@ pub(super) fn pages() -> Vec<u8> {
 
 pub(crate) fn elector_records() -> Vec<ElectionRecord> {
     let mut records = founding_journal(me(), lead_records());
-    let at = Position { term: term(1, OTHER), sequence: 0 };
+    let position = Position { term: term(1, OTHER), sequence: 0 };
     records.extend([
         ElectionRecord::Promised(term(1, OTHER)),
-        ElectionRecord::Page { at, number: 0, bytes: pages().into() },
-        ElectionRecord::Installed { at, pages: 1 },
+        ElectionRecord::Page { at: position, number: 0, bytes: pages().into() },
+        ElectionRecord::Installed { at: position, pages: 1 },
         ElectionRecord::Appended {
-            at: Position { sequence: 1, ..at },
+            at: Position { sequence: 1, ..position },
             entry: Entry::Lead(LeadRecord::Enrolled { node: MemberId(3), name: node_name("n3") }),
         },
         ElectionRecord::Appended {
-            at: Position { sequence: 2, ..at },
+            at: Position { sequence: 2, ..position },
             entry: Entry::Electorate(electorate()),
         },
         ElectionRecord::Elected(term(2, OWN)),

@@ -15,8 +15,9 @@ impl Workloads {
     /// Forwards runtime events until the channel closes.
     pub(in crate::agent) async fn forward_events(self: Arc<Self>, mut reports: mpsc::Receiver<RuntimeEvent>) {
         loop {
-            let next = self.runs().values().filter_map(|run| run.probation.until).min();
-            let wait = next.map_or(Duration::MAX, |until| until.since(boot_now()).to_duration());
+            let next_probation_end = self.runs().values().filter_map(|run| run.probation.until).min();
+            let wait =
+                next_probation_end.map_or(Duration::MAX, |until| until.since(boot_now()).to_duration());
             tokio::select! {
                 // Handle a reported exit before the end of that copy's probation.
                 biased;
@@ -25,7 +26,7 @@ impl Workloads {
                     None => return,
                 },
                 () = self.probation_started.notified() => {}
-                () = tokio::time::sleep(wait), if next.is_some() => self.finish_probations().await,
+                () = tokio::time::sleep(wait), if next_probation_end.is_some() => self.finish_probations().await,
             }
         }
     }
@@ -53,6 +54,7 @@ impl Workloads {
                 self.update_run(&replica, token, |run| run.pid = run.pid.or(pid));
                 RuntimeFact::Starting
             }
+            // The ledger learns of readiness only once the probation is over, which may be at once.
             RuntimeEventKind::Ready => return self.finish_probations().await,
             RuntimeEventKind::Exited { container, exit } => {
                 self.update_run(&replica, token, |run| {
@@ -107,8 +109,8 @@ impl Workloads {
                 self.record_event(&replica, EventType::Warning, "Rejected", message.clone());
                 self.forget(&replica, token);
                 self.wanted.remove(&replica, token);
-                let left = self.checkpoint(&replica, token).await;
-                left.map_or(RuntimeFact::Rejected(message), RuntimeFact::Checkpointed)
+                let checkpoint = self.checkpoint(&replica, token).await;
+                checkpoint.map_or(RuntimeFact::Rejected(message), RuntimeFact::Checkpointed)
             }
             // The task that requested the stop reports it, together with the checkpoint.
             RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => return,

@@ -25,7 +25,7 @@ impl Workloads {
     /// Keeps the hosts files up to date as replicas move. Never returns.
     pub(in crate::agent) async fn maintain_hosts(self: Arc<Self>) {
         loop {
-            self.has_peers.notified().await;
+            self.peer_copy_started.notified().await;
             while self.write_hosts().await {
                 tokio::time::sleep(REFRESH_INTERVAL).await;
             }
@@ -56,6 +56,7 @@ impl Workloads {
     fn addresses(&self, app: AppUid) -> String {
         let shared_state = &self.member.shared_state;
         let own = shared_state.own_view(boot_now());
+        // The tuples sort by service, then ready before unready, then local before remote.
         let mut copies = BTreeSet::new();
         shared_state.with_views(|views| {
             let is_alive = |view: &&View| {
@@ -67,20 +68,22 @@ impl Workloads {
                     .replicas()
                     .filter(|fact| fact.replica.app == app && fact.state.held == HeldPhase::Committed)
                 {
-                    let is_far = view.identity != own.identity;
+                    let is_remote = view.identity != own.identity;
                     copies.insert((
                         fact.replica.service.clone(),
                         fact.state.run != RunPhase::Ready,
-                        is_far,
+                        is_remote,
                         address.ip(),
                     ));
                 }
             }
         });
-        let served: BTreeSet<_> =
+        let services_with_ready_copy: BTreeSet<_> =
             copies.iter().filter(|(_, unready, ..)| !unready).map(|(service, ..)| service).collect();
-        let named = copies.iter().filter(|(service, unready, ..)| !unready || !served.contains(service));
-        named
+        let listed = copies
+            .iter()
+            .filter(|(service, unready, ..)| !unready || !services_with_ready_copy.contains(service));
+        listed
             .map(|(service, .., address)| {
                 [address.to_string(), "\t".into(), service.to_string(), "\n".into()].concat()
             })
@@ -88,15 +91,16 @@ impl Workloads {
     }
 }
 
+/// Writes the files whose lines have changed, each after this machine's own hosts, and removes obsolete ones.
 fn write_all(folder: &Path, before: &HostsByApp, after: &HostsByApp) -> io::Result<()> {
     fs::create_dir_all(folder)?;
-    let machine = fs::read_to_string("/etc/hosts").unwrap_or_default();
+    let machine_hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();
     for (app, lines) in after.iter().filter(|(app, lines)| before.get(app) != Some(lines)) {
         // Write in place, because a bind mount refers to the inode and not the name. Pad the text, so that no
         // reader sees the tail of the old content.
         let file =
             File::options().write(true).create(true).truncate(false).open(folder.join(app.to_string()))?;
-        let mut text = format!("{machine}\n{lines}").into_bytes();
+        let mut text = format!("{machine_hosts}\n{lines}").into_bytes();
         text.resize(text.len().max(usize::try_from(file.metadata()?.len()).unwrap_or(0)), b'\n');
         file.set_permissions(Permissions::from_mode(0o644))?;
         file.write_all_at(&text, 0)?;

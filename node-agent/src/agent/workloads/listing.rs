@@ -16,19 +16,19 @@ impl Workloads {
     /// Returns the ledger's startup inputs: the runtime's copies and their states.
     pub(in crate::agent) async fn startup_inputs(&self, ledger: &Ledger) -> Result<Vec<LedgerInput>, String> {
         let running = self.runtime.list().await.map_err(|e| e.to_string())?;
-        let kept: Vec<&RunningReplica> =
+        let unexpired: Vec<&RunningReplica> =
             running.iter().filter(|r| r.phase != ReplicaPhase::LeaseExpired).collect();
-        let mut inputs = vec![LedgerInput::Listed(kept.iter().map(|r| r.workload.clone()).collect())];
-        for replica in kept {
+        let mut inputs = vec![LedgerInput::Listed(unexpired.iter().map(|r| r.workload.clone()).collect())];
+        for replica in unexpired {
             let (id, token) = (replica.workload.replica.clone(), replica.workload.token);
             self.prepare(&replica.workload).await;
-            let mut is_tried = false;
+            let mut is_on_probation = false;
             self.update_run(&id, token, |run| {
                 if replica.phase == ReplicaPhase::Running && run.probation.until.is_none() {
                     run.probation.until =
                         probation_end(replica, run.probation.span, self.runtime.default_min_ready());
                 }
-                is_tried = run.probation.until.is_some();
+                is_on_probation = run.probation.until.is_some();
                 run.pid = replica.pid;
                 run.restarts = replica.restarts;
                 if let ReplicaPhase::Failed { message } = &replica.phase {
@@ -36,7 +36,7 @@ impl Workloads {
                 }
             });
             let fact = match replica.phase {
-                ReplicaPhase::Running if !is_tried => RuntimeFact::Ready,
+                ReplicaPhase::Running if !is_on_probation => RuntimeFact::Ready,
                 ReplicaPhase::Finished => RuntimeFact::Finished,
                 ReplicaPhase::Failed { .. } => RuntimeFact::Failed,
                 _ => RuntimeFact::Starting,
@@ -48,12 +48,17 @@ impl Workloads {
             let (replica, token) = (ended.workload.replica.clone(), ended.workload.token);
             inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
         }
-        let runs = |replica: &ReplicaId| running.iter().any(|run| run.workload.replica == *replica);
-        let mut heirs = waiting_fenced_copies(ledger);
-        heirs.retain(|(replica, _)| !runs(replica));
-        for (replica, token) in heirs {
-            if let Some(left) = self.orphan_checkpoint(&replica, token).await {
-                inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Checkpointed(left) });
+        // A `fence` copy that the runtime no longer lists may have stopped gracefully and left a checkpoint.
+        let is_listed = |replica: &ReplicaId| running.iter().any(|run| run.workload.replica == *replica);
+        let mut unlisted = waiting_fenced_copies(ledger);
+        unlisted.retain(|(replica, _)| !is_listed(replica));
+        for (replica, token) in unlisted {
+            if let Some(checkpoint) = self.orphan_checkpoint(&replica, token).await {
+                inputs.push(LedgerInput::Runtime {
+                    replica,
+                    token,
+                    fact: RuntimeFact::Checkpointed(checkpoint),
+                });
             }
         }
         Ok(inputs)
@@ -72,11 +77,12 @@ impl Workloads {
 }
 
 /// Returns the end of probation for a copy that an earlier agent started. A copy with restarts may be between
-/// two crashes, so it gets a short new probation. A pod gets none otherwise, because its age is unknown.
-fn probation_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Option<BootTime> {
+/// two crashes, so it gets a short new probation. Any other copy finishes its original probation, except for
+/// a pod (it has no `pid`), whose age is unknown.
+fn probation_end(replica: &RunningReplica, span: Micros, default_span: Micros) -> Option<BootTime> {
     let now = boot_now();
     let until = if replica.restarts > 0 {
-        Some(now + span.min(moment))
+        Some(now + span.min(default_span))
     } else {
         replica.pid.map(|_| replica.started_at + span)
     };
@@ -85,11 +91,11 @@ fn probation_end(replica: &RunningReplica, span: Micros, moment: Micros) -> Opti
 
 /// Returns the fenced copies that would start with the next lease.
 fn waiting_fenced_copies(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
-    let waits = |entry: &Entry| {
+    let is_waiting = |entry: &Entry| {
         let spec = entry.spec.as_ref().filter(|_| entry.run == RunPhase::Waiting);
         spec.is_some_and(|spec| spec.partition == PartitionPolicy::Fence)
     };
-    let waiting = ledger.entries().filter(|(_, entry)| waits(entry));
+    let waiting = ledger.entries().filter(|(_, entry)| is_waiting(entry));
     let held = waiting.filter_map(|(replica, entry)| Some((replica, entry.slot.held?)));
     let committed = held.filter(|(_, (_, phase))| *phase == HeldPhase::Committed);
     committed.map(|(replica, (token, _))| (replica.clone(), token)).collect()

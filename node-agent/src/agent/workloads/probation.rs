@@ -14,7 +14,7 @@ pub(in crate::agent) struct Probation {
     /// Length of probation for a copy that has not failed before.
     pub(super) span: Micros,
     /// Length of the previous run, if it was short.
-    outlive: Micros,
+    penalty: Micros,
     running_since: Option<BootTime>,
     /// End of the probation, while it is in progress.
     pub(super) until: Option<BootTime>,
@@ -39,13 +39,14 @@ impl Probation {
     /// Starts the probation: the copy is running and its probes pass.
     fn begin(&mut self, now: BootTime) {
         let since = *self.running_since.get_or_insert(now);
-        self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.outlive });
+        self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.penalty });
     }
 
     /// Aborts the probation: the copy is no longer ready.
     fn interrupt(&mut self, now: BootTime) {
         if let Some(since) = self.running_since.take() {
-            self.outlive = Some(now.since(since)).filter(|life| *life < SHORT_RUN).unwrap_or_default();
+            self.penalty =
+                Some(now.since(since)).filter(|run_length| *run_length < SHORT_RUN).unwrap_or_default();
         }
         self.until = None;
     }
@@ -61,19 +62,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copy_that_crashes_again_and_again_is_ready_in_its_first_life_at_most() {
+    fn crash_looping_copy_is_ready_in_its_first_run_at_most() {
         let at = |ms: u64| BootTime(ms * 1_000);
-        let ready_in = |lives: &[u64]| {
-            let (mut trial, mut now) = (Probation { span: Micros::from_secs(1), ..Probation::default() }, 0);
-            let live = |life: &u64| {
-                trial.begin(at(now));
-                now += life;
-                let passed = trial.passes(at(now));
-                trial.interrupt(at(now));
-                assert!(!trial.passes(at(now + 60_000)));
+        // Simulates runs of the given lengths in milliseconds, and returns for each whether it passed its
+        // probation.
+        let ready_in = |run_lengths: &[u64]| {
+            let (mut probation, mut now) =
+                (Probation { span: Micros::from_secs(1), ..Probation::default() }, 0);
+            let run_once = |length: &u64| {
+                probation.begin(at(now));
+                now += length;
+                let passed = probation.passes(at(now));
+                probation.interrupt(at(now));
+                assert!(!probation.passes(at(now + 60_000)));
                 passed
             };
-            lives.iter().map(live).collect::<Vec<_>>()
+            run_lengths.iter().map(run_once).collect::<Vec<_>>()
         };
         assert_eq!(ready_in(&[400, 400, 1_500]), [false, false, true]);
         assert_eq!(ready_in(&[3_000, 3_100, 3_000]), [true, false, false]);

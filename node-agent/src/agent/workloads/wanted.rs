@@ -18,31 +18,32 @@ pub(super) type StartGate = Arc<tokio::sync::Mutex<()>>;
 pub(super) struct DesiredCopies(Mutex<BTreeMap<ReplicaId, (Token, StartGate)>>);
 
 impl DesiredCopies {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Token, StartGate)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Token, StartGate)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Marks a copy as wanted. Call before handling any later order for it.
     pub(super) fn add(&self, replica: &ReplicaId, token: Token) {
-        let mut all = self.all();
-        if all.get(replica).is_none_or(|(known, _)| *known != token) {
-            all.insert(replica.clone(), (token, StartGate::default()));
+        let mut copies = self.lock();
+        if copies.get(replica).is_none_or(|(wanted, _)| *wanted != token) {
+            copies.insert(replica.clone(), (token, StartGate::default()));
         }
     }
 
     /// Returns the gate of a copy that is still wanted. Call again after locking the gate, because a stop may
     /// have come in between.
     pub(super) fn gate_of(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {
-        self.all().get(replica).filter(|(known, _)| *known == token).map(|(_, gate)| Arc::clone(gate))
+        self.lock().get(replica).filter(|(wanted, _)| *wanted == token).map(|(_, gate)| Arc::clone(gate))
     }
 
     /// Marks the copy with `token`, or an older one, as no longer wanted. The caller must lock the returned
     /// gate before stopping the copy.
     pub(super) fn remove(&self, replica: &ReplicaId, token: Token) -> Option<StartGate> {
-        let mut all = self.all();
-        all.get(replica)
-            .is_some_and(|(known, _)| *known <= token)
-            .then(|| all.remove(replica))?
+        let mut copies = self.lock();
+        copies
+            .get(replica)
+            .is_some_and(|(wanted, _)| *wanted <= token)
+            .then(|| copies.remove(replica))?
             .map(|(_, gate)| gate)
     }
 }
@@ -59,20 +60,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn stop_waits_for_every_start_of_its_copy_and_none_comes_after_it() {
+    async fn stop_waits_for_starts_and_prevents_later_ones() {
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
         let wanted = DesiredCopies::default();
         wanted.add(&replica, token(1));
         let first = wanted.gate_of(&replica, token(1)).unwrap();
-        let under_way = first.lock().await;
+        let start_lock = first.lock().await;
         // The ledger learns that the copy is not running, and orders a second start.
         wanted.add(&replica, token(1));
         let second = wanted.gate_of(&replica, token(1)).unwrap();
         assert!(second.try_lock().is_err(), "one start at a time");
-        let stops = wanted.remove(&replica, token(1)).unwrap();
-        assert!(stops.try_lock().is_err(), "a start is under way");
-        drop(under_way);
-        assert!(stops.try_lock().is_ok());
+        let stop_gate = wanted.remove(&replica, token(1)).unwrap();
+        assert!(stop_gate.try_lock().is_err(), "a start is under way");
+        drop(start_lock);
+        assert!(stop_gate.try_lock().is_ok());
+        // A start that has waited at the gate is cancelled.
         assert!(
             wanted.gate_of(&replica, token(1)).is_none(),
             "whoever has waited at the gate finds that it is too late"

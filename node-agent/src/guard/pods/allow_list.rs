@@ -40,7 +40,7 @@ enum PodPermission {
     Allowed,
     /// Asked to terminate gracefully. Holds the number of the last scan at that time.
     Terminating(ScanNumber),
-    /// Must be killed whenever a scan finds it.
+    /// Must be killed whenever a scan finds it. Holds the same number as `Terminating`.
     Condemned(ScanNumber),
     /// Confirmed as stopped. It is still killed on sight until forgotten, because the kubelet may have been
     /// about to start it.
@@ -60,7 +60,7 @@ pub(super) struct ScanOutcome {
 #[derive(Debug, Default)]
 pub(super) struct PodAllowList {
     pods: BTreeMap<Slot, (PodName, PodPermission)>,
-    scans: ScanNumber,
+    last_scan: ScanNumber,
     /// True if the last scan found a sandbox to kill.
     found_forbidden: bool,
 }
@@ -73,9 +73,12 @@ impl PodAllowList {
 
     /// Records that a pod was asked to terminate, or must be killed.
     pub(super) fn mark_stopping(&mut self, slot: &Slot, kill: bool) -> Option<&PodName> {
-        let (pod, hold) = self.pods.get_mut(slot)?;
-        *hold =
-            if kill { PodPermission::Condemned(self.scans) } else { PodPermission::Terminating(self.scans) };
+        let (pod, permission) = self.pods.get_mut(slot)?;
+        *permission = if kill {
+            PodPermission::Condemned(self.last_scan)
+        } else {
+            PodPermission::Terminating(self.last_scan)
+        };
         Some(pod)
     }
 
@@ -90,42 +93,50 @@ impl PodAllowList {
 
     /// Starts a scan and returns its number. The scan cannot confirm stops that are ordered after this call.
     pub(super) fn begin_scan(&mut self) -> ScanNumber {
-        self.scans += 1;
-        self.scans
+        self.last_scan += 1;
+        self.last_scan
     }
 
     /// Evaluates the sandboxes that a scan has found.
     pub(super) fn evaluate_scan(&mut self, scan: ScanNumber, seen: &[ListedSandbox]) -> ScanOutcome {
-        let mut verdict = ScanOutcome::default();
+        let mut outcome = ScanOutcome::default();
         for found in seen.iter().filter(|found| found.alive) {
-            let may_run = |(pod, hold): &(PodName, PodPermission)| {
-                *pod == found.pod && matches!(hold, PodPermission::Allowed | PodPermission::Terminating(_))
+            let may_run = |(pod, permission): &(PodName, PodPermission)| {
+                *pod == found.pod
+                    && matches!(permission, PodPermission::Allowed | PodPermission::Terminating(_))
             };
             if !self.pods.values().any(may_run) {
-                verdict.condemned.push(found.sandbox.clone());
+                outcome.condemned.push(found.sandbox.clone());
             }
         }
-        for (slot, (pod, hold)) in &mut self.pods {
-            let (PodPermission::Terminating(since) | PodPermission::Condemned(since)) = *hold else {
+        for (slot, (pod, permission)) in &mut self.pods {
+            let (PodPermission::Terminating(ordered_after) | PodPermission::Condemned(ordered_after)) =
+                *permission
+            else {
                 continue;
             };
-            if scan > since && !seen.iter().any(|found| found.alive && found.pod == *pod) {
-                *hold = PodPermission::Stopped;
-                verdict.gone.push(slot.clone());
+            // Only a scan that began after the stop was ordered can confirm it.
+            if scan > ordered_after && !seen.iter().any(|found| found.alive && found.pod == *pod) {
+                *permission = PodPermission::Stopped;
+                outcome.gone.push(slot.clone());
             }
         }
-        self.found_forbidden = !verdict.condemned.is_empty();
-        verdict
+        self.found_forbidden = !outcome.condemned.is_empty();
+        outcome
     }
 
     /// Returns the time until the next scan.
     pub(super) fn scan_interval(&self) -> Micros {
-        let any = |wanted: fn(&PodPermission) -> bool| self.pods.values().any(|(_, hold)| wanted(hold));
+        let any = |predicate: fn(&PodPermission) -> bool| {
+            self.pods.values().any(|(_, permission)| predicate(permission))
+        };
         if self.found_forbidden
-            || any(|hold| matches!(hold, PodPermission::Terminating(_) | PodPermission::Condemned(_)))
+            || any(|permission| {
+                matches!(permission, PodPermission::Terminating(_) | PodPermission::Condemned(_))
+            })
         {
             SCAN_INTERVAL_STOPPING
-        } else if any(|hold| *hold == PodPermission::Stopped) {
+        } else if any(|permission| *permission == PodPermission::Stopped) {
             SCAN_INTERVAL_FAST
         } else {
             SCAN_INTERVAL_IDLE
@@ -148,37 +159,43 @@ mod tests {
         PodName { namespace: "default".into(), name: name.into() }
     }
 
-    fn seen(sandbox: &str, name: &str, alive: bool) -> ListedSandbox {
+    fn listed(sandbox: &str, name: &str, alive: bool) -> ListedSandbox {
         ListedSandbox { sandbox: sandbox.into(), pod: pod(name), alive }
     }
 
     #[test]
-    fn pod_that_nobody_allowed_is_condemned_and_an_allowed_one_is_not() {
-        let mut wards = PodAllowList::default();
-        wards.allow(slot(0), pod("web-0"));
-        let look = wards.begin_scan();
-        let found = [seen("a", "web-0", true), seen("b", "web-1", true), seen("c", "web-2", false)];
-        let verdict = wards.evaluate_scan(look, &found);
+    fn only_pods_that_are_not_allowed_are_condemned() {
+        let mut allow_list = PodAllowList::default();
+        allow_list.allow(slot(0), pod("web-0"));
+        let scan = allow_list.begin_scan();
+        let found = [listed("a", "web-0", true), listed("b", "web-1", true), listed("c", "web-2", false)];
+        let verdict = allow_list.evaluate_scan(scan, &found);
         assert_eq!(verdict, ScanOutcome { condemned: vec!["b".into()], gone: vec![] });
         // Another run of the replica takes its place.
-        wards.allow(slot(0), pod("web-0-again"));
-        let look = wards.begin_scan();
-        assert_eq!(wards.evaluate_scan(look, &found[..1]).condemned, ["a"]);
+        allow_list.allow(slot(0), pod("web-0-again"));
+        let scan = allow_list.begin_scan();
+        assert_eq!(allow_list.evaluate_scan(scan, &found[..1]).condemned, ["a"]);
     }
 
     #[test]
-    fn end_is_proven_by_a_look_that_began_after_it_and_by_no_other() {
-        let mut wards = PodAllowList::default();
-        wards.allow(slot(0), pod("web-0"));
-        let early = wards.begin_scan();
-        assert_eq!(wards.mark_stopping(&slot(0), true), Some(&pod("web-0")));
-        assert_eq!(wards.evaluate_scan(early, &[]), ScanOutcome::default(), "it may have been started since");
-        let look = wards.begin_scan();
-        assert_eq!(wards.evaluate_scan(look, &[seen("a", "web-0", true)]).condemned, ["a"]);
-        let look = wards.begin_scan();
-        assert_eq!(wards.evaluate_scan(look, &[seen("a", "web-0", false)]).gone, [slot(0)]);
-        let look = wards.begin_scan();
-        let again = wards.evaluate_scan(look, &[seen("a", "web-0", false), seen("b", "web-0", true)]);
+    fn stop_is_confirmed_only_by_a_later_scan() {
+        let mut allow_list = PodAllowList::default();
+        allow_list.allow(slot(0), pod("web-0"));
+        let early = allow_list.begin_scan();
+        assert_eq!(allow_list.mark_stopping(&slot(0), true), Some(&pod("web-0")));
+        assert_eq!(
+            allow_list.evaluate_scan(early, &[]),
+            ScanOutcome::default(),
+            "it may have been started since"
+        );
+        let scan = allow_list.begin_scan();
+        assert_eq!(allow_list.evaluate_scan(scan, &[listed("a", "web-0", true)]).condemned, ["a"]);
+        let scan = allow_list.begin_scan();
+        assert_eq!(allow_list.evaluate_scan(scan, &[listed("a", "web-0", false)]).gone, [slot(0)]);
+        let scan = allow_list.begin_scan();
+        // A slow kubelet starts the stopped pod in a new sandbox.
+        let again =
+            allow_list.evaluate_scan(scan, &[listed("a", "web-0", false), listed("b", "web-0", true)]);
         assert_eq!(
             again,
             ScanOutcome { condemned: vec!["b".into()], gone: vec![] },
@@ -187,15 +204,15 @@ mod tests {
     }
 
     #[test]
-    fn pod_that_was_told_to_end_has_its_grace() {
-        let mut wards = PodAllowList::default();
-        wards.allow(slot(0), pod("web-0"));
-        wards.mark_stopping(&slot(0), false);
-        let look = wards.begin_scan();
-        assert_eq!(wards.evaluate_scan(look, &[seen("a", "web-0", true)]), ScanOutcome::default());
-        assert_eq!(wards.scan_interval(), SCAN_INTERVAL_STOPPING);
-        wards.mark_stopping(&slot(0), true);
-        let look = wards.begin_scan();
-        assert_eq!(wards.evaluate_scan(look, &[seen("a", "web-0", true)]).condemned, ["a"]);
+    fn terminating_pod_is_spared_until_it_is_killed() {
+        let mut allow_list = PodAllowList::default();
+        allow_list.allow(slot(0), pod("web-0"));
+        allow_list.mark_stopping(&slot(0), false);
+        let scan = allow_list.begin_scan();
+        assert_eq!(allow_list.evaluate_scan(scan, &[listed("a", "web-0", true)]), ScanOutcome::default());
+        assert_eq!(allow_list.scan_interval(), SCAN_INTERVAL_STOPPING);
+        allow_list.mark_stopping(&slot(0), true);
+        let scan = allow_list.begin_scan();
+        assert_eq!(allow_list.evaluate_scan(scan, &[listed("a", "web-0", true)]).condemned, ["a"]);
     }
 }

@@ -132,29 +132,29 @@ impl Cri {
         endpoint.map(|endpoint| Self(endpoint.connect_lazy())).map_err(|error| error.to_string())
     }
 
-    async fn call<Q, A>(&self, method: &'static str, question: Q, time_max: Duration) -> Result<A, String>
+    async fn call<Q, A>(&self, method: &'static str, request: Q, time_max: Duration) -> Result<A, String>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        let asked = async {
+        let exchange = async {
             let mut client = Grpc::new(self.0.clone());
             client.ready().await.map_err(|error| error.to_string())?;
             let path = PathAndQuery::from_static(method);
             let codec = ProstCodec::<Q, A>::default();
-            let answer = client.unary(tonic::Request::new(question), path, codec).await;
+            let answer = client.unary(tonic::Request::new(request), path, codec).await;
             answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
         };
-        let answer = tokio::time::timeout(time_max, asked).await;
+        let answer = tokio::time::timeout(time_max, exchange).await;
         answer.unwrap_or_else(|_| Err(format!("no answer within {} s", time_max.as_secs())))
     }
 
     /// Lists the sandboxes with this label, including those of finished pods.
     pub(super) async fn sandboxes(&self, label: (&str, &str)) -> Result<Vec<Sandbox>, String> {
         let label_selector = HashMap::from([(label.0.to_owned(), label.1.to_owned())]);
-        let question = ListPodSandboxRequest { filter: Some(SandboxFilter { label_selector }) };
+        let request = ListPodSandboxRequest { filter: Some(SandboxFilter { label_selector }) };
         let method = "/runtime.v1.RuntimeService/ListPodSandbox";
-        self.call(method, question, REQUEST_TIMEOUT).await.map(|answer: ListPodSandboxResponse| answer.items)
+        self.call(method, request, REQUEST_TIMEOUT).await.map(|answer: ListPodSandboxResponse| answer.items)
     }
 
     /// Lists the containers of a sandbox.
@@ -177,16 +177,16 @@ impl Cri {
     }
 
     async fn pid(&self, method: &'static str, id: &str) -> Option<i32> {
-        let question = StatusRequest { id: id.to_owned(), verbose: true };
-        let answer: StatusResponse = self.call(method, question, REQUEST_TIMEOUT).await.ok()?;
+        let request = StatusRequest { id: id.to_owned(), verbose: true };
+        let answer: StatusResponse = self.call(method, request, REQUEST_TIMEOUT).await.ok()?;
         let info: serde_json::Value = serde_json::from_str(answer.info.get("info")?).ok()?;
         info.get("pid")?.as_i64()?.try_into().ok().filter(|pid| *pid > 0)
     }
 
     /// Kills a sandbox and all its containers. Nothing can be started in it afterwards.
     pub(super) async fn stop_sandbox(&self, sandbox: &str) -> Result<(), String> {
-        let question = StopPodSandboxRequest { pod_sandbox_id: sandbox.to_owned() };
+        let request = StopPodSandboxRequest { pod_sandbox_id: sandbox.to_owned() };
         let method = "/runtime.v1.RuntimeService/StopPodSandbox";
-        self.call(method, question, STOP_TIMEOUT).await.map(|_: Empty| ())
+        self.call(method, request, STOP_TIMEOUT).await.map(|_: Empty| ())
     }
 }

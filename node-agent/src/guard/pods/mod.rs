@@ -75,18 +75,18 @@ pub(crate) struct Pods {
     next_scan_at: BootTime,
     /// Scan frequently until this time, because a process has started recently and more may follow.
     fast_scan_until: BootTime,
-    silent: bool,
-    leaving: bool,
+    is_runtime_unreachable: bool,
+    is_exit_requested: bool,
 }
 
 impl Engine for Pods {
     fn open(options: &GuardOptions) -> Result<(Self, RecoveredState), OpenError> {
         let failed = |what| move |source| OpenError::System { what, source };
         let socket = options.cri.clone().unwrap_or_default();
-        let (keep, heritage) =
+        let (persister, recovered) =
             persist::open(&options.state_folder).map_err(failed("read what it had kept"))?;
         // A guard with workloads must not exit because the container runtime is down; it may come back.
-        if heritage.workloads.is_empty() && !options.standby {
+        if recovered.workloads.is_empty() && !options.standby {
             std::os::unix::net::UnixStream::connect(&socket)
                 .map_err(failed("reach the container runtime at its socket"))?;
         }
@@ -94,17 +94,17 @@ impl Engine for Pods {
             .map_err(failed("start the thread that watches pods"))?;
         let engine = Self {
             watch,
-            persister: keep,
+            persister,
             allow_list: PodAllowList::default(),
             allowed: BTreeMap::new(),
             processes: BTreeMap::new(),
             current_scan: None,
             next_scan_at: BootTime::default(),
             fast_scan_until: BootTime::default(),
-            silent: false,
-            leaving: false,
+            is_runtime_unreachable: false,
+            is_exit_requested: false,
         };
-        Ok((engine, heritage))
+        Ok((engine, recovered))
     }
 
     /// Allows the pod to run. The agent asks the kubelet to start it.
@@ -116,25 +116,28 @@ impl Engine for Pods {
         self.allow_list.allow(slot.clone(), pod);
         self.allowed.insert(slot.clone(), workload.clone());
         self.persist_allowed();
-        Ok(SpawnProgress::Made)
+        Ok(SpawnProgress::Done)
     }
 
     fn signal(&mut self, slot: &Slot, signal: Signal) {
         let kill = signal == Signal::Kill;
         let Some(pod) = self.allow_list.mark_stopping(slot, kill).cloned() else { return };
-        let sandboxes = self.processes.iter().filter(|(_, (of, _))| *of == pod);
-        let is_known = sandboxes.clone().any(|(_, (_, all))| all.iter().any(|process| process.of_container));
-        if let Some(workload) = self.allowed.get(slot).filter(|_| kill && !is_known) {
+        let sandboxes = self.processes.iter().filter(|(_, (owner, _))| *owner == pod);
+        let has_known_container =
+            sandboxes.clone().any(|(_, (_, processes))| processes.iter().any(|process| process.is_container));
+        // No scan has seen a container of this pod yet, so find its processes by their marks.
+        if let Some(workload) = self.allowed.get(slot).filter(|_| kill && !has_known_container) {
             procfs::kill_marked(&marks_of(workload));
         }
         for (sandbox, (_, processes)) in sandboxes {
             if kill {
                 kill_sandbox(sandbox, processes, &self.watch);
             } else {
-                let mains = processes.iter().filter(|process| process.of_container);
-                mains.for_each(|process| send(process, rustix::process::Signal::TERM));
+                let mains = processes.iter().filter(|process| process.is_container);
+                mains.for_each(|process| send_signal(process, rustix::process::Signal::TERM));
             }
         }
+        // Scan at once.
         self.next_scan_at = BootTime::default();
     }
 
@@ -161,19 +164,20 @@ impl Engine for Pods {
         if *source != Source::Pods {
             return Vec::new();
         }
-        let mut rings = [0; 64];
-        match self.watch.wakeup.read(&mut rings) {
+        // Drain the wake-up bytes. The updates themselves arrive on the channel.
+        let mut wakeups = [0; 64];
+        match self.watch.wakeup.read(&mut wakeups) {
             Ok(0) => give_up(),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                guard_log!("the bell is broken: {error}")
+                guard_log!("the wake-up socket cannot be read: {error}")
             }
             _ => {}
         }
-        let mut news = Vec::new();
+        let mut events = Vec::new();
         loop {
             match self.watch.updates.try_recv() {
-                Ok(told) => news.extend(self.handle_update(told, now)),
-                Err(TryRecvError::Empty) => return news,
+                Ok(update) => events.extend(self.handle_update(update, now)),
+                Err(TryRecvError::Empty) => return events,
                 Err(TryRecvError::Disconnected) => give_up(),
             }
         }
@@ -199,7 +203,7 @@ impl Engine for Pods {
     }
 
     fn is_leaving(&self) -> bool {
-        self.leaving
+        self.is_exit_requested
     }
 }
 
@@ -211,37 +215,38 @@ impl Pods {
 
     fn handle_update(&mut self, update: WatchUpdate, now: BootTime) -> Vec<ContainerEvent> {
         match update {
-            WatchUpdate::Pods(seen, fresh) => {
-                if std::mem::take(&mut self.silent) {
+            WatchUpdate::Pods(seen, new_processes) => {
+                if std::mem::take(&mut self.is_runtime_unreachable) {
                     guard_log!("the container runtime answers again");
                 }
                 self.processes.retain(|id, _| seen.iter().any(|found| found.sandbox == *id && found.alive));
-                if !fresh.is_empty() {
+                if !new_processes.is_empty() {
                     self.fast_scan_until = now + FAST_SCAN_PERIOD;
                 }
-                for (id, process) in fresh {
+                for (id, process) in new_processes {
                     if let Some(found) = seen.iter().find(|found| found.sandbox == id) {
                         let entry =
                             self.processes.entry(id).or_insert_with(|| (found.pod.clone(), Vec::new()));
                         entry.1.push(process);
                     }
                 }
-                let verdict =
+                let outcome =
                     self.allow_list.evaluate_scan(self.current_scan.take().unwrap_or_default(), &seen);
-                for sandbox in &verdict.condemned {
+                for sandbox in &outcome.condemned {
                     let processes = self.processes.get(sandbox).map_or(&[][..], |(_, processes)| processes);
                     kill_sandbox(sandbox, processes, &self.watch);
                 }
-                let pace = self.allow_list.scan_interval();
-                self.next_scan_at =
-                    now + if now < self.fast_scan_until { pace.min(SCAN_INTERVAL_FAST) } else { pace };
+                let interval = self.allow_list.scan_interval();
+                self.next_scan_at = now
+                    + if now < self.fast_scan_until { interval.min(SCAN_INTERVAL_FAST) } else { interval };
+                // The real exit status is not known here, so a pod that is gone is reported as killed.
                 let ended = |slot: Slot| {
                     [ContainerEvent::Exited(slot.clone(), Exit::Signal(9)), ContainerEvent::Gone(slot)]
                 };
-                verdict.gone.into_iter().flat_map(ended).collect()
+                outcome.gone.into_iter().flat_map(ended).collect()
             }
             WatchUpdate::Unreachable(why) => {
-                if !std::mem::replace(&mut self.silent, true) {
+                if !std::mem::replace(&mut self.is_runtime_unreachable, true) {
                     guard_log!("the container runtime does not answer: {why}");
                 }
                 self.current_scan = None;
@@ -249,8 +254,8 @@ impl Pods {
                 Vec::new()
             }
             WatchUpdate::Leave => {
-                guard_log!("asked to end: it will once nothing runs that needs a guard");
-                self.leaving = true;
+                guard_log!("asked to end: it will exit once nothing runs that needs a guard");
+                self.is_exit_requested = true;
                 Vec::new()
             }
         }
@@ -259,13 +264,13 @@ impl Pods {
 
 /// Kills the known processes of a sandbox, and asks the container runtime to stop the rest.
 fn kill_sandbox(sandbox: &str, processes: &[Process], watch: &Watch) {
-    processes.iter().for_each(|process| send(process, rustix::process::Signal::KILL));
+    processes.iter().for_each(|process| send_signal(process, rustix::process::Signal::KILL));
     if watch.orders.send(Order::Stop(sandbox.to_owned())).is_err() {
         give_up();
     }
 }
 
-fn send(process: &Process, signal: rustix::process::Signal) {
+fn send_signal(process: &Process, signal: rustix::process::Signal) {
     if let Err(error) = pidfd_send_signal(&process.handle, signal)
         && error != rustix::io::Errno::SRCH
     {

@@ -32,24 +32,24 @@ pub(super) enum StateUpdate {
 /// Starts the writer thread, and returns the state saved by the previous guard.
 pub(super) fn open(folder: &Path) -> io::Result<(Sender<StateUpdate>, RecoveredState)> {
     let boot = fs::read_to_string(BOOT_ID)?.trim().to_owned();
-    let heritage = read(folder, &boot);
+    let recovered = read(folder, &boot);
     let (sender, receiver) = channel();
     let folder = folder.to_owned();
     thread::Builder::new().name("keep".into()).spawn(move || write_all(&folder, &boot, &receiver))?;
-    Ok((sender, heritage))
+    Ok((sender, recovered))
 }
 
 /// Reads the state that an earlier guard has saved since the machine booted.
 fn read(folder: &Path, boot: &str) -> RecoveredState {
     let mut bytes = fs::read(folder.join(LEASE_FILE)).unwrap_or_default();
     let lease_until = match decode::<(String, BootTime)>(&mut bytes) {
-        Ok(Some((of, until))) if of == *boot => until,
+        Ok(Some((saved_boot, until))) if saved_boot == *boot => until,
         _ => return RecoveredState::default(),
     };
     let mut workloads = Vec::new();
     let mut bytes = fs::read(folder.join(ALLOWED_FILE)).unwrap_or_default();
     match decode::<String>(&mut bytes) {
-        Ok(Some(of)) if of == *boot => {}
+        Ok(Some(saved_boot)) if saved_boot == *boot => {}
         _ => return RecoveredState { lease_until, workloads },
     }
     while let Ok(Some(workload)) = decode(&mut bytes) {
@@ -58,12 +58,14 @@ fn read(folder: &Path, boot: &str) -> RecoveredState {
     RecoveredState { lease_until, workloads }
 }
 
+/// Writes updates until the channel closes. Of several queued updates of one kind, only the newest is
+/// written.
 fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>) {
-    let mut failed = false;
+    let mut last_write_failed = false;
     while let Ok(first) = receiver.recv() {
         let (mut lease, mut allowed) = (None, None);
-        for kept in std::iter::once(first).chain(receiver.try_iter()) {
-            match kept {
+        for update in std::iter::once(first).chain(receiver.try_iter()) {
+            match update {
                 StateUpdate::Lease(until) => lease = Some(until),
                 StateUpdate::Allowed(workloads) => allowed = Some(workloads),
             }
@@ -73,11 +75,14 @@ fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>) {
             frame.map_or(Ok(()), |frame| replace(&folder.join(LEASE_FILE), &frame))
         });
         if let Err(error) = &result
-            && !failed
+            && !last_write_failed
         {
-            guard_log!("{} cannot be written, what runs ends with this guard: {error}", folder.display());
+            guard_log!(
+                "{} cannot be written, so pods will not survive a restart of this guard: {error}",
+                folder.display()
+            );
         }
-        failed = result.is_err();
+        last_write_failed = result.is_err();
     }
 }
 
@@ -91,7 +96,7 @@ fn write_allowed(folder: &Path, boot: &str, workloads: &[Workload]) -> io::Resul
 
 /// Replaces a file atomically, without syncing.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let draft: PathBuf = path.with_extension("new");
-    fs::write(&draft, bytes)?;
-    fs::rename(&draft, path)
+    let temporary: PathBuf = path.with_extension("new");
+    fs::write(&temporary, bytes)?;
+    fs::rename(&temporary, path)
 }

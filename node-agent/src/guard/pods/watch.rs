@@ -31,7 +31,7 @@ pub(super) enum Order {
 pub(super) struct Process {
     pub(super) handle: OwnedFd,
     /// True if the process belongs to a container, and not to the sandbox itself.
-    pub(super) of_container: bool,
+    pub(super) is_container: bool,
 }
 
 /// A message from the watcher thread to the guard.
@@ -72,18 +72,18 @@ impl Watch {
     /// Starts the thread. `label` selects the pods to watch.
     pub(super) fn start(socket: PathBuf, label: (&'static str, String)) -> io::Result<Self> {
         let (orders, order_queue) = unbounded_channel();
-        let (teller, updates) = mpsc::channel();
-        let (bell, ringer) = io::pipe()?;
-        ioctl_fionbio(&bell, true)?;
-        ioctl_fionbio(&ringer, true)?;
+        let (update_sender, updates) = mpsc::channel();
+        let (wakeup_reader, wakeup_writer) = io::pipe()?;
+        ioctl_fionbio(&wakeup_reader, true)?;
+        ioctl_fionbio(&wakeup_writer, true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let teller = UpdateSender { updates: teller, wakeup: ringer };
+        let sender = UpdateSender { updates: update_sender, wakeup: wakeup_writer };
         thread::Builder::new().name("pods".into()).spawn(move || {
-            if let Err(error) = runtime.block_on(serve(socket, label, order_queue, teller)) {
-                guard_log!("the container runtime cannot be asked: {error}");
+            if let Err(error) = runtime.block_on(serve(socket, label, order_queue, sender)) {
+                guard_log!("the container runtime cannot be reached: {error}");
             }
         })?;
-        Ok(Self { orders, updates, wakeup: bell })
+        Ok(Self { orders, updates, wakeup: wakeup_reader })
     }
 }
 
@@ -94,39 +94,40 @@ async fn serve(
     mut sender: UpdateSender,
 ) -> Result<(), String> {
     let cri = Cri::new(&socket)?;
-    let mut leave = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
-    let (mut scans, mut ends) = (JoinSet::new(), JoinSet::new());
-    let (mut scanner, mut ending) = (Some(PodScanner::default()), BTreeSet::new());
+    let mut sigterm = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
+    let (mut scans, mut stops) = (JoinSet::new(), JoinSet::new());
+    let (mut scanner, mut stopping) = (Some(PodScanner::default()), BTreeSet::new());
     loop {
         tokio::select! {
             order = orders.recv() => match order {
                 None => return Ok(()),
                 Some(Order::Scan) => {
-                    let (cri, label, mut eyes) = (cri.clone(), label.clone(), scanner.take().unwrap_or_default());
+                    // The scan task takes the scanner with its cache, and returns it with the result.
+                    let (cri, label, mut busy_scanner) = (cri.clone(), label.clone(), scanner.take().unwrap_or_default());
                     scans.spawn(async move {
-                        let found = eyes.scan(&cri, (label.0, &label.1)).await;
-                        (eyes, found)
+                        let found = busy_scanner.scan(&cri, (label.0, &label.1)).await;
+                        (busy_scanner, found)
                     });
                 }
-                Some(Order::Stop(sandbox)) => if ending.insert(sandbox.clone()) {
+                Some(Order::Stop(sandbox)) => if stopping.insert(sandbox.clone()) {
                     let cri = cri.clone();
-                    ends.spawn(async move {
+                    stops.spawn(async move {
                         let result = cri.stop_sandbox(&sandbox).await;
                         (sandbox, result)
                     });
                 }
             },
-            Some(Ok((seeing, found))) = scans.join_next() => {
-                scanner = Some(seeing);
+            Some(Ok((returned_scanner, found))) = scans.join_next() => {
+                scanner = Some(returned_scanner);
                 sender.send(found.unwrap_or_else(WatchUpdate::Unreachable));
             }
-            Some(Ok((sandbox, result))) = ends.join_next() => {
+            Some(Ok((sandbox, result))) = stops.join_next() => {
                 if let Err(error) = result {
-                    guard_log!("pod sandbox {sandbox} is not ended yet: {error}");
+                    guard_log!("pod sandbox {sandbox} is not stopped yet: {error}");
                 }
-                ending.remove(&sandbox);
+                stopping.remove(&sandbox);
             }
-            _ = leave.recv() => sender.send(WatchUpdate::Leave),
+            _ = sigterm.recv() => sender.send(WatchUpdate::Leave),
         }
     }
 }
@@ -135,46 +136,47 @@ async fn serve(
 #[derive(Debug, Default)]
 struct PodScanner {
     /// Sandboxes in which nothing runs and nothing can be started.
-    over: BTreeSet<String>,
+    finished: BTreeSet<String>,
     /// Containers and sandboxes whose processes have been reported, by sandbox.
-    known: BTreeMap<String, BTreeSet<String>>,
+    reported: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl PodScanner {
     async fn scan(&mut self, cri: &Cri, label: (&str, &str)) -> Result<WatchUpdate, String> {
         let sandboxes = cri.sandboxes(label).await?;
         let is_listed = |id: &String| sandboxes.iter().any(|sandbox| sandbox.id == *id);
-        self.over.retain(is_listed);
-        self.known.retain(|id, _| is_listed(id));
-        let (mut seen, mut fresh) = (Vec::new(), Vec::new());
+        self.finished.retain(is_listed);
+        self.reported.retain(|id, _| is_listed(id));
+        let (mut seen, mut new_processes) = (Vec::new(), Vec::new());
         for sandbox in sandboxes {
-            let alive = !self.over.contains(&sandbox.id) && self.is_alive(cri, &sandbox, &mut fresh).await?;
+            let alive = !self.finished.contains(&sandbox.id)
+                && self.is_alive(cri, &sandbox, &mut new_processes).await?;
             if !alive {
-                self.over.insert(sandbox.id.clone());
+                self.finished.insert(sandbox.id.clone());
             }
-            let of = sandbox.metadata.unwrap_or_default();
+            let metadata = sandbox.metadata.unwrap_or_default();
             seen.push(ListedSandbox {
                 sandbox: sandbox.id,
-                pod: PodName { namespace: of.namespace, name: of.name },
+                pod: PodName { namespace: metadata.namespace, name: metadata.name },
                 alive,
             });
         }
-        Ok(WatchUpdate::Pods(seen, fresh))
+        Ok(WatchUpdate::Pods(seen, new_processes))
     }
 
     /// Returns `true` if a process is running in the sandbox or could be started in it. Adds newly discovered
-    /// processes to `fresh`.
+    /// processes to `new_processes`.
     async fn is_alive(
         &mut self,
         cri: &Cri,
         sandbox: &Sandbox,
-        fresh: &mut Vec<(String, Process)>,
+        new_processes: &mut Vec<(String, Process)>,
     ) -> Result<bool, String> {
-        let known = self.known.entry(sandbox.id.clone()).or_default();
+        let reported = self.reported.entry(sandbox.id.clone()).or_default();
         let is_ready = sandbox.state != SandboxState::NotReady as i32;
-        if is_ready && known.insert(sandbox.id.clone()) {
+        if is_ready && reported.insert(sandbox.id.clone()) {
             let process = open_process(cri.pid_of_sandbox(&sandbox.id).await, &sandbox.id, false);
-            fresh.extend(process.map(|process| (sandbox.id.clone(), process)));
+            new_processes.extend(process.map(|process| (sandbox.id.clone(), process)));
         }
         let mut alive = is_ready;
         for container in cri.containers(&sandbox.id).await? {
@@ -183,9 +185,9 @@ impl PodScanner {
                 continue;
             }
             alive = true;
-            if known.insert(container.id.clone()) {
+            if reported.insert(container.id.clone()) {
                 let process = open_process(cri.pid_of_container(&container.id).await, &container.id, true);
-                fresh.extend(process.map(|process| (sandbox.id.clone(), process)));
+                new_processes.extend(process.map(|process| (sandbox.id.clone(), process)));
             }
         }
         Ok(alive)
@@ -194,9 +196,9 @@ impl PodScanner {
 
 /// Opens a pidfd for `pid` if it names the same process here as in the container runtime, verified by the id
 /// in its control group. Returns `None` in a pod that cannot see the node's processes.
-fn open_process(pid: Option<i32>, id: &str, of_container: bool) -> Option<Process> {
+fn open_process(pid: Option<i32>, id: &str, is_container: bool) -> Option<Process> {
     let pid = pid?;
     let handle = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
-    groups.contains(id).then_some(Process { handle, of_container })
+    groups.contains(id).then_some(Process { handle, is_container })
 }

@@ -17,10 +17,10 @@ const OWN_HOST: &str = "127.0.0.1";
 const MESSAGE_LEN_MAX: usize = 300;
 
 /// Runs the check; the error is the reason for its failure.
-pub(super) fn run(probe: &Probe, surroundings: &ProcessEnvironment) -> Result<(), String> {
+pub(super) fn run(probe: &Probe, environment: &ProcessEnvironment) -> Result<(), String> {
     let timeout = probe.timeout;
     let outcome = match &probe.check {
-        ProbeAction::Exec(words) => exec(words, surroundings, timeout),
+        ProbeAction::Exec(words) => exec(words, environment, timeout),
         ProbeAction::Http { tls, host, port, path, headers } => {
             let (scheme, host) = (if *tls { "https" } else { "http" }, host.as_deref().unwrap_or(OWN_HOST));
             let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
@@ -40,13 +40,13 @@ fn timeout_message(timeout: Duration) -> String {
     format!("no answer within {} s", timeout.as_secs())
 }
 
-fn exec(words: &[String], surroundings: &ProcessEnvironment, timeout: Duration) -> Result<(), String> {
+fn exec(words: &[String], environment: &ProcessEnvironment, timeout: Duration) -> Result<(), String> {
     let (program, arguments) = words.split_first().ok_or("it has no command")?;
-    let mut command = surroundings.command(program);
+    let mut command = environment.command(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|error| format!("{program} cannot be run: {error}"))?;
     let pid = Pid::from_child(&child);
-    let ended = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| {
+    let ready_count = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| {
         let time_max = Timespec::try_from(timeout).ok();
         rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], time_max.as_ref()))
     });
@@ -55,7 +55,8 @@ fn exec(words: &[String], surroundings: &ProcessEnvironment, timeout: Duration) 
     let _ = child.kill();
     match child.wait().map_err(|error| error.to_string())? {
         status if status.success() => Ok(()),
-        _ if ended == Ok(0) => Err(format!("{program}: {}", timeout_message(timeout))),
+        // `poll` returned without a ready descriptor, so it timed out.
+        _ if ready_count == Ok(0) => Err(format!("{program}: {}", timeout_message(timeout))),
         status => Err(format!("{program} ended with {status}")),
     }
 }
@@ -100,7 +101,7 @@ struct HealthCheckResponse {
 const SERVING: i32 = 1;
 
 fn grpc(port: u16, service: &str, timeout: Duration) -> Result<(), String> {
-    let ask = async {
+    let check = async {
         let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{OWN_HOST}:{port}"));
         let channel = endpoint.map_err(|error| error.to_string())?.connect().await;
         let mut client =
@@ -120,6 +121,6 @@ fn grpc(port: u16, service: &str, timeout: Duration) -> Result<(), String> {
         .build()
         .map_err(|error| error.to_string())?;
     runtime
-        .block_on(async { tokio::time::timeout(timeout, ask).await })
+        .block_on(async { tokio::time::timeout(timeout, check).await })
         .unwrap_or_else(|_| Err(timeout_message(timeout)))
 }

@@ -23,26 +23,26 @@ type Outcome = (u8, Result<(), String>);
 /// init from noticing lease expiry.
 pub(super) struct Probes {
     rules: Rules,
-    surroundings: ProcessEnvironment,
+    environment: ProcessEnvironment,
     outcomes: InitSocket,
     sender: UnixStream,
     /// Threads of `exec` checks, which may start a process.
-    commands: Vec<JoinHandle<()>>,
+    exec_threads: Vec<JoinHandle<()>>,
 }
 
 impl Probes {
     pub(super) fn new(
         now: BootTime,
         probes: Vec<(ProbeKind, Probe)>,
-        surroundings: ProcessEnvironment,
+        environment: ProcessEnvironment,
     ) -> io::Result<Self> {
-        let (ours, sender) = UnixStream::pair()?;
+        let (receiver, sender) = UnixStream::pair()?;
         Ok(Self {
             rules: Rules::new(now, probes),
-            surroundings,
-            outcomes: InitSocket::new(ours)?,
+            environment,
+            outcomes: InitSocket::new(receiver)?,
             sender,
-            commands: Vec::new(),
+            exec_threads: Vec::new(),
         })
     }
 
@@ -66,7 +66,7 @@ impl Probes {
 
     /// Returns `true` if a running check may still start a process.
     pub(super) fn may_spawn(&self) -> bool {
-        self.commands.iter().any(|thread| !thread.is_finished())
+        self.exec_threads.iter().any(|thread| !thread.is_finished())
     }
 
     /// Collects finished checks and starts those that are due.
@@ -75,22 +75,22 @@ impl Probes {
         while let Some((number, outcome)) = self.outcomes.receive::<Outcome>() {
             verdicts.extend(self.rules.handle_outcome(now, number, outcome));
         }
-        self.commands.retain(|thread| !thread.is_finished());
+        self.exec_threads.retain(|thread| !thread.is_finished());
         for (number, probe) in self.rules.take_due(now) {
-            if self.begin(number, probe).is_err() {
+            if self.start_check(number, probe).is_err() {
                 self.rules.skip(now, number);
             }
         }
         verdicts
     }
 
-    fn begin(&mut self, number: u8, probe: Probe) -> io::Result<()> {
-        let (mut sender, surroundings) =
-            (InitSocket::new(self.sender.try_clone()?)?, self.surroundings.clone());
-        let is_command = matches!(probe.check, ProbeAction::Exec(_));
-        let ask = move || sender.send(&(number, check::run(&probe, &surroundings)));
-        let thread = thread::Builder::new().name("probe".into()).spawn(ask)?;
-        self.commands.extend(is_command.then_some(thread));
+    fn start_check(&mut self, number: u8, probe: Probe) -> io::Result<()> {
+        let (mut sender, environment) =
+            (InitSocket::new(self.sender.try_clone()?)?, self.environment.clone());
+        let is_exec = matches!(probe.check, ProbeAction::Exec(_));
+        let run_check = move || sender.send(&(number, check::run(&probe, &environment)));
+        let thread = thread::Builder::new().name("probe".into()).spawn(run_check)?;
+        self.exec_threads.extend(is_exec.then_some(thread));
         Ok(())
     }
 }

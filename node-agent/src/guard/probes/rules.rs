@@ -33,7 +33,7 @@ struct ScheduledProbe {
 
 #[derive(Debug)]
 pub(super) struct Rules {
-    all: Vec<ScheduledProbe>,
+    probes: Vec<ScheduledProbe>,
     /// True once the startup probe has passed, or if there is none.
     started: bool,
     ready: bool,
@@ -48,14 +48,14 @@ impl Rules {
         let has = |wanted| probes.iter().any(|(kind, _)| *kind == wanted);
         let (started, ready) =
             (!has(ProbeKind::Startup), !has(ProbeKind::Startup) && !has(ProbeKind::Readiness));
-        let asked = |(kind, probe): (_, Probe)| ScheduledProbe {
+        let schedule = |(kind, probe): (_, Probe)| ScheduledProbe {
             kind,
             due: Some(now + micros(probe.initial_delay)),
             probe,
             passed: 0,
             failed: 0,
         };
-        Self { all: probes.into_iter().map(asked).collect(), started, ready }
+        Self { probes: probes.into_iter().map(schedule).collect(), started, ready }
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -63,13 +63,14 @@ impl Rules {
     }
 
     pub(super) fn stop(&mut self) {
-        self.all.clear();
+        self.probes.clear();
     }
 
     pub(super) fn deadline(&self) -> Option<BootTime> {
-        self.all
+        // Until the startup probe has passed, no other probe runs.
+        self.probes
             .iter()
-            .filter(|asked| self.started || asked.kind == ProbeKind::Startup)
+            .filter(|scheduled| self.started || scheduled.kind == ProbeKind::Startup)
             .filter_map(|asked| asked.due)
             .min()
     }
@@ -77,51 +78,60 @@ impl Rules {
     /// Returns the probes that are due, with their numbers. Each is rescheduled by its outcome or by a skip.
     pub(super) fn take_due(&mut self, now: BootTime) -> Vec<(u8, Probe)> {
         let started = self.started;
-        let may = (0..).zip(&mut self.all).filter(|(_, asked)| started || asked.kind == ProbeKind::Startup);
-        may.filter_map(|(number, asked)| {
-            asked.due.take_if(|due| *due <= now).map(|_| (number, asked.probe.clone()))
-        })
-        .collect()
+        let enabled = (0..)
+            .zip(&mut self.probes)
+            .filter(|(_, scheduled)| started || scheduled.kind == ProbeKind::Startup);
+        enabled
+            .filter_map(|(number, scheduled)| {
+                scheduled.due.take_if(|due| *due <= now).map(|_| (number, scheduled.probe.clone()))
+            })
+            .collect()
     }
 
     /// Reschedules a check that could not be started. This does not count as a failure.
     pub(super) fn skip(&mut self, now: BootTime, number: u8) {
-        if let Some(asked) = self.all.get_mut(usize::from(number)) {
-            asked.due = Some(now + micros(asked.probe.period));
+        if let Some(scheduled) = self.probes.get_mut(usize::from(number)) {
+            scheduled.due = Some(now + micros(scheduled.probe.period));
         }
     }
 
+    /// Counts the result of a check and schedules the next one. Returns a verdict if the container's health
+    /// changes.
     pub(super) fn handle_outcome(
         &mut self,
         now: BootTime,
         number: u8,
         outcome: Result<(), String>,
     ) -> Option<ProbeVerdict> {
-        let has_readiness = self.all.iter().any(|asked| asked.kind == ProbeKind::Readiness);
-        let asked = self.all.get_mut(usize::from(number))?;
-        (asked.passed, asked.failed) =
-            if outcome.is_ok() { (asked.passed + 1, 0) } else { (0, asked.failed + 1) };
-        let failure = outcome.err().filter(|_| asked.failed == asked.probe.failures);
-        let failure = failure.map(|why| format!("its {} fails: {why}", asked.kind.field()));
+        let has_readiness = self.probes.iter().any(|scheduled| scheduled.kind == ProbeKind::Readiness);
+        let scheduled = self.probes.get_mut(usize::from(number))?;
+        (scheduled.passed, scheduled.failed) =
+            if outcome.is_ok() { (scheduled.passed + 1, 0) } else { (0, scheduled.failed + 1) };
+        // A failure is reported exactly once: when the consecutive failures reach the threshold.
+        let failure = outcome.err().filter(|_| scheduled.failed == scheduled.probe.failures);
+        let failure = failure.map(|why| format!("its {} fails: {why}", scheduled.kind.field()));
         let was_ready = self.ready;
-        let mut period = asked.probe.period;
-        match (asked.kind, &failure) {
+        let mut period = scheduled.probe.period;
+        match (scheduled.kind, &failure) {
             (ProbeKind::Readiness, _) => {
-                self.ready = failure.is_none() && (was_ready || asked.passed >= asked.probe.successes);
+                self.ready =
+                    failure.is_none() && (was_ready || scheduled.passed >= scheduled.probe.successes);
                 period = if self.ready { period } else { period.min(UNREADY_PERIOD_MAX) };
             }
+            // A failed startup or liveness probe ends the container.
             (_, Some(why)) => {
-                let verdict = ProbeVerdict::Unhealthy(why.clone(), asked.probe.grace.map(micros));
+                let verdict = ProbeVerdict::Unhealthy(why.clone(), scheduled.probe.grace.map(micros));
                 self.stop();
                 return Some(verdict);
             }
-            (ProbeKind::Startup, None) if asked.passed > 0 => {
+            // A startup probe that has passed is not rescheduled.
+            (ProbeKind::Startup, None) if scheduled.passed > 0 => {
                 (self.started, self.ready) = (true, !has_readiness);
                 return self.ready.then_some(ProbeVerdict::Ready);
             }
             (ProbeKind::Startup | ProbeKind::Liveness, None) => {}
         }
-        asked.due = Some(now + micros(period));
+        scheduled.due = Some(now + micros(period));
         failure.map(ProbeVerdict::Unready).or((self.ready && !was_ready).then_some(ProbeVerdict::Ready))
     }
 }
@@ -171,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn readiness_changes_only_with_its_thresholds_and_is_asked_sooner_while_unready() {
-        let told = run_script(vec![(ProbeKind::Readiness, probe(5, 2))], "+-++-+---++");
-        assert_eq!(told, "5#0 6#0 7#0 8#0:ready 18#0 28#0 38#0 48#0:unready 49#0 50#0 51#0:ready");
+    fn readiness_follows_thresholds_and_is_probed_sooner_while_unready() {
+        let trace = run_script(vec![(ProbeKind::Readiness, probe(5, 2))], "+-++-+---++");
+        assert_eq!(trace, "5#0 6#0 7#0 8#0:ready 18#0 28#0 38#0 48#0:unready 49#0 50#0 51#0:ready");
     }
 
     #[test]
-    fn startup_probe_holds_the_others_back_and_is_asked_no_more_once_it_has_passed() {
+    fn startup_probe_delays_other_probes_until_it_passes() {
         let probes = || vec![(ProbeKind::Startup, probe(0, 1)), (ProbeKind::Liveness, probe(0, 1))];
         assert!(!Rules::new(BootTime(0), probes()).is_ready());
         assert_eq!(run_script(probes(), "-++--+"), "0#0 10#0:ready 10#1 20#1 30#1:unhealthy");

@@ -63,7 +63,7 @@ impl Agents {
         }
     }
 
-    pub(super) fn welcome(&mut self, stream: UnixStream) {
+    pub(super) fn accept(&mut self, stream: UnixStream) {
         if !peer_is_trusted(&stream) {
             guard_log!("a connection of another user was refused");
             return;
@@ -117,7 +117,7 @@ impl Agents {
 
     fn drop_agent(&mut self, why: &ConnectionError) {
         if !matches!(why, ConnectionError::Closed) {
-            guard_log!("the agent's connection is over: {why}");
+            guard_log!("the agent's connection has ended: {why}");
         }
         self.agent = None;
         self.waiters.clear();
@@ -180,7 +180,7 @@ impl<E: Engine> Server<E> {
     fn handle_request(&mut self, Request { id, body }: Request) {
         match body {
             RequestBody::Hello { .. } => {
-                self.agents.answer(id, Answer::Refused("hello was said already".into()));
+                self.agents.answer(id, Answer::Refused("hello was already received".into()));
             }
             RequestBody::Start(workload) => self.start(id, *workload),
             RequestBody::Stop { replica, token } => {
@@ -212,7 +212,7 @@ impl<E: Engine> Server<E> {
 
     fn start(&mut self, id: u64, workload: Workload) {
         let replica = workload.replica.clone();
-        let refused = |reason| Err(StartError::Refused { replica, reason });
+        let refused = |reason| Err(StartError::InvalidSpec { replica, reason });
         let len = encode(&workload).map_or(usize::MAX, |frame| frame.len());
         let mut result: Result<(), StartError> = if self.agents.shutdown.is_some() {
             // A temporary error: shutdown lasts only until the last grace period ends, and the replica is not

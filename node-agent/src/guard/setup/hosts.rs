@@ -14,17 +14,18 @@ use crate::guard::spawn::ENV_REPLICA;
 pub(crate) const HOSTS_FOLDER: &str = "hosts";
 
 /// Mounts the hosts file. If mounting is not permitted, the returned container spec has the current addresses
-/// instead of names in its `…_SERVICE_HOST` variables.
+/// instead of names in its `…_SERVICE_HOST` variables. `base_env` holds the variables set by the guard.
 pub(super) fn set_up_peer_names(
     container: &Value,
-    given: &BTreeMap<String, String>,
+    base_env: &BTreeMap<String, String>,
     node_folder: &Path,
 ) -> Value {
     let mut container = container.clone();
-    let app = given
+    // The replica label starts with the application's uid. A container without peers needs no file.
+    let app = base_env
         .get(ENV_REPLICA)
         .and_then(|label| label.split('/').next())
-        .filter(|_| given.contains_key(ENV_PEERS));
+        .filter(|_| base_env.contains_key(ENV_PEERS));
     let Some(file) = app.map(|app| node_folder.join(HOSTS_FOLDER).join(app)) else { return container };
     let Ok(hosts) = fs::read_to_string(&file) else { return container };
     if volumes::mount_over(Path::new("/etc/hosts"), file).is_ok() {

@@ -63,7 +63,7 @@ impl ProcessEnvironment {
 pub(super) struct PreparedContainer {
     /// Program and arguments.
     pub(super) command: Vec<String>,
-    pub(super) surroundings: ProcessEnvironment,
+    pub(super) environment: ProcessEnvironment,
     /// Path of the checkpoint file, as seen from inside the container.
     pub(super) checkpoint: Option<PathBuf>,
     pub(super) probes: Vec<(ProbeKind, Probe)>,
@@ -95,21 +95,24 @@ fn file_name(name: &Value) -> Result<&str, String> {
 /// Names the field that cannot be satisfied, and the reason.
 pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer, String> {
     let pod: Value = serde_json::from_str(&setup.pod_spec_json).unwrap_or_default();
-    let needs = needs_kubernetes(&pod);
-    if !needs.is_empty() {
-        return Err(format!("{} needs Kubernetes, and this node has the runtime process", needs.join(", ")));
+    let unsupported = needs_kubernetes(&pod);
+    if !unsupported.is_empty() {
+        return Err(format!(
+            "{} needs Kubernetes, and this node has the runtime process",
+            unsupported.join(", ")
+        ));
     }
     let container =
         items(&pod, "containers").find(|(_, container)| container["name"] == setup.container.as_str());
     let container = container.map_or(&Value::Null, |(_, container)| container);
-    let given: BTreeMap<String, String> = launch.environment.into_iter().collect();
-    let namespace = given.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
+    let base_env: BTreeMap<String, String> = launch.environment.into_iter().collect();
+    let namespace = base_env.get(codeco_protocol::api::ENV_NAMESPACE).map_or("", String::as_str);
     let files = NodeFiles { folder: path(&setup.node_folder), namespace };
-    let container = &hosts::set_up_peer_names(container, &given, files.folder);
-    let environment = variables::of(container, &given, &files)?;
-    let user = user::of(&pod, container)?;
-    let mounts = volumes::of(&pod, container, &files, path(&setup.scratch))?;
-    let left = launch.checkpoint.as_deref().map(|file| prepare_checkpoint_file(path(file), user));
+    let container = &hosts::set_up_peer_names(container, &base_env, files.folder);
+    let environment = variables::resolve(container, &base_env, &files)?;
+    let user = user::resolve(&pod, container)?;
+    let mounts = volumes::resolve(&pod, container, &files, path(&setup.scratch))?;
+    let checkpoint = launch.checkpoint.as_deref().map(|file| prepare_checkpoint_file(path(file), user));
     volumes::mount(mounts)?;
     if let Some(folder) = &setup.working_dir {
         std::env::set_current_dir(folder).map_err(|error| {
@@ -132,8 +135,8 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     });
     Ok(PreparedContainer {
         command,
-        surroundings: ProcessEnvironment { environment, user },
-        checkpoint: left,
+        environment: ProcessEnvironment { environment, user },
+        checkpoint,
         probes,
         groups,
     })
@@ -149,7 +152,7 @@ fn prepare_checkpoint_file(file: &Path, user: Option<User>) -> PathBuf {
     let _ = checkpoint_files::prepare(file);
     let Some(user) = user else { return file.to_owned() };
     volumes::expose_to_user(user, file).unwrap_or_else(|error| {
-        shim::log_error(format!("{ENV_CHECKPOINT_FILE} cannot be opened to user {}: {error}", user.uid));
+        shim::log_error(format!("{ENV_CHECKPOINT_FILE} cannot be exposed to user {}: {error}", user.uid));
         file.to_owned()
     })
 }
@@ -157,10 +160,10 @@ fn prepare_checkpoint_file(file: &Path, user: Option<User>) -> PathBuf {
 /// Parses the container's probes. An invalid probe is skipped, because versions that ignored probes accepted
 /// it and ran the replica without it.
 fn probes_of(container: &Value) -> Vec<(ProbeKind, Probe)> {
-    let read = |kind| match Probe::of(container, kind) {
+    let read = |kind| match Probe::from_container(container, kind) {
         Ok(probe) => Some((kind, probe?)),
-        Err(wrong) => {
-            shim::log_error(format!("this probe is not asked: {wrong}"));
+        Err(error) => {
+            shim::log_error(format!("this probe is skipped: {error}"));
             None
         }
     };

@@ -11,19 +11,20 @@ pub(super) struct User {
     pub(super) gid: u32,
 }
 
-pub(super) fn of(pod: &Value, container: &Value) -> Result<Option<User>, String> {
-    let own = User { uid: geteuid().as_raw(), gid: getegid().as_raw() };
-    choose(pod, container, own, || std::fs::read_to_string("/etc/passwd").unwrap_or_default())
+/// Returns the user to switch to, or `None` if the container runs as the agent's user.
+pub(super) fn resolve(pod: &Value, container: &Value) -> Result<Option<User>, String> {
+    let agent_user = User { uid: geteuid().as_raw(), gid: getegid().as_raw() };
+    choose(pod, container, agent_user, || std::fs::read_to_string("/etc/passwd").unwrap_or_default())
 }
 
 fn choose(
     pod: &Value,
     container: &Value,
-    own: User,
+    agent_user: User,
     passwd: impl FnOnce() -> String,
 ) -> Result<Option<User>, String> {
     let field = |key: &str| {
-        [container, pod].into_iter().map(|of| &of["securityContext"][key]).find(|value| !value.is_null())
+        [container, pod].into_iter().map(|spec| &spec["securityContext"][key]).find(|value| !value.is_null())
     };
     let id = |key: &str| {
         let read = |value: &Value| value.as_u64().and_then(|id| u32::try_from(id).ok());
@@ -33,21 +34,22 @@ fn choose(
             })
             .transpose()
     };
-    let uid = id("runAsUser")?.unwrap_or(own.uid);
+    let uid = id("runAsUser")?.unwrap_or(agent_user.uid);
     if uid == 0 && field("runAsNonRoot").is_some_and(|value| *value == true) {
         return Err(
             "securityContext.runAsNonRoot: it would run as root; name a user with runAsUser".to_owned()
         );
     }
-    let usual_group = || if uid == own.uid { own.gid } else { group_in(&passwd(), uid).unwrap_or(uid) };
-    let user = User { uid, gid: id("runAsGroup")?.unwrap_or_else(usual_group) };
-    if user != own && own.uid != 0 {
+    let default_group =
+        || if uid == agent_user.uid { agent_user.gid } else { group_in(&passwd(), uid).unwrap_or(uid) };
+    let user = User { uid, gid: id("runAsGroup")?.unwrap_or_else(default_group) };
+    if user != agent_user && agent_user.uid != 0 {
         return Err(format!(
             "securityContext asks for user {uid}, group {}: this node's agent is not root",
             user.gid
         ));
     }
-    Ok((user != own).then_some(user))
+    Ok((user != agent_user).then_some(user))
 }
 
 /// Returns a user's primary group (passwd(5): name, password, user, group).
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn user_is_the_containers_then_the_pods_and_one_that_cannot_be_had_is_refused() {
+    fn container_user_overrides_pod_user_and_impossible_users_are_refused() {
         let (root, other) = (User { uid: 0, gid: 0 }, User { uid: 7, gid: 7 });
         let chosen = |pod: Value, container: Value, own| {
             let passwd = || "root:x:0:0::/:\nweb:x:33:34::/:\n".to_owned();

@@ -20,37 +20,45 @@ const CONFIG_MAPS: &str = "configmaps";
 
 type Variables = BTreeMap<String, String>;
 
-/// Returns `given` extended with the resolved variables of `container`.
-pub(super) fn of(container: &Value, given: &Variables, files: &NodeFiles<'_>) -> Result<Variables, String> {
-    let mut own = Variables::new();
-    for (at, source) in items(container, "envFrom") {
-        own.extend(all_of(source, files).map_err(|why| format!("envFrom[{at}]: {why}"))?);
+/// Returns `base_env` extended with the resolved variables of `container`.
+pub(super) fn resolve(
+    container: &Value,
+    base_env: &Variables,
+    files: &NodeFiles<'_>,
+) -> Result<Variables, String> {
+    let mut declared = Variables::new();
+    for (index, source) in items(container, "envFrom") {
+        declared.extend(env_from(source, files).map_err(|why| format!("envFrom[{index}]: {why}"))?);
     }
-    for (at, variable) in items(container, "env") {
+    for (index, variable) in items(container, "env") {
         let value = match &variable["valueFrom"] {
-            Value::Null => expand(variable["value"].as_str().unwrap_or_default(), &own).map(Some),
-            from => value_from(from, given, files).map_err(|why| format!("env[{at}].valueFrom: {why}")),
+            Value::Null => expand(variable["value"].as_str().unwrap_or_default(), &declared).map(Some),
+            from => value_from(from, base_env, files).map_err(|why| format!("env[{index}].valueFrom: {why}")),
         };
-        own.extend(variable["name"].as_str().map(str::to_owned).zip(value?));
+        declared.extend(variable["name"].as_str().map(str::to_owned).zip(value?));
     }
-    own.retain(|name, _| !RESERVED_ENV.contains(&name.as_str()) && !GUARD_VARIABLES.contains(&name.as_str()));
-    Ok(given.clone().into_iter().chain(own).collect())
+    declared.retain(|name, _| {
+        !RESERVED_ENV.contains(&name.as_str()) && !GUARD_VARIABLES.contains(&name.as_str())
+    });
+    Ok(base_env.clone().into_iter().chain(declared).collect())
 }
 
-fn value_from(from: &Value, given: &Variables, files: &NodeFiles<'_>) -> Result<Option<String>, String> {
-    let given = |name: &str| given.get(name).cloned().unwrap_or_default();
+fn value_from(from: &Value, base_env: &Variables, files: &NodeFiles<'_>) -> Result<Option<String>, String> {
+    let base_value = |name: &str| base_env.get(name).cloned().unwrap_or_default();
     let (kind, source) = match from["fieldRef"]["fieldPath"].as_str() {
-        Some("metadata.namespace") => return Ok(Some(given(ENV_NAMESPACE))),
-        Some("spec.nodeName") => return Ok(Some(given(ENV_NODE))),
-        Some(_) => return Ok(Some([ENV_APP, ENV_SERVICE, ENV_INDEX].map(given).join("-"))),
+        Some("metadata.namespace") => return Ok(Some(base_value(ENV_NAMESPACE))),
+        Some("spec.nodeName") => return Ok(Some(base_value(ENV_NODE))),
+        // Any other field path yields the name of the replica, which stands in for the pod's name.
+        Some(_) => return Ok(Some([ENV_APP, ENV_SERVICE, ENV_INDEX].map(base_value).join("-"))),
         None if from["secretKeyRef"].is_object() => (SECRETS, &from["secretKeyRef"]),
         None => (CONFIG_MAPS, &from["configMapKeyRef"]),
     };
     let file = files.folder_of(kind, &source["name"])?.join(file_name(&source["key"])?);
-    unless_optional(source, &file, read(&file))
+    require_unless_optional(source, &file, read(&file))
 }
 
-fn all_of(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
+/// Reads one `envFrom` source: each file in its folder becomes a variable.
+fn env_from(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
     let (kind, source) = if from["secretRef"].is_object() {
         (SECRETS, &from["secretRef"])
     } else {
@@ -58,21 +66,24 @@ fn all_of(from: &Value, files: &NodeFiles<'_>) -> Result<Variables, String> {
     };
     let (folder, prefix) =
         (files.folder_of(kind, &source["name"])?, from["prefix"].as_str().unwrap_or_default());
-    let mut all = Variables::new();
-    for entry in unless_optional(source, &folder, fs::read_dir(&folder))?.into_iter().flatten().flatten() {
+    let mut variables = Variables::new();
+    for entry in
+        require_unless_optional(source, &folder, fs::read_dir(&folder))?.into_iter().flatten().flatten()
+    {
         let (key, file) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
         // Editors leave hidden files and backups behind.
         if key.starts_with('.') || key.ends_with('~') || key.contains('=') || !file.is_file() {
             continue;
         }
-        if all.len() == CONTAINER_ITEMS_MAX {
+        if variables.len() == CONTAINER_ITEMS_MAX {
             return Err(format!("{} has more than {CONTAINER_ITEMS_MAX} files", folder.display()));
         }
-        all.extend(
-            unless_optional(source, &file, read(&file))?.map(|value| (format!("{prefix}{key}"), value)),
+        variables.extend(
+            require_unless_optional(source, &file, read(&file))?
+                .map(|value| (format!("{prefix}{key}"), value)),
         );
     }
-    Ok(all)
+    Ok(variables)
 }
 
 /// Reads a value from a file. The trailing newline of a single-line file is dropped, since editors add it.
@@ -82,7 +93,8 @@ fn read(file: &Path) -> io::Result<String> {
     Ok(if line.contains('\n') { text } else { line.to_owned() })
 }
 
-fn unless_optional<T>(source: &Value, path: &Path, read: io::Result<T>) -> Result<Option<T>, String> {
+/// Turns a missing file into `None` if `source` is optional, and into an error otherwise.
+fn require_unless_optional<T>(source: &Value, path: &Path, read: io::Result<T>) -> Result<Option<T>, String> {
     match read {
         Ok(read) => Ok(Some(read)),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),
@@ -100,6 +112,7 @@ pub(super) fn expand_all(words: &[String], variables: &Variables) -> Result<Vec<
 fn expand(text: &str, variables: &Variables) -> Result<String, String> {
     let (mut expanded, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("$(") {
+        // Count the extra `$` before `$(`. Each pair collapses to one; an odd one escapes the reference.
         let dollars = before.len() - before.trim_end_matches('$').len();
         expanded.push_str(&before[..before.len() - dollars.div_ceil(2)]);
         let name = &after[..after.find([')', '(']).unwrap_or(0)];
@@ -117,7 +130,7 @@ fn expand(text: &str, variables: &Variables) -> Result<String, String> {
             }
         }
         if expanded.len() > VALUE_LEN_MAX {
-            return Err(format!("a value is longer than {VALUE_LEN_MAX} bytes once variables are put in"));
+            return Err(format!("a value is longer than {VALUE_LEN_MAX} bytes after expanding variables"));
         }
     }
     Ok(expanded + rest)
@@ -130,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reference_is_replaced_once_and_what_is_escaped_or_unknown_stays() {
+    fn references_expand_once_unless_escaped_or_unknown() {
         let variables = Variables::from([("A".into(), "1".into()), ("B".into(), "$(A)".into())]);
         for (text, expected) in [
             ("x$(A)y$(A)", "x1y1"),
@@ -143,10 +156,12 @@ mod tests {
     }
 
     #[test]
-    fn variables_that_double_each_other_are_refused_before_they_grow() {
+    fn exponential_expansion_is_refused() {
         let doubled = (0..64).map(|_| json!({"name": "A", "value": "$(A)$(A)"}));
         let container = json!({"env": doubled.collect::<Vec<_>>()});
         let files = NodeFiles { folder: Path::new(""), namespace: "default" };
-        assert!(of(&container, &Variables::new(), &files).unwrap_err().contains("longer than 131072 bytes"));
+        assert!(
+            resolve(&container, &Variables::new(), &files).unwrap_err().contains("longer than 131072 bytes")
+        );
     }
 }

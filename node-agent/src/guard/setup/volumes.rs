@@ -26,18 +26,22 @@ pub(super) struct Mount {
 }
 
 /// Returns the mounts of `container`, creating any folders that the pod spec requires.
-pub(super) fn of(
+pub(super) fn resolve(
     pod: &Value,
     container: &Value,
     files: &NodeFiles<'_>,
     scratch: &Path,
 ) -> Result<Vec<Mount>, String> {
-    let one = |(at, mount)| {
-        mount_of(pod, mount, files, scratch).map_err(|why| format!("volumeMounts[{at}]: {why}")).transpose()
+    let resolve_one = |(index, mount)| {
+        mount_of(pod, mount, files, scratch)
+            .map_err(|why| format!("volumeMounts[{index}]: {why}"))
+            .transpose()
     };
-    items(container, "volumeMounts").filter_map(one).collect()
+    items(container, "volumeMounts").filter_map(resolve_one).collect()
 }
 
+/// Resolves one `volumeMounts` entry. Returns `None` if an optional source is missing, or if no mount is
+/// needed.
 fn mount_of(
     pod: &Value,
     mount: &Value,
@@ -56,25 +60,27 @@ fn mount_of(
         // Never create a claim's folder: on a new node, an empty folder would be mistaken for the service's
         // state.
         None if claim.is_object() => files.folder_of("claims", &claim["claimName"])?,
+        // An `emptyDir` volume.
         None => create_shared_folder(scratch.join(file_name(name)?))?,
     };
     if !source.exists() {
         let is_optional = secret["optional"] == true || config["optional"] == true;
         return if is_optional { Ok(None) } else { Err(format!("this node has no {}", source.display())) };
     }
-    let is_files = secret.is_object() || config.is_object();
-    if let Some(part) = mount["subPath"].as_str().map(Path::new) {
-        if !part.components().all(|step| matches!(step, Component::Normal(_))) {
-            return Err(format!("subPath {} leaves its volume", part.display()));
+    let is_secret_or_config = secret.is_object() || config.is_object();
+    if let Some(sub_path) = mount["subPath"].as_str().map(Path::new) {
+        if !sub_path.components().all(|step| matches!(step, Component::Normal(_))) {
+            return Err(format!("subPath {} leaves its volume", sub_path.display()));
         }
-        source.push(part);
-        if !is_files && !source.exists() {
+        source.push(sub_path);
+        if !is_secret_or_config && !source.exists() {
             source = create_shared_folder(source)?;
         }
     }
     let target = mount["mountPath"].as_str().map(Path::new).filter(|path| path.is_absolute());
     let target = target.ok_or("mountPath must begin with /")?.to_owned();
-    let read_only = is_files || mount["readOnly"] == true || claim["readOnly"] == true;
+    let read_only = is_secret_or_config || mount["readOnly"] == true || claim["readOnly"] == true;
+    // A writable path needs no mount onto itself.
     Ok((read_only || source != target).then_some(Mount { source, target, read_only }))
 }
 
@@ -98,6 +104,7 @@ pub(super) fn mount(mut mounts: Vec<Mount>) -> Result<(), String> {
     }
     namespace::isolate_mounts()
         .map_err(|error| format!("volumeMounts need an agent with CAP_SYS_ADMIN: {error}"))?;
+    // Mount parents before the paths below them.
     mounts.sort_by(|a, b| a.target.cmp(&b.target));
     let failed = |mount: &Mount, error| {
         format!("volumeMounts: {} at {}: {error}", mount.source.display(), mount.target.display())

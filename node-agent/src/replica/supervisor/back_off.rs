@@ -17,11 +17,12 @@ pub(crate) struct BackOff {
 }
 
 impl BackOff {
-    /// Returns the delay before the next restart, after a run of length `ran`.
-    pub(crate) fn next(&mut self, ran: Micros) -> Micros {
-        if ran >= HEALTHY_AFTER {
+    /// Returns the delay before the next restart, after a run of `run_length`.
+    pub(crate) fn next(&mut self, run_length: Micros) -> Micros {
+        if run_length >= HEALTHY_AFTER {
             self.failures = 0;
         }
+        // Cap the shift, so that it cannot overflow.
         let delay = Micros(MIN.0 << self.failures.min(16)).min(MAX);
         self.failures = self.failures.saturating_add(1);
         delay

@@ -1,7 +1,7 @@
 //! The rules that every runtime follows, as a pure state machine without clock or processes.
 //!
-//! The shell passes in events (`handle_*`), carries out the resulting [`Action`]s and calls
-//! [`Supervisor::handle_time`] at [`Supervisor::deadline`]. Its duties:
+//! The shell (the guard or runtime that drives this state machine) passes in events (`handle_*`), carries out
+//! the resulting [`Action`]s and calls [`Supervisor::handle_time`] at [`Supervisor::deadline`]. Its duties:
 //! - An [`Action::Spawn`] MUST be answered by [`Supervisor::handle_spawned`] or
 //!   [`Supervisor::handle_spawn_failed`].
 //! - After `handle_spawned`, the shell calls either [`Supervisor::handle_not_runnable`], or
@@ -115,27 +115,27 @@ impl Supervisor {
         out: &mut Vec<Action>,
     ) -> Result<(), StartError> {
         let replica = workload.replica.clone();
-        if let Some(known) = self.replicas.get(&replica) {
-            let token = known.workload.token;
+        if let Some(existing) = self.replicas.get(&replica) {
+            let token = existing.workload.token;
             if token == workload.token {
                 return Ok(());
             }
             if token > workload.token {
                 return Err(StartError::Stale { replica, known: Box::new(token) });
             }
-            if !known.is_over() {
+            if !existing.is_over() {
                 return Err(StartError::StillRunning { replica, running: Box::new(token) });
             }
         } else if self.replicas.len() >= REPLICA_COUNT_MAX {
             let count = u32::try_from(self.replicas.len()).unwrap_or(u32::MAX);
             return Err(StartError::TooMany { replica, count });
         }
-        let found = workload.spec.containers.len();
-        if found == 0 || found > CONTAINER_COUNT_MAX {
-            let reason = format!("it has {found} containers, expected 1 to {CONTAINER_COUNT_MAX}");
-            return Err(StartError::Refused { replica, reason });
+        let container_count = workload.spec.containers.len();
+        if container_count == 0 || container_count > CONTAINER_COUNT_MAX {
+            let reason = format!("it has {container_count} containers, expected 1 to {CONTAINER_COUNT_MAX}");
+            return Err(StartError::InvalidSpec { replica, reason });
         }
-        if is_fenced(&workload) && now >= self.lease_until {
+        if has_fence_policy(&workload) && now >= self.lease_until {
             return Err(StartError::NoLease { replica, lease_until: self.lease_until });
         }
         self.replicas.insert(replica, Replica::start(now, workload, out));
@@ -157,33 +157,34 @@ impl Supervisor {
         waiter: u64,
         out: &mut Vec<Action>,
     ) -> Result<(), StopError> {
-        let Some(known) = self.replicas.get_mut(replica) else {
+        let Some(existing) = self.replicas.get_mut(replica) else {
             out.push(Action::StopProven(waiter));
             return Ok(());
         };
-        if known.workload.token > token {
+        if existing.workload.token > token {
             return Err(StopError::Stale {
                 replica: replica.clone(),
-                running: Box::new(known.workload.token),
+                running: Box::new(existing.workload.token),
             });
         }
-        if known.waiters.len() >= WAITER_COUNT_MAX {
-            return Err(
-                Unavailable::new(format!("{WAITER_COUNT_MAX} callers wait for this stop already")).into()
-            );
+        if existing.waiters.len() >= WAITER_COUNT_MAX {
+            return Err(Unavailable::new(format!(
+                "{WAITER_COUNT_MAX} callers are already waiting for this stop"
+            ))
+            .into());
         }
-        known.waiters.push(waiter);
-        known.stop(now, out);
+        existing.waiters.push(waiter);
+        existing.stop(now, out);
         self.forget_if_stopped(replica, out);
         Ok(())
     }
 
     /// Stops every replica, each with its grace period.
     pub(crate) fn handle_stop_all(&mut self, now: BootTime, out: &mut Vec<Action>) {
-        let all: Vec<ReplicaId> = self.replicas.keys().cloned().collect();
-        for replica in all {
-            if let Some(known) = self.replicas.get_mut(&replica) {
-                known.stop(now, out);
+        let ids: Vec<ReplicaId> = self.replicas.keys().cloned().collect();
+        for replica in ids {
+            if let Some(existing) = self.replicas.get_mut(&replica) {
+                existing.stop(now, out);
             }
             self.forget_if_stopped(&replica, out);
         }
@@ -202,10 +203,10 @@ impl Supervisor {
 
     /// Handles expired leases, grace periods and back-offs.
     pub(crate) fn handle_time(&mut self, now: BootTime, out: &mut Vec<Action>) {
-        let lease_over = now >= self.lease_until;
+        let is_lease_expired = now >= self.lease_until;
         // Issue all kills first, so that nothing slow comes between lease expiry and the last kill.
         for replica in self.replicas.values_mut() {
-            if lease_over && replica.must_die_at_lease_end() {
+            if is_lease_expired && replica.must_die_at_lease_end() {
                 replica.end(EndCause::LeaseExpired, Signal::Kill, out);
             }
         }
@@ -222,7 +223,7 @@ impl Supervisor {
         pid: Option<u32>,
         out: &mut Vec<Action>,
     ) {
-        self.with(slot, out, |replica, out| replica.handle_spawned(now, slot.container, pid, out));
+        self.update_replica(slot, out, |replica, out| replica.handle_spawned(now, slot.container, pid, out));
     }
 
     /// Handles a failure to create the container's process.
@@ -233,36 +234,41 @@ impl Supervisor {
         failure: SpawnFailure,
         out: &mut Vec<Action>,
     ) {
-        self.with(slot, out, |replica, out| replica.handle_spawn_failed(now, slot.container, failure, out));
+        self.update_replica(slot, out, |replica, out| {
+            replica.handle_spawn_failed(now, slot.container, failure, out)
+        });
     }
 
     /// Handles the report that the container's program is running and its probes pass.
     pub(crate) fn handle_running(&mut self, slot: &Slot, out: &mut Vec<Action>) {
-        self.with(slot, out, |replica, out| replica.handle_running(slot.container, out));
+        self.update_replica(slot, out, |replica, out| replica.handle_running(slot.container, out));
     }
 
     /// Handles a failing probe.
     pub(crate) fn handle_unready(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
-        self.with(slot, out, |replica, out| replica.handle_unready(slot.container, message, out));
+        self.update_replica(slot, out, |replica, out| replica.handle_unready(slot.container, message, out));
     }
 
     /// Handles a container that lacks something on this node, such as its program. It may succeed later, or
     /// on another node.
     pub(crate) fn handle_not_runnable(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
-        self.with(slot, out, |replica, out| replica.handle_not_runnable(slot.container, message, out));
+        self.update_replica(slot, out, |replica, out| {
+            replica.handle_not_runnable(slot.container, message, out)
+        });
     }
 
     /// Handles the exit of the container's main process.
     pub(crate) fn handle_exited(&mut self, slot: &Slot, exit: Exit, out: &mut Vec<Action>) {
-        self.with(slot, out, |replica, out| replica.handle_exited(slot.container, exit, out));
+        self.update_replica(slot, out, |replica, out| replica.handle_exited(slot.container, exit, out));
     }
 
     /// Handles the confirmation that no process of the container is left.
     pub(crate) fn handle_gone(&mut self, now: BootTime, slot: &Slot, out: &mut Vec<Action>) {
-        self.with(slot, out, |replica, out| replica.handle_gone(now, slot.container, out));
+        self.update_replica(slot, out, |replica, out| replica.handle_gone(now, slot.container, out));
     }
 
-    fn with(
+    /// Applies `change` to the slot's replica, and forgets the replica if it has stopped as a result.
+    fn update_replica(
         &mut self,
         slot: &Slot,
         out: &mut Vec<Action>,
@@ -283,6 +289,6 @@ impl Supervisor {
     }
 }
 
-fn is_fenced(workload: &Workload) -> bool {
+fn has_fence_policy(workload: &Workload) -> bool {
     workload.spec.partition == PartitionPolicy::Fence
 }

@@ -4,7 +4,7 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{RestartPolicy, Workload};
 
 use super::back_off::BackOff;
-use super::{Action, Signal, Slot, SpawnFailure, is_fenced};
+use super::{Action, Signal, Slot, SpawnFailure, has_fence_policy};
 use crate::replica::{Exit, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Number of consecutive starts that may fail because the node lacks something (about 13 s of back-off). The
@@ -34,7 +34,7 @@ enum State {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ContainerState {
-    /// The shell has been asked for a process.
+    /// `Action::Spawn` was issued and has not been answered yet.
     Spawning,
     /// The process exists, but is not running the container's program yet, or a probe is failing.
     Starting,
@@ -61,6 +61,7 @@ struct Container {
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) workload: Workload,
+    // The callers to notify with `Action::StopProven`.
     pub(super) waiters: Vec<u64>,
     started_at: BootTime,
     restarts: u32,
@@ -105,9 +106,10 @@ impl Replica {
 
     /// Returns `true` if the replica must be killed when the lease expires.
     pub(super) fn must_die_at_lease_end(&self) -> bool {
-        is_fenced(&self.workload)
+        has_fence_policy(&self.workload)
             && match self.state {
                 State::Alive => true,
+                // Without `kill_at`, the kill has been sent already.
                 State::Ending { kill_at, .. } => kill_at.is_some(),
                 State::Over(_) => false,
             }
@@ -200,6 +202,7 @@ impl Replica {
         out: &mut Vec<Action>,
     ) {
         let Some(container) = self.containers.get_mut(index) else { return };
+        // 127 is the exit code that Unix shells use for a program that cannot be run.
         container.state = ContainerState::Over(Exit::Code(127));
         match failure {
             SpawnFailure::Transient(_) if self.state == State::Alive => self.restart(now, index, out),
@@ -257,14 +260,17 @@ impl Replica {
         let Some(container) = self.containers.get_mut(index) else { return };
         let ContainerState::Draining(exit) = container.state else { return };
         container.state = ContainerState::Over(exit);
-        let lack = container.start_error.take();
-        container.failed_starts = if lack.is_some() { container.failed_starts + 1 } else { 0 };
+        let start_error = container.start_error.take();
+        container.failed_starts = if start_error.is_some() { container.failed_starts + 1 } else { 0 };
         let gives_up = container.failed_starts >= FAILED_STARTS_MAX;
         if self.state != State::Alive {
             return self.finish_if_gone(out);
         }
-        match (lack, self.workload.spec.restart) {
-            (Some(lack), _) if gives_up => self.end_with_grace(now, EndCause::Rejected(lack), out),
+        // A start that could not run the program is retried under every restart policy.
+        match (start_error, self.workload.spec.restart) {
+            (Some(start_error), _) if gives_up => {
+                self.end_with_grace(now, EndCause::Rejected(start_error), out)
+            }
             (Some(_), _) | (None, RestartPolicy::Always) => self.restart(now, index, out),
             (None, RestartPolicy::OnFailure) if !exit.success() => self.restart(now, index, out),
             (None, RestartPolicy::OnFailure | RestartPolicy::Never) => self.conclude(out),
@@ -284,7 +290,7 @@ impl Replica {
 
     /// Once all containers have exited on their own, ends the replica as finished or failed.
     fn conclude(&mut self, out: &mut Vec<Action>) {
-        let exits = || self.containers.iter().enumerate().filter_map(|(i, c)| Some((i, c.over()?)));
+        let exits = || self.containers.iter().enumerate().filter_map(|(i, c)| Some((i, c.final_exit()?)));
         if exits().count() < self.containers.len() {
             return;
         }
@@ -301,7 +307,7 @@ impl Replica {
 
     fn finish_if_gone(&mut self, out: &mut Vec<Action>) {
         let State::Ending { cause, .. } = &self.state else { return };
-        if self.containers.iter().any(|container| container.over().is_none()) {
+        if self.containers.iter().any(|container| container.final_exit().is_none()) {
             return;
         }
         let cause = cause.clone();
@@ -319,6 +325,7 @@ impl Replica {
     fn signal_all(&mut self, signal: Signal, out: &mut Vec<Action>) {
         for index in 0..self.containers.len() {
             match self.containers[index].state {
+                // Cancel the pending restart. There is no process to signal.
                 ContainerState::Waiting(_) => {
                     self.containers[index].state = ContainerState::Over(Exit::Code(0));
                 }
@@ -347,12 +354,13 @@ impl Replica {
             State::Over(EndCause::Finished) => ReplicaPhase::Finished,
             State::Over(EndCause::Failed(message)) => ReplicaPhase::Failed { message: message.clone() },
             State::Over(EndCause::LeaseExpired) => ReplicaPhase::LeaseExpired,
+            // A stopped or rejected replica is removed at once, so in practice only `Ending` is listed.
             State::Over(EndCause::Stopped | EndCause::Rejected(_)) | State::Ending { .. } => {
                 ReplicaPhase::Stopping
             }
             State::Alive => {
-                let waits = |c: &Container| matches!(c.state, ContainerState::Waiting(_));
-                if self.containers.iter().any(waits) {
+                let is_waiting = |c: &Container| matches!(c.state, ContainerState::Waiting(_));
+                if self.containers.iter().any(is_waiting) {
                     ReplicaPhase::BackingOff
                 } else if self.ready {
                     ReplicaPhase::Running
@@ -397,7 +405,7 @@ impl Container {
         }
     }
 
-    fn over(&self) -> Option<Exit> {
+    fn final_exit(&self) -> Option<Exit> {
         match self.state {
             ContainerState::Over(exit) => Some(exit),
             _ => None,

@@ -57,30 +57,31 @@ struct Harness {
 impl Harness {
     /// Creates a harness in which all containers are running.
     fn running(workload: Workload) -> Self {
-        let mut trial = Self { supervisor: Supervisor::default(), replica: workload.replica.clone() };
-        trial.supervisor.handle_lease(at(60_000));
+        let mut harness = Self { supervisor: Supervisor::default(), replica: workload.replica.clone() };
+        harness.supervisor.handle_lease(at(60_000));
         let containers = workload.spec.containers.len();
-        trial.feed(|s, out| s.handle_start(T0, workload, out).unwrap());
+        harness.feed(|s, out| s.handle_start(T0, workload, out).unwrap());
         for index in 0..containers {
-            let slot = trial.slot(index);
-            trial.feed(|s, out| s.handle_spawned(T0, &slot, Some(10), out));
-            trial.feed(|s, out| s.handle_running(&slot, out));
+            let slot = harness.slot(index);
+            harness.feed(|s, out| s.handle_spawned(T0, &slot, Some(10), out));
+            harness.feed(|s, out| s.handle_running(&slot, out));
         }
-        assert_eq!(trial.phase(), Some(ReplicaPhase::Running));
-        trial
+        assert_eq!(harness.phase(), Some(ReplicaPhase::Running));
+        harness
     }
 
     fn slot(&self, container: usize) -> Slot {
         Slot { replica: self.replica.clone(), container }
     }
 
-    fn feed(&mut self, note: impl FnOnce(&mut Supervisor, &mut Vec<Action>)) -> Vec<Action> {
+    fn feed(&mut self, input: impl FnOnce(&mut Supervisor, &mut Vec<Action>)) -> Vec<Action> {
         let mut out = Vec::new();
-        note(&mut self.supervisor, &mut out);
+        input(&mut self.supervisor, &mut out);
         out
     }
 
-    fn ends(&mut self, now: BootTime, container: usize, code: i32) -> Vec<Action> {
+    /// Lets a container exit with `code`, leaving no process behind.
+    fn exit_container(&mut self, now: BootTime, container: usize, code: i32) -> Vec<Action> {
         let slot = self.slot(container);
         self.feed(|s, out| {
             s.handle_exited(&slot, Exit::Code(code), out);
@@ -103,63 +104,63 @@ fn kinds(actions: &[Action]) -> Vec<RuntimeEventKind> {
 
 #[test]
 fn crashing_container_waits_twice_as_long_each_time_up_to_thirty_seconds() {
-    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
-    let (slot, mut now, mut delays) = (trial.slot(0), T0, Vec::new());
+    let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+    let (slot, mut now, mut delays) = (harness.slot(0), T0, Vec::new());
     for _ in 0..11 {
-        let said = kinds(&trial.ends(now, 0, 1));
-        let Some(RuntimeEventKind::Restarting { delay, .. }) = said.last() else { panic!("{said:?}") };
+        let events = kinds(&harness.exit_container(now, 0, 1));
+        let Some(RuntimeEventKind::Restarting { delay, .. }) = events.last() else { panic!("{events:?}") };
         delays.push(delay.0 / 1_000);
-        assert_eq!(trial.supervisor.deadline(), Some(now + *delay));
+        assert_eq!(harness.supervisor.deadline(), Some(now + *delay));
         now = now + *delay;
-        let said = trial.feed(|s, out| s.handle_time(now, out));
-        assert_eq!(said, vec![Action::Spawn(slot.clone())]);
-        trial.feed(|s, out| s.handle_spawned(now, &slot, None, out));
+        let actions = harness.feed(|s, out| s.handle_time(now, out));
+        assert_eq!(actions, vec![Action::Spawn(slot.clone())]);
+        harness.feed(|s, out| s.handle_spawned(now, &slot, None, out));
     }
     assert_eq!(delays, [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000, 30_000]);
 
     // A healthy run resets the back-off.
-    let said = kinds(&trial.ends(now + Micros::from_secs(10), 0, 0));
+    let events = kinds(&harness.exit_container(now + Micros::from_secs(10), 0, 0));
     let delay = Micros::from_millis(100);
-    assert_eq!(said.last(), Some(&RuntimeEventKind::Restarting { container: "c0".into(), delay }));
+    assert_eq!(events.last(), Some(&RuntimeEventKind::Restarting { container: "c0".into(), delay }));
 }
 
 #[test]
 fn lease_end_kills_the_fenced_replica_even_while_it_stops_with_grace() {
-    let mut trial = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 2));
-    assert_eq!(trial.supervisor.deadline(), Some(at(60_000)));
-    let replica = trial.replica.clone();
-    trial.feed(|s, out| s.handle_stop(at(59_000), &replica, token(1), 4, out).unwrap());
-    assert_eq!(trial.supervisor.deadline(), Some(at(60_000)), "the lease ends before the grace");
+    let mut harness = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 2));
+    assert_eq!(harness.supervisor.deadline(), Some(at(60_000)));
+    let replica = harness.replica.clone();
+    harness.feed(|s, out| s.handle_stop(at(59_000), &replica, token(1), 4, out).unwrap());
+    assert_eq!(harness.supervisor.deadline(), Some(at(60_000)), "the lease ends before the grace");
 
-    let said = trial.feed(|s, out| s.handle_time(at(60_000), out));
-    let kill = |index| Action::Signal(trial.slot(index), Signal::Kill);
-    assert_eq!(said, vec![kill(0), kill(1)]);
-    assert_eq!(trial.supervisor.deadline(), None, "nothing is left to wait for but the processes");
-    trial.ends(at(60_001), 0, 0);
-    assert_eq!(trial.phase(), Some(ReplicaPhase::Stopping), "one container is still there");
-    let said = trial.ends(at(60_002), 1, 0);
-    assert_eq!(said.last(), Some(&Action::StopProven(4)));
-    assert_eq!(trial.phase(), None);
+    let actions = harness.feed(|s, out| s.handle_time(at(60_000), out));
+    let kill = |index| Action::Signal(harness.slot(index), Signal::Kill);
+    assert_eq!(actions, vec![kill(0), kill(1)]);
+    assert_eq!(harness.supervisor.deadline(), None, "nothing is left to wait for but the processes");
+    harness.exit_container(at(60_001), 0, 0);
+    assert_eq!(harness.phase(), Some(ReplicaPhase::Stopping), "one container is still there");
+    let actions = harness.exit_container(at(60_002), 1, 0);
+    assert_eq!(actions.last(), Some(&Action::StopProven(4)));
+    assert_eq!(harness.phase(), None);
 }
 
 #[test]
-fn lease_extended_in_time_kills_nothing_and_a_late_extension_revives_nothing() {
-    let mut trial = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 1));
-    trial.supervisor.handle_lease(at(90_000));
-    assert_eq!(trial.feed(|s, out| s.handle_time(at(89_999), out)), vec![]);
-    trial.feed(|s, out| s.handle_time(at(90_000), out));
-    trial.supervisor.handle_lease(at(120_000));
-    let said = kinds(&trial.ends(at(90_001), 0, 0));
-    assert_eq!(said.last(), Some(&RuntimeEventKind::LeaseExpired));
-    assert_eq!(trial.phase(), Some(ReplicaPhase::LeaseExpired));
-    assert_eq!(trial.supervisor.deadline(), None);
+fn lease_extension_works_only_before_expiry() {
+    let mut harness = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 1));
+    harness.supervisor.handle_lease(at(90_000));
+    assert_eq!(harness.feed(|s, out| s.handle_time(at(89_999), out)), vec![]);
+    harness.feed(|s, out| s.handle_time(at(90_000), out));
+    harness.supervisor.handle_lease(at(120_000));
+    let events = kinds(&harness.exit_container(at(90_001), 0, 0));
+    assert_eq!(events.last(), Some(&RuntimeEventKind::LeaseExpired));
+    assert_eq!(harness.phase(), Some(ReplicaPhase::LeaseExpired));
+    assert_eq!(harness.supervisor.deadline(), None);
 }
 
 #[test]
-fn autonomous_replica_knows_no_lease() {
+fn only_fence_replicas_need_a_lease() {
     let mut supervisor = Supervisor::default();
-    let free = workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1);
-    supervisor.handle_start(T0, free, &mut Vec::new()).unwrap();
+    let autonomous = workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1);
+    supervisor.handle_start(T0, autonomous, &mut Vec::new()).unwrap();
     assert_eq!(supervisor.deadline(), None);
     let fenced = Workload { token: token(2), ..workload(PartitionPolicy::Fence, RestartPolicy::Always, 1) };
     let other = ReplicaId { index: 1, ..fenced.replica.clone() };
@@ -168,97 +169,97 @@ fn autonomous_replica_knows_no_lease() {
 }
 
 #[test]
-fn replica_of_two_containers_finishes_when_both_have_and_fails_if_one_did() {
+fn replica_finishes_only_if_all_containers_succeed() {
     for (code, finished) in [(0, true), (2, false)] {
-        let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 2));
-        trial.ends(at(1), 0, code);
-        assert_eq!(trial.phase(), Some(ReplicaPhase::Running));
-        let said = kinds(&trial.ends(at(2), 1, 0));
-        assert_eq!(said.last() == Some(&RuntimeEventKind::Finished), finished, "{said:?}");
-        assert!(trial.phase().unwrap().is_ended());
-        assert!(!trial.supervisor.is_active());
+        let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 2));
+        harness.exit_container(at(1), 0, code);
+        assert_eq!(harness.phase(), Some(ReplicaPhase::Running));
+        let events = kinds(&harness.exit_container(at(2), 1, 0));
+        assert_eq!(events.last() == Some(&RuntimeEventKind::Finished), finished, "{events:?}");
+        assert!(harness.phase().unwrap().is_ended());
+        assert!(!harness.supervisor.is_active());
     }
 }
 
 #[test]
 fn stop_while_waiting_for_a_restart_is_proven_at_once() {
-    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
-    trial.ends(at(1), 0, 1);
-    assert_eq!(trial.phase(), Some(ReplicaPhase::BackingOff));
-    let replica = trial.replica.clone();
-    let said = trial.feed(|s, out| s.handle_stop(at(2), &replica, token(1), 9, out).unwrap());
-    assert_eq!(kinds(&said), vec![RuntimeEventKind::Stopped]);
-    assert_eq!(said.last(), Some(&Action::StopProven(9)));
+    let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+    harness.exit_container(at(1), 0, 1);
+    assert_eq!(harness.phase(), Some(ReplicaPhase::BackingOff));
+    let replica = harness.replica.clone();
+    let actions = harness.feed(|s, out| s.handle_stop(at(2), &replica, token(1), 9, out).unwrap());
+    assert_eq!(kinds(&actions), vec![RuntimeEventKind::Stopped]);
+    assert_eq!(actions.last(), Some(&Action::StopProven(9)));
 }
 
 #[test]
-fn short_machine_is_tried_again_and_a_wrong_manifest_is_not() {
+fn only_transient_spawn_failures_are_retried() {
     for (failure, ended) in [
         (SpawnFailure::Transient("no memory".into()), false),
         (SpawnFailure::Permanent("no command".into()), true),
     ] {
-        let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
-        trial.ends(at(1), 0, 1);
-        let slot = trial.slot(0);
-        trial.feed(|s, out| s.handle_time(at(101), out));
-        trial.feed(|s, out| s.handle_spawn_failed(at(101), &slot, failure, out));
-        assert_eq!(trial.phase().unwrap().is_ended(), ended);
+        let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+        harness.exit_container(at(1), 0, 1);
+        let slot = harness.slot(0);
+        harness.feed(|s, out| s.handle_time(at(101), out));
+        harness.feed(|s, out| s.handle_spawn_failed(at(101), &slot, failure, out));
+        assert_eq!(harness.phase().unwrap().is_ended(), ended);
     }
 }
 
 #[test]
-fn stop_never_reaches_a_replica_that_ended_and_was_replaced() {
-    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 1));
-    trial.ends(at(1), 0, 0);
+fn stale_stop_does_not_affect_a_newer_run() {
+    let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 1));
+    harness.exit_container(at(1), 0, 0);
     let newer =
         Workload { token: token(2), ..workload(PartitionPolicy::Autonomous, RestartPolicy::Never, 1) };
-    trial.feed(|s, out| s.handle_start(at(2), newer, out).unwrap());
-    let replica = trial.replica.clone();
-    trial.feed(|s, out| {
+    harness.feed(|s, out| s.handle_start(at(2), newer, out).unwrap());
+    let replica = harness.replica.clone();
+    harness.feed(|s, out| {
         let refused = s.handle_stop(at(3), &replica, token(1), 1, out);
         assert!(matches!(refused, Err(StopError::Stale { .. })), "{refused:?}");
     });
-    assert_eq!(trial.phase(), Some(ReplicaPhase::Starting));
+    assert_eq!(harness.phase(), Some(ReplicaPhase::Starting));
 }
 
 #[test]
 fn replica_is_ready_only_while_every_container_serves() {
-    let mut trial = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 2));
-    let (first, second) = (trial.slot(0), trial.slot(1));
-    let out = trial.feed(|s, out| s.handle_unready(&first, "why".into(), out));
+    let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 2));
+    let (first, second) = (harness.slot(0), harness.slot(1));
+    let out = harness.feed(|s, out| s.handle_unready(&first, "why".into(), out));
     assert_eq!(kinds(&out), [RuntimeEventKind::Unready { message: "why".into() }]);
-    assert_eq!(trial.phase(), Some(ReplicaPhase::Starting));
-    assert_eq!(kinds(&trial.feed(|s, out| s.handle_running(&first, out))), [RuntimeEventKind::Ready]);
+    assert_eq!(harness.phase(), Some(ReplicaPhase::Starting));
+    assert_eq!(kinds(&harness.feed(|s, out| s.handle_running(&first, out))), [RuntimeEventKind::Ready]);
 
-    trial.feed(|s, out| s.handle_unready(&first, "why".into(), out));
-    trial.feed(|s, out| s.handle_exited(&second, Exit::Code(1), out));
-    trial.feed(|s, out| s.handle_gone(at(1), &second, out));
-    assert_eq!(trial.feed(|s, out| s.handle_running(&first, out)), [], "the second waits for its restart");
+    harness.feed(|s, out| s.handle_unready(&first, "why".into(), out));
+    harness.feed(|s, out| s.handle_exited(&second, Exit::Code(1), out));
+    harness.feed(|s, out| s.handle_gone(at(1), &second, out));
+    assert_eq!(harness.feed(|s, out| s.handle_running(&first, out)), [], "the second waits for its restart");
 }
 
 #[test]
-fn start_that_the_node_lacks_something_for_is_tried_eight_times_and_then_left_to_another_node() {
+fn unrunnable_container_is_rejected_after_eight_tries() {
     for restart in [RestartPolicy::Always, RestartPolicy::Never] {
         let workload = workload(PartitionPolicy::Autonomous, restart, 1);
-        let mut trial = Harness { supervisor: Supervisor::default(), replica: workload.replica.clone() };
-        trial.feed(|s, out| s.handle_start(T0, workload, out).unwrap());
-        let (slot, mut now) = (trial.slot(0), T0);
+        let mut harness = Harness { supervisor: Supervisor::default(), replica: workload.replica.clone() };
+        harness.feed(|s, out| s.handle_start(T0, workload, out).unwrap());
+        let (slot, mut now) = (harness.slot(0), T0);
         for tries in 1..=8 {
-            let out = trial.feed(|s, out| {
+            let out = harness.feed(|s, out| {
                 s.handle_spawned(now, &slot, None, &mut Vec::new());
                 s.handle_not_runnable(&slot, "no program".into(), out);
                 s.handle_exited(&slot, Exit::Code(127), out);
                 s.handle_gone(now, &slot, out);
             });
-            let [RuntimeEventKind::Unready { .. }, then] = &kinds(&out)[..] else { panic!("{out:?}") };
+            let [RuntimeEventKind::Unready { .. }, next_event] = &kinds(&out)[..] else { panic!("{out:?}") };
             assert_eq!(
-                *then == RuntimeEventKind::Rejected { message: "no program".into() },
+                *next_event == RuntimeEventKind::Rejected { message: "no program".into() },
                 tries == 8,
-                "{then:?}"
+                "{next_event:?}"
             );
-            now = trial.supervisor.deadline().unwrap_or(now);
-            trial.feed(|s, out| s.handle_time(now, out));
+            now = harness.supervisor.deadline().unwrap_or(now);
+            harness.feed(|s, out| s.handle_time(now, out));
         }
-        assert_eq!((trial.phase(), now), (None, at(12_700)));
+        assert_eq!((harness.phase(), now), (None, at(12_700)));
     }
 }

@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_secs(2);
 
 /// Settings for connecting to the node's guard, or starting it.
 #[derive(Debug, Clone)]
-pub struct GuardPlan {
+pub struct GuardSettings {
     /// The guard's folder and command line, and the socket of the container runtime.
     pub options: ProcessOptions,
     /// Time before lease expiry at which the guard starts killing pods, so that they are gone by the expiry.
@@ -58,11 +58,11 @@ pub(super) struct Guard {
 impl Guard {
     /// Connects to the guard, starting it if necessary.
     pub(super) async fn connect(
-        plan: Option<GuardPlan>,
+        plan: Option<GuardSettings>,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>, Vec<RunningReplica>), String> {
-        let Some(GuardPlan { options, margin }) = plan else {
+        let Some(GuardSettings { options, margin }) = plan else {
             return Err(
-                "nothing ends a pod in time on a node that is cut off: its agent was given no --cri-socket"
+                "nothing can stop a pod in time on a node that is cut off: its agent was given no --cri-socket"
                     .into(),
             );
         };
@@ -86,10 +86,10 @@ pub(super) fn is_fenced(workload: &Workload) -> bool {
 /// Converts a workload to the guard's view of its pod: a single container that has the pod's name and is
 /// never restarted.
 fn guard_workload(workload: &Workload, pod: &str) -> Workload {
-    let mut ward = workload.clone();
-    ward.spec.restart = RestartPolicy::Never;
-    ward.spec.pod_spec_json = String::new();
-    ward.spec.containers = vec![ContainerSpec {
+    let mut guarded = workload.clone();
+    guarded.spec.restart = RestartPolicy::Never;
+    guarded.spec.pod_spec_json = String::new();
+    guarded.spec.containers = vec![ContainerSpec {
         name: pod.to_owned(),
         image: String::new(),
         command: Vec::new(),
@@ -98,7 +98,7 @@ fn guard_workload(workload: &Workload, pod: &str) -> Workload {
         working_dir: None,
         requests: Resources::default(),
     }];
-    ward
+    guarded
 }
 
 impl GuardedReplicas {
@@ -112,8 +112,8 @@ impl GuardedReplicas {
 }
 
 /// Returns the pod name that [`guard_workload`] has stored in the workload.
-pub(super) fn guarded_pod_name(ward: &Workload) -> String {
-    ward.spec.containers.first().map(|container| container.name.clone()).unwrap_or_default()
+pub(super) fn guarded_pod_name(guarded: &Workload) -> String {
+    guarded.spec.containers.first().map(|container| container.name.clone()).unwrap_or_default()
 }
 
 impl State {
@@ -160,8 +160,8 @@ impl Shared {
     /// Makes the guard kill any remaining processes of a run whose pod is gone, and confirm that none is
     /// left.
     pub(super) async fn confirm_stopped(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
-        let is_known = self.state().guarded.registered.contains_key(replica);
-        let (true, Ok(guard)) = (is_known, &self.guard) else { return Ok(()) };
+        let is_registered = self.state().guarded.registered.contains_key(replica);
+        let (true, Ok(guard)) = (is_registered, &self.guard) else { return Ok(()) };
         match guard.runtime.stop(replica, token).await {
             // `Stale` means that a later run has replaced this one in the guard, which implies that this one
             // has stopped.
@@ -174,7 +174,7 @@ impl Shared {
     pub(super) async fn unregister(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
         self.confirm_stopped(replica, token).await?;
         let guarded = &mut self.state().guarded;
-        if guarded.registered.get(replica).is_some_and(|(known, _)| *known <= token) {
+        if guarded.registered.get(replica).is_some_and(|(registered, _)| *registered <= token) {
             guarded.registered.remove(replica);
             guarded.back_offs.remove(replica);
         }
@@ -190,7 +190,7 @@ impl Shared {
             }
             let mut state = self.state();
             match state.guarded.registered.get_mut(&replica) {
-                Some((known, may_run)) if *known == token => *may_run = false,
+                Some((registered, may_run)) if *registered == token => *may_run = false,
                 _ => continue,
             }
             if let Some(run) = state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token)
@@ -210,24 +210,25 @@ impl Shared {
         let delay = {
             let mut state = self.state();
             let Some(run) = state.runs.get(&replica) else { return };
-            let ran = boot_now().since(run.replica.started_at);
+            let run_length = boot_now().since(run.replica.started_at);
             let entry = state.guarded.back_offs.entry(replica.clone()).or_insert((token, BackOff::default()));
+            // A new run starts with a fresh back-off.
             if entry.0 != token {
                 *entry = (token, BackOff::default());
             }
-            entry.1.next(ran)
+            entry.1.next(run_length)
         };
         self.emit(&replica, token, RuntimeEventKind::Exited { container: container.clone(), exit });
         self.emit(&replica, token, RuntimeEventKind::Restarting { container, delay });
         let (shared, workload, uid) = (Arc::clone(self), workload.clone(), pod.metadata.uid.clone());
         tokio::spawn(async move {
             tokio::time::sleep(delay.to_duration()).await;
-            let is_there = || {
+            let is_same_pod_present = || {
                 let state = shared.state();
                 state.runs.get(&workload.replica).is_some_and(|run| run.uid == uid && !run.stopping)
             };
             let namespace = workload.spec.namespace.as_str();
-            while is_there() {
+            while is_same_pod_present() {
                 if let Err(error) = shared.delete(namespace, &pods::name_of(&workload), uid.clone()).await {
                     tracing::warn!(replica = %workload.replica, %error, "an ended pod is not deleted yet; trying again");
                 }

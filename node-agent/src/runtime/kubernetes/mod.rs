@@ -47,15 +47,15 @@ use pod_watch::{PodRun, State};
 
 pub use names::DesiredServices;
 
-pub use fenced::GuardPlan;
+pub use fenced::GuardSettings;
 use fenced::{Guard, GuardedReplicas, is_fenced};
 
 /// Timeout of one request to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent write requests. Each uses a connection.
-const CHANGES_MAX: usize = 16;
+const WRITES_MAX: usize = 16;
 /// Time beyond its grace period that a pod may take to disappear.
-const GONE_AFTER: Duration = Duration::from_secs(20);
+const DELETION_SLACK: Duration = Duration::from_secs(20);
 
 /// An error in starting the Kubernetes runtime.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +97,7 @@ struct Shared {
     /// A counter that is incremented on each watch event.
     watch_events: watch::Sender<u64>,
     capacity: watch::Sender<NodeCapacity>,
-    changes: Semaphore,
+    write_permits: Semaphore,
 }
 
 impl std::fmt::Debug for Shared {
@@ -116,12 +116,12 @@ impl KubernetesRuntime {
     pub async fn connect(
         from: &str,
         node: &str,
-        plan: Option<GuardPlan>,
+        plan: Option<GuardSettings>,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), KubernetesError> {
         let failed =
             |detail: String| KubernetesError { node: node.to_owned(), from: from.to_owned(), detail };
         let client = codeco_actors::kubernetes::client(from).await.map_err(failed)?;
-        let found =
+        let node_object =
             request(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
         let (alive, dropped) = oneshot::channel();
@@ -129,7 +129,7 @@ impl KubernetesRuntime {
             Ok((guard, events, guarded)) => (Ok(guard), Some(events), guarded),
             Err(reason) => (Err(reason), None, Vec::new()),
         };
-        let (room, capacity_updates) = watch::channel(NodeCapacity::default());
+        let (capacity_sender, capacity_updates) = watch::channel(NodeCapacity::default());
         let shared = Arc::new(Shared {
             client: client.clone(),
             node: node.to_owned(),
@@ -137,21 +137,21 @@ impl KubernetesRuntime {
             state: Mutex::default(),
             guard,
             watch_events: watch::Sender::default(),
-            capacity: room,
-            changes: Semaphore::new(CHANGES_MAX),
+            capacity: capacity_sender,
+            write_permits: Semaphore::new(WRITES_MAX),
         });
         shared.state().guarded = GuardedReplicas::of(&guarded);
-        let here = ListParams::default().fields(&format!("spec.nodeName={node}"));
+        let on_this_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
         let running =
-            request(Api::<Pod>::all(client).list(&here)).await.map_err(|e| failed(e.to_string()))?;
+            request(Api::<Pod>::all(client).list(&on_this_node)).await.map_err(|e| failed(e.to_string()))?;
         running.items.iter().for_each(|pod| shared.on_pod_applied(pod));
         shared.recover_orphaned_runs(guarded);
-        shared.on_node_changed(Some(&found));
+        shared.on_node_changed(Some(&node_object));
         tokio::spawn(pod_watch::follow(Arc::clone(&shared), dropped));
         if let Some(events) = guard_events {
             tokio::spawn(Arc::clone(&shared).forward_guard_events(events));
         }
-        let labels = found.labels().clone().into_iter().collect();
+        let labels = node_object.labels().clone().into_iter().collect();
         Ok((Self { shared, capacity: capacity_updates, labels, _alive: alive }, event_queue))
     }
 
@@ -186,8 +186,8 @@ impl KubernetesRuntime {
 }
 
 /// Awaits a request to the API server with a timeout, and classifies its error.
-async fn request<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
+async fn request<T>(call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
         Ok(Ok(answer)) => Ok(answer),
         // Only client errors are definite refusals. After a server error, such as an etcd timeout, the
         // outcome is unknown.
@@ -205,7 +205,7 @@ async fn request<T>(asked: impl Future<Output = Result<T, kube::Error>>) -> Resu
 enum RequestError {
     #[error("{1}")]
     Refused(u16, String),
-    #[error("the API server cannot be asked: {0}")]
+    #[error("the API server cannot be reached: {0}")]
     Inconclusive(String),
 }
 
@@ -222,12 +222,9 @@ impl RequestError {
 
 impl Shared {
     /// Sends a write request, subject to the concurrency limit.
-    async fn change<T>(
-        &self,
-        asked: impl Future<Output = Result<T, kube::Error>>,
-    ) -> Result<T, RequestError> {
-        let _turn = self.changes.acquire().await;
-        request(asked).await
+    async fn write<T>(&self, call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
+        let _permit = self.write_permits.acquire().await;
+        request(call).await
     }
 
     fn pods(&self, workload: &Workload) -> Api<Pod> {
@@ -239,12 +236,13 @@ impl Shared {
         let pod = pods::pod_of(workload, &self.node).map_err(|reason| RequestError::Refused(422, reason))?;
         let parameters = PatchParams::apply(pods::MANAGER).force();
         let (api, name) = (self.pods(workload), pods::name_of(workload));
-        let mut made = self.change(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
-        if made.as_ref().is_err_and(RequestError::is_missing) {
+        let mut result = self.write(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
+        // A 404 on apply means that the namespace does not exist.
+        if result.as_ref().is_err_and(RequestError::is_missing) {
             self.make_namespace(workload.spec.namespace.as_str()).await?;
-            made = self.change(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
+            result = self.write(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
         }
-        match made {
+        match result {
             Ok(pod) => Ok(pod.uid()),
             // A new namespace does not have its service account yet, so retry later.
             Err(RequestError::Refused(403, message)) if message.contains("service account") => {
@@ -271,7 +269,7 @@ impl Shared {
         let preconditions = uid.map(|uid| Preconditions { uid: Some(uid), resource_version: None });
         let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
-        self.change(pods.delete(pod, &parameters)).await.map(drop)
+        self.write(pods.delete(pod, &parameters)).await.map(drop)
     }
 }
 
@@ -292,38 +290,41 @@ impl Runtime for KubernetesRuntime {
         let (replica, token) = (workload.replica.clone(), workload.token);
         {
             let mut state = self.shared.state();
+            // This run is wanted again, so a pod that appears for it is no longer a leftover to delete.
             state.late.retain(|late| *late != (replica.clone(), token));
             state.checkpoints.remove(&replica);
             let fresh = || PodRun::new(workload.clone(), pods::name_of(&workload));
             let run = state.runs.entry(replica.clone()).or_insert_with(fresh);
-            let known = run.replica.workload.token;
-            match known.cmp(&token) {
+            let existing = run.replica.workload.token;
+            match existing.cmp(&token) {
                 std::cmp::Ordering::Equal if run.pod_confirmed => return Ok(()),
                 std::cmp::Ordering::Equal => {}
                 std::cmp::Ordering::Greater => {
-                    return Err(StartError::Stale { replica, known: Box::new(known) });
+                    return Err(StartError::Stale { replica, known: Box::new(existing) });
                 }
                 std::cmp::Ordering::Less => {
-                    return Err(StartError::StillRunning { replica, running: Box::new(known) });
+                    return Err(StartError::StillRunning { replica, running: Box::new(existing) });
                 }
             }
         }
         if is_fenced(&workload)
             && let Err(error) = self.shared.admit(&workload, &pods::name_of(&workload)).await
         {
+            // Remove the entry that was added above, unless its pod exists.
             self.shared.state().runs.retain(|known, run| *known != replica || run.pod_confirmed);
             return Err(error);
         }
-        let made = match self.shared.taint_against(&workload) {
+        let result = match self.shared.taint_against(&workload) {
             Some(taint) => Err(RequestError::Refused(403, format!("its node has the taint {taint}"))),
             None => self.shared.apply_pod(&workload).await,
         };
         let mut state = self.shared.state();
-        match made {
+        match result {
             Ok(uid) => {
                 if let Some(run) =
                     state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token)
                 {
+                    // Keep a uid that the watch has already seen.
                     (run.pod_confirmed, run.uid) = (true, run.uid.take().or(uid));
                 }
                 Ok(())
@@ -344,7 +345,7 @@ impl Runtime for KubernetesRuntime {
 
     async fn stop(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
         let mut watch_events = self.shared.watch_events.subscribe();
-        let known = {
+        let found = {
             let mut state = self.shared.state();
             match state.runs.get_mut(replica) {
                 Some(run) if run.replica.workload.token > token => {
@@ -358,7 +359,7 @@ impl Runtime for KubernetesRuntime {
                 None => None,
             }
         };
-        let Some((workload, pod, uid, made)) = known else {
+        let Some((workload, pod, uid, was_confirmed)) = found else {
             return self.shared.unregister(replica, token).await;
         };
         match self.shared.delete(workload.spec.namespace.as_str(), &pod, uid).await {
@@ -367,18 +368,19 @@ impl Runtime for KubernetesRuntime {
             Err(error) if error.is_missing() => {
                 self.shared.unregister(replica, token).await?;
                 self.shared.state().runs.remove(replica);
-                if !made {
+                // An unanswered create request may still take effect later.
+                if !was_confirmed {
                     self.shared.expect_late_pod(replica, workload.token);
                 }
                 return Ok(());
             }
             Err(error) => return Err(Unavailable::new(error.to_string()).into()),
         }
-        let patience = workload.spec.stop_grace.to_duration() + GONE_AFTER;
+        let time_limit = workload.spec.stop_grace.to_duration() + DELETION_SLACK;
         let gone = async {
             loop {
-                let runs = |run: &PodRun| run.replica.workload.token <= token;
-                if !self.shared.state().runs.get(replica).is_some_and(runs) {
+                let is_stop_target = |run: &PodRun| run.replica.workload.token <= token;
+                if !self.shared.state().runs.get(replica).is_some_and(is_stop_target) {
                     return;
                 }
                 if watch_events.changed().await.is_err() {
@@ -386,9 +388,9 @@ impl Runtime for KubernetesRuntime {
                 }
             }
         };
-        tokio::time::timeout(patience, gone)
+        tokio::time::timeout(time_limit, gone)
             .await
-            .map_err(|_| StopError::NotProven { replica: replica.clone(), waited: patience.into() })?;
+            .map_err(|_| StopError::NotProven { replica: replica.clone(), waited: time_limit.into() })?;
         self.shared.unregister(replica, token).await
     }
 
@@ -417,7 +419,7 @@ impl Runtime for KubernetesRuntime {
         let limit = tail_bytes.min(LOG_TAIL_BYTES_MAX);
         let parameters = LogParams {
             container: Some(container.to_owned()),
-            // The API can only tail by lines, not by bytes.
+            // The API can only tail by lines, not by bytes. Assume 80 bytes per line.
             tail_lines: Some(i64::try_from(limit / 80 + 1).unwrap_or(1)),
             limit_bytes: Some(i64::try_from(8 * LOG_TAIL_BYTES_MAX).unwrap_or(i64::MAX)),
             ..LogParams::default()

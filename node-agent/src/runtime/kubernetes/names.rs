@@ -31,8 +31,8 @@ pub type DesiredServices = BTreeMap<(Namespace, AppName, ServiceName), (u64, Str
 /// One reconciliation step.
 #[derive(Debug, PartialEq)]
 enum Step {
-    Make(Value),
-    Change(Value),
+    Create(Value),
+    Update(Value),
     Remove {
         namespace: String,
         name: String,
@@ -56,7 +56,7 @@ pub(super) async fn maintain(client: Client, mut wanted: watch::Receiver<Option<
             Some(names) => match reconcile(&client, &names, &mut warned).await {
                 Ok(()) => RESYNC_INTERVAL,
                 Err(error) => {
-                    tracing::debug!(%error, "names of services are not all as they should be; trying again");
+                    tracing::debug!(%error, "not all Services are up to date; trying again");
                     RETRY
                 }
             },
@@ -72,24 +72,24 @@ async fn reconcile(
     names: &DesiredServices,
     warned: &mut BTreeSet<String>,
 ) -> Result<(), RequestError> {
-    let ours = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let there = request(Api::<Service>::all(client.clone()).list(&ours)).await?.items;
-    let mut failed = None;
-    for step in steps(&there, names) {
-        let done = match step {
-            Step::Make(service) => make(client, &service, warned).await,
-            Step::Change(service) => change(client, &service).await,
+    let managed = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
+    let existing = request(Api::<Service>::all(client.clone()).list(&managed)).await?.items;
+    let mut first_error = None;
+    for step in steps(&existing, names) {
+        let result = match step {
+            Step::Create(service) => create(client, &service, warned).await,
+            Step::Update(service) => update(client, &service).await,
             Step::Remove { namespace, name, uid } => remove(client, &namespace, &name, uid).await,
             Step::Taken { name, by } => {
                 if warned.insert(name.clone()) {
-                    tracing::warn!(name, "no service of this name is made: it is application {by}'s");
+                    tracing::warn!(name, "no service of this name is made: it belongs to application {by}");
                 }
                 Ok(())
             }
         };
-        failed = failed.or(done.err());
+        first_error = first_error.or(result.err());
     }
-    failed.map_or(Ok(()), Err)
+    first_error.map_or(Ok(()), Err)
 }
 
 fn api(client: &Client, service: &Value) -> Api<Service> {
@@ -97,7 +97,7 @@ fn api(client: &Client, service: &Value) -> Api<Service> {
     Api::namespaced(client.clone(), namespace)
 }
 
-async fn make(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -> Result<(), RequestError> {
+async fn create(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -> Result<(), RequestError> {
     let object: Service =
         serde_json::from_value(service.clone()).map_err(|e| RequestError::Inconclusive(e.to_string()))?;
     match request(api(client, service).create(&PostParams::default(), &object)).await {
@@ -115,7 +115,7 @@ async fn make(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -
     }
 }
 
-async fn change(client: &Client, service: &Value) -> Result<(), RequestError> {
+async fn update(client: &Client, service: &Value) -> Result<(), RequestError> {
     let name = service["metadata"]["name"].as_str().unwrap_or_default();
     let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
     let parameters = PatchParams::apply(MANAGER).force();
@@ -123,7 +123,7 @@ async fn change(client: &Client, service: &Value) -> Result<(), RequestError> {
         // Changing to or from a headless Service requires recreating it.
         Err(RequestError::Refused(422, _)) => {
             remove(client, namespace, name, None).await?;
-            make(client, service, &mut BTreeSet::new()).await
+            create(client, service, &mut BTreeSet::new()).await
         }
         other => other.map(drop),
     }
@@ -144,7 +144,8 @@ async fn remove(
     }
 }
 
-fn steps(there: &[Service], names: &DesiredServices) -> Vec<Step> {
+/// Returns the steps that turn the `existing` Services into the desired ones.
+fn steps(existing: &[Service], names: &DesiredServices) -> Vec<Step> {
     let mut steps = Vec::new();
     let label = |service: &Service, key: &str| service.labels().get(key).cloned().unwrap_or_default();
     let is_wanted = |service: &Service| {
@@ -152,33 +153,34 @@ fn steps(there: &[Service], names: &DesiredServices) -> Vec<Step> {
         let (app, name) = (label(service, APP), service.name_any());
         names.keys().any(|(n, a, s)| (n.as_str(), a.as_str(), s.as_str()) == (&namespace, &app, &name))
     };
-    let mut held: BTreeMap<(String, String), String> = BTreeMap::new();
-    for service in there {
+    // The application that owns each namespace and name.
+    let mut owners: BTreeMap<(String, String), String> = BTreeMap::new();
+    for service in existing {
         let (namespace, name) = (service.namespace().unwrap_or_default(), service.name_any());
         if is_wanted(service) {
-            held.insert((namespace, name), label(service, APP));
+            owners.insert((namespace, name), label(service, APP));
         } else {
             steps.push(Step::Remove { namespace, name, uid: service.uid() });
         }
     }
     for ((namespace, app, name), (_, pod_spec)) in names {
         let key = (namespace.to_string(), name.to_string());
-        let owner = held.get(&key).cloned();
+        let owner = owners.get(&key).cloned();
         let wanted = service_of(namespace, app, name, pod_spec);
         match owner {
             Some(by) if by != app.as_str() => steps.push(Step::Taken { name: key.1, by }),
             Some(_) => {
-                let found = there
+                let made_from = existing
                     .iter()
                     .find(|s| (s.namespace().unwrap_or_default(), s.name_any()) == key)
                     .and_then(|service| service.annotations().get(MADE_FROM));
-                if found.map(String::as_str) != wanted["metadata"]["annotations"][MADE_FROM].as_str() {
-                    steps.push(Step::Change(wanted));
+                if made_from.map(String::as_str) != wanted["metadata"]["annotations"][MADE_FROM].as_str() {
+                    steps.push(Step::Update(wanted));
                 }
             }
             None => {
-                held.insert(key, app.to_string());
-                steps.push(Step::Make(wanted));
+                owners.insert(key, app.to_string());
+                steps.push(Step::Create(wanted));
             }
         }
     }
@@ -187,8 +189,8 @@ fn steps(there: &[Service], names: &DesiredServices) -> Vec<Step> {
 
 fn service_of(namespace: &Namespace, app: &AppName, name: &ServiceName, pod_spec: &str) -> Value {
     let ports = ports_of(pod_spec);
-    let mine = json!({ MANAGED_BY: MANAGER, APP: app.as_str(), SERVICE: name.as_str() });
-    let mut spec = json!({ "selector": mine });
+    let labels = json!({ MANAGED_BY: MANAGER, APP: app.as_str(), SERVICE: name.as_str() });
+    let mut spec = json!({ "selector": labels });
     if ports.is_empty() {
         spec["clusterIP"] = "None".into();
     } else {
@@ -200,7 +202,7 @@ fn service_of(namespace: &Namespace, app: &AppName, name: &ServiceName, pod_spec
         "metadata": {
             "name": name.as_str(),
             "namespace": namespace.as_str(),
-            "labels": mine,
+            "labels": labels,
             "annotations": { MADE_FROM: spec.to_string() },
         },
         "spec": spec,
@@ -212,17 +214,19 @@ fn ports_of(pod_spec: &str) -> Vec<Value> {
     let pod: Value = serde_json::from_str(pod_spec).unwrap_or_default();
     let containers = pod["containers"].as_array().into_iter().flatten();
     let ports = containers.filter_map(|container| container["ports"].as_array()).flatten();
-    let (mut known, mut words) = (BTreeSet::new(), BTreeSet::new());
+    let (mut seen_ports, mut seen_names) = (BTreeSet::new(), BTreeSet::new());
     let mut list = Vec::new();
     for port in ports {
         let Some(number) = port["containerPort"].as_u64() else { continue };
         let protocol = port["protocol"].as_str().unwrap_or("TCP");
-        if list.len() >= PORTS_MAX || !known.insert((number, protocol)) {
+        if list.len() >= PORTS_MAX || !seen_ports.insert((number, protocol)) {
             continue;
         }
-        let own = port["name"].as_str().filter(|name| words.insert((*name).to_owned()));
-        let word = own.map_or_else(|| format!("{}-{number}", protocol.to_lowercase()), str::to_owned);
-        list.push(json!({ "name": word, "port": number, "targetPort": number, "protocol": protocol }));
+        // Port names must be unique in a Service, so a missing or repeated name is generated.
+        let declared_name = port["name"].as_str().filter(|name| seen_names.insert((*name).to_owned()));
+        let port_name =
+            declared_name.map_or_else(|| format!("{}-{number}", protocol.to_lowercase()), str::to_owned);
+        list.push(json!({ "name": port_name, "port": number, "targetPort": number, "protocol": protocol }));
     }
     list
 }
@@ -242,35 +246,36 @@ mod tests {
         apps.iter().map(|(app, service, pod)| (key(app, service), (1, (*pod).to_owned()))).collect()
     }
 
-    fn made(steps: &[Step]) -> Vec<Service> {
+    fn written_services(steps: &[Step]) -> Vec<Service> {
         let made = steps.iter().filter_map(|step| match step {
-            Step::Make(service) | Step::Change(service) => Some(service.clone()),
+            Step::Create(service) | Step::Update(service) => Some(service.clone()),
             _ => None,
         });
         made.map(|service| serde_json::from_value(service).unwrap()).collect()
     }
 
     #[test]
-    fn services_are_made_once_changed_with_their_ports_and_removed_with_their_application() {
+    fn services_follow_the_desired_names_and_ports() {
         let pod = r#"{"containers":[{"ports":[{"containerPort":80,"name":"http"},{"containerPort":80}]},
                       {"ports":[{"containerPort":53,"protocol":"UDP","name":"http"}]}]}"#;
-        let there = made(&steps(&[], &names(&[("shop", "front", pod), ("shop", "back", "{}")])));
+        let existing =
+            written_services(&steps(&[], &names(&[("shop", "front", pod), ("shop", "back", "{}")])));
         let ports = |service: &Service| {
             let ports = service.spec.clone().unwrap().ports.unwrap_or_default();
             ports.into_iter().map(|port| (port.name.unwrap(), port.port)).collect::<Vec<_>>()
         };
-        assert_eq!(there[0].spec.as_ref().unwrap().cluster_ip.as_deref(), Some("None"));
-        assert_eq!(ports(&there[1]), [("http".to_owned(), 80), ("udp-53".to_owned(), 53)]);
+        assert_eq!(existing[0].spec.as_ref().unwrap().cluster_ip.as_deref(), Some("None"));
+        assert_eq!(ports(&existing[1]), [("http".to_owned(), 80), ("udp-53".to_owned(), 53)]);
 
         let same = names(&[("shop", "front", pod), ("shop", "back", "{}")]);
-        assert_eq!(steps(&there, &same), []);
-        let changed = steps(&there, &names(&[("shop", "front", pod), ("shop", "back", pod)]));
-        assert!(matches!(&changed[..], [Step::Change(_)]), "{changed:?}");
-        let gone = steps(&there, &names(&[("shop", "front", pod)]));
+        assert_eq!(steps(&existing, &same), []);
+        let changed = steps(&existing, &names(&[("shop", "front", pod), ("shop", "back", pod)]));
+        assert!(matches!(&changed[..], [Step::Update(_)]), "{changed:?}");
+        let gone = steps(&existing, &names(&[("shop", "front", pod)]));
         assert!(matches!(&gone[..], [Step::Remove { name, .. }] if name == "back"), "{gone:?}");
 
-        let two = names(&[("shop", "front", pod), ("shop", "back", "{}"), ("art", "front", pod)]);
-        let taken = steps(&there, &two);
+        let conflicting = names(&[("shop", "front", pod), ("shop", "back", "{}"), ("art", "front", pod)]);
+        let taken = steps(&existing, &conflicting);
         assert!(matches!(&taken[..], [Step::Taken { by, .. }] if by == "shop"), "{taken:?}");
     }
 }

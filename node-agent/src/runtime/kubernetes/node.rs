@@ -22,19 +22,19 @@ pub(super) fn taints_of(node: &Node) -> Vec<Taint> {
     let spec = node.spec.as_ref();
     let is_cordoned = spec.and_then(|spec| spec.unschedulable).unwrap_or_default();
     let cordoned = is_cordoned.then(|| taint(UNSCHEDULABLE, "", TaintEffect::NoSchedule));
-    let written = spec.and_then(|spec| spec.taints.as_ref()).into_iter().flatten().filter_map(|one| {
-        let effect = match one.effect.as_str() {
+    let declared = spec.and_then(|spec| spec.taints.as_ref()).into_iter().flatten().filter_map(|entry| {
+        let effect = match entry.effect.as_str() {
             "NoSchedule" => TaintEffect::NoSchedule,
             "NoExecute" => TaintEffect::NoExecute,
             _ => return None,
         };
-        Some(taint(&one.key, one.value.as_deref().unwrap_or_default(), effect))
+        Some(taint(&entry.key, entry.value.as_deref().unwrap_or_default(), effect))
     });
-    let mut all: Vec<Taint> = cordoned.into_iter().chain(written).take(TAINTS_MAX).collect();
+    let mut taints: Vec<Taint> = cordoned.into_iter().chain(declared).take(TAINTS_MAX).collect();
     // Deduplicate, because Kubernetes adds the same taint to a cordoned node a little later.
-    all.sort();
-    all.dedup();
-    all
+    taints.sort();
+    taints.dedup();
+    taints
 }
 
 /// Returns the taints of a deleted node.
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_says_what_it_has_how_many_pods_it_takes_and_what_keeps_them_away() {
+    fn capacity_and_taints_are_read_from_a_node() {
         let node: Node = serde_json::from_value(json!({
             "spec": {
                 "unschedulable": true,

@@ -26,8 +26,8 @@ use crate::replica::{REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEve
 
 /// Maximum back-off for re-establishing a watch. The agents of all nodes retry at the same time.
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(8);
-/// Delay before retrying the deletion of a pod that the kubelet has rejected.
-const CLEAR_RETRY: Duration = Duration::from_secs(2);
+/// Delay before retrying the deletion of a pod, or the confirmation that its processes are gone.
+const CLEANUP_RETRY: Duration = Duration::from_secs(2);
 /// Maximum number of remembered runs whose pod may still be created after they were stopped.
 const LATE_MAX: usize = 1_024;
 
@@ -74,12 +74,13 @@ impl State {
     /// Saves a pod's termination message, which disappears when the pod is deleted.
     fn save_checkpoint(&mut self, workload: &Workload, pod: &Pod) {
         let (replica, token) = (&workload.replica, workload.token);
-        let is_old = self.checkpoints.get(replica).is_some_and(|(known, _)| *known > token);
-        if let Some(left) = pods::checkpoint_message(pod).filter(|_| is_fenced(workload) && !is_old) {
+        let is_superseded = self.checkpoints.get(replica).is_some_and(|(known, _)| *known > token);
+        if let Some(message) = pods::checkpoint_message(pod).filter(|_| is_fenced(workload) && !is_superseded)
+        {
             if self.checkpoints.len() >= REPLICA_COUNT_MAX {
                 self.checkpoints.pop_first();
             }
-            self.checkpoints.insert(replica.clone(), (token, left));
+            self.checkpoints.insert(replica.clone(), (token, message));
         }
     }
 }
@@ -88,9 +89,9 @@ impl PodRun {
     pub(super) fn new(workload: Workload, pod: String) -> Self {
         let (phase, started_at) = (ReplicaPhase::Starting, boot_now());
         let tolerations = pods::tolerations(&workload);
-        let known = RunningReplica { workload, phase, pid: None, started_at, restarts: 0 };
+        let replica = RunningReplica { workload, phase, pid: None, started_at, restarts: 0 };
         Self {
-            replica: known,
+            replica,
             pod,
             uid: None,
             pod_confirmed: false,
@@ -105,30 +106,30 @@ impl PodRun {
     /// Returns the taint that evicts this run, or that prevents recreating a pod which another party has
     /// deleted.
     fn evicting_taint<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
-        let (ends, keeps): (Vec<&Taint>, Vec<&Taint>) = taints
+        let (evicting, blocking): (Vec<&Taint>, Vec<&Taint>) = taints
             .iter()
             .filter(|taint| untolerated(std::slice::from_ref(*taint), &self.tolerations).is_some())
             .partition(|taint| taint.effect == TaintEffect::NoExecute);
-        let is_ended = self.replica.phase == ReplicaPhase::Stopping;
-        ends.first().or_else(|| keeps.first().filter(|_| is_ended)).copied()
+        let is_terminating = self.replica.phase == ReplicaPhase::Stopping;
+        evicting.first().or_else(|| blocking.first().filter(|_| is_terminating)).copied()
     }
 }
 
 /// Watches the node and its pods until the runtime is dropped.
 pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<()>) {
-    let here = watcher::Config::default().fields(&format!("spec.nodeName={}", shared.node));
-    let pods = watcher(Api::<Pod>::all(shared.client.clone()), here)
+    let pod_filter = watcher::Config::default().fields(&format!("spec.nodeName={}", shared.node));
+    let pods = watcher(Api::<Pod>::all(shared.client.clone()), pod_filter)
         .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
-    let own = watcher::Config::default().fields(&format!("metadata.name={}", shared.node));
-    let nodes = watcher(Api::<Node>::all(shared.client.clone()), own)
+    let node_filter = watcher::Config::default().fields(&format!("metadata.name={}", shared.node));
+    let nodes = watcher(Api::<Node>::all(shared.client.clone()), node_filter)
         .backoff(WatchBackoff::within(WATCH_BACKOFF_MAX));
     let (mut pods, mut nodes) = (std::pin::pin!(pods), std::pin::pin!(nodes));
-    let (mut away, mut is_there) = (false, true);
+    let (mut has_warned, mut is_node_listed) = (false, true);
     loop {
         let failed = tokio::select! {
             event = pods.next() => match event {
                 Some(Ok(event)) => {
-                    away = false;
+                    has_warned = false;
                     shared.on_pod_event(event);
                     None
                 }
@@ -136,16 +137,17 @@ pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<(
                 None => return,
             },
             event = nodes.next() => match event {
+                // A relist starts. If it ends without the node, the node was deleted meanwhile.
                 Some(Ok(Event::Init)) => {
-                    is_there = false;
+                    is_node_listed = false;
                     None
                 }
                 Some(Ok(Event::InitApply(node) | Event::Apply(node))) => {
-                    is_there = true;
+                    is_node_listed = true;
                     shared.on_node_changed(Some(&node));
                     None
                 }
-                Some(Ok(Event::InitDone)) if is_there => None,
+                Some(Ok(Event::InitDone)) if is_node_listed => None,
                 Some(Ok(Event::InitDone | Event::Delete(_))) => {
                     shared.on_node_changed(None);
                     None
@@ -156,9 +158,9 @@ pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<(
             _ = &mut dropped => return,
         };
         if let Some(error) = failed
-            && !std::mem::replace(&mut away, true)
+            && !std::mem::replace(&mut has_warned, true)
         {
-            tracing::warn!(%error, "node and pods cannot be watched; trying again, what runs goes on");
+            tracing::warn!(%error, "node and pods cannot be watched; trying again, pods keep running");
         }
     }
 }
@@ -172,8 +174,8 @@ impl Shared {
         match event {
             Event::Init => {
                 let mut state = self.state();
-                let ours = state.runs.values().filter_map(|run| run.uid.clone());
-                state.missing = Some(ours.chain(state.foreign.keys().cloned()).collect());
+                let managed = state.runs.values().filter_map(|run| run.uid.clone());
+                state.missing = Some(managed.chain(state.foreign.keys().cloned()).collect());
                 return;
             }
             Event::InitApply(pod) => {
@@ -200,11 +202,11 @@ impl Shared {
     }
 
     /// Handles the creation, update or deletion of the node.
-    pub(super) fn on_node_changed(&self, found: Option<&Node>) {
+    pub(super) fn on_node_changed(&self, node_object: Option<&Node>) {
         {
             let mut state = self.state();
-            state.capacity = found.map(node::capacity_of).unwrap_or_default();
-            state.taints = found.map_or_else(node::deleted_node_taints, node::taints_of);
+            state.capacity = node_object.map(node::capacity_of).unwrap_or_default();
+            state.taints = node_object.map_or_else(node::deleted_node_taints, node::taints_of);
         }
         self.publish_capacity();
         self.emit_leaving();
@@ -235,7 +237,7 @@ impl Shared {
         let (replica, token) = (workload.replica.clone(), workload.token);
         if state.late.contains(&(replica.clone(), token)) {
             drop(state);
-            tracing::warn!(%replica, pod = pod.name_any(), "made after its end: taken away");
+            tracing::warn!(%replica, pod = pod.name_any(), "the pod of a run appeared after its end: deleting it");
             self.delete_in_background(pod, None);
             return;
         }
@@ -253,31 +255,34 @@ impl Shared {
             *run = fresh();
         }
         (run.uid, run.pod_confirmed) = (Some(uid), true);
-        let (before, again) = (run.replica.phase.clone(), restarts > run.replica.restarts);
+        let (previous_phase, has_restarted) = (run.replica.phase.clone(), restarts > run.replica.restarts);
         (run.replica.phase, run.replica.restarts) = (phase.clone(), restarts);
         if let Some(why) = pods::rejection_of(pod).filter(|_| !run.stopping) {
-            let is_news = run.rejected.replace(why).is_none();
+            let is_new = run.rejected.replace(why).is_none();
             drop(state);
-            if is_news {
+            if is_new {
                 self.delete_in_background(pod, Some((replica, token)));
             }
             return;
         }
         // The phase events below supersede an earlier `Leaving` event, so it must be sent again after them.
-        let was_leaving = phase != before && std::mem::take(&mut run.leaving);
-        let is_awaited = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
+        let was_leaving = phase != previous_phase && std::mem::take(&mut run.leaving);
+        // Explain why a pod is not ready only while it is expected to become ready.
+        let should_become_ready = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
             && !run.stopping
             && !run.leaving;
-        let trouble = super::unready::reason(pod, !is_fenced(&workload)).filter(|_| is_awaited);
-        let is_new_trouble = std::mem::replace(&mut run.unready_reason, trouble.clone()) != trouble;
+        let unready_reason =
+            super::unready::reason(pod, !is_fenced(&workload)).filter(|_| should_become_ready);
+        let is_new_reason =
+            std::mem::replace(&mut run.unready_reason, unready_reason.clone()) != unready_reason;
         drop(state);
-        if let Some(message) = trouble.filter(|_| is_new_trouble) {
+        if let Some(message) = unready_reason.filter(|_| is_new_reason) {
             self.emit(&replica, token, RuntimeEventKind::Unready { message });
         }
-        if phase != before && phase == ReplicaPhase::BackingOff && is_fenced(&workload) {
+        if phase != previous_phase && phase == ReplicaPhase::BackingOff && is_fenced(&workload) {
             self.schedule_restart(&workload, pod);
         } else {
-            self.emit_phase_change(&workload, &before, &phase, again);
+            self.emit_phase_change(&workload, &previous_phase, &phase, has_restarted);
         }
         if was_leaving || phase == ReplicaPhase::Stopping {
             self.emit_leaving();
@@ -287,17 +292,17 @@ impl Shared {
     fn emit_phase_change(
         &self,
         workload: &Workload,
-        before: &ReplicaPhase,
+        previous_phase: &ReplicaPhase,
         phase: &ReplicaPhase,
-        again: bool,
+        has_restarted: bool,
     ) {
         let container = || workload.spec.containers.first().map(|c| c.name.clone()).unwrap_or_default();
         let emit = |kind| self.emit(&workload.replica, workload.token, kind);
-        if again {
+        if has_restarted {
             emit(RuntimeEventKind::Restarting { container: container(), delay: Micros(0) });
         }
         // A container may have exited and restarted between two status updates of the kubelet.
-        if phase == before && !(again && *phase == ReplicaPhase::Running) {
+        if phase == previous_phase && !(has_restarted && *phase == ReplicaPhase::Running) {
             return;
         }
         match phase {
@@ -307,7 +312,7 @@ impl Shared {
                 emit(RuntimeEventKind::Failed { message: message.clone() });
             }
             // The replica is no longer ready.
-            _ if *before == ReplicaPhase::Running => {
+            _ if *previous_phase == ReplicaPhase::Running => {
                 emit(RuntimeEventKind::Started { container: container(), pid: None });
             }
             _ => {}
@@ -317,7 +322,7 @@ impl Shared {
     /// Emits `Leaving` for replicas that are being evicted and cannot return to this node, so that the next
     /// copy starts early. Also reports replicas that can stay after all.
     fn emit_leaving(&self) {
-        let mut news = Vec::new();
+        let mut events = Vec::new();
         {
             let State { runs, taints, .. } = &mut *self.state();
             for (replica, run) in runs.iter_mut().filter(|(_, run)| !run.stopping && run.rejected.is_none()) {
@@ -332,10 +337,10 @@ impl Shared {
                     None if run.replica.phase == ReplicaPhase::Running => RuntimeEventKind::Ready,
                     None => RuntimeEventKind::Started { container: String::new(), pid: None },
                 };
-                news.push((replica.clone(), run.replica.workload.token, kind));
+                events.push((replica.clone(), run.replica.workload.token, kind));
             }
         }
-        news.into_iter().for_each(|(replica, token, kind)| self.emit(&replica, token, kind));
+        events.into_iter().for_each(|(replica, token, kind)| self.emit(&replica, token, kind));
     }
 
     /// Handles a deleted pod. Its containers are gone too, unless the deletion was forced or the node was
@@ -361,7 +366,7 @@ impl Shared {
         tokio::spawn(async move {
             while let Err(error) = shared.confirm_stopped(&replica, token).await {
                 tracing::warn!(%replica, %error, "its pod is gone, and whether anything of it still runs is unknown; asking again");
-                tokio::time::sleep(CLEAR_RETRY).await;
+                tokio::time::sleep(CLEANUP_RETRY).await;
             }
             shared.remove_run(&replica, &uid);
             shared.publish_capacity();
@@ -372,17 +377,17 @@ impl Shared {
     /// Cleans up runs that the guard knows but the API server does not. Their pods were deleted while no
     /// agent was running.
     pub(super) fn recover_orphaned_runs(self: &Arc<Self>, guarded: Vec<RunningReplica>) {
-        for mut left in guarded.into_iter().filter(|run| !run.phase.is_ended()) {
-            let (replica, token) = (left.workload.replica.clone(), left.workload.token);
+        for mut orphan in guarded.into_iter().filter(|run| !run.phase.is_ended()) {
+            let (replica, token) = (orphan.workload.replica.clone(), orphan.workload.token);
             // A placeholder for the pod's uid, which is no longer known.
             let uid = format!("{replica}/{token}");
             let mut state = self.state();
             if state.runs.contains_key(&replica) {
                 continue;
             }
-            let mut run = PodRun::new(left.workload.clone(), guarded_pod_name(&left.workload));
-            left.phase = ReplicaPhase::Stopping;
-            (run.replica, run.uid, run.pod_confirmed) = (left, Some(uid.clone()), true);
+            let mut run = PodRun::new(orphan.workload.clone(), guarded_pod_name(&orphan.workload));
+            orphan.phase = ReplicaPhase::Stopping;
+            (run.replica, run.uid, run.pod_confirmed) = (orphan, Some(uid.clone()), true);
             state.runs.insert(replica.clone(), run);
             drop(state);
             self.remove_run_when_confirmed(replica, token, uid);
@@ -396,21 +401,22 @@ impl Shared {
             return;
         }
         let Some(mut run) = state.runs.remove(replica) else { return };
-        let was = std::mem::replace(&mut run.replica.phase, ReplicaPhase::Stopping);
-        let ousted = run.evicting_taint(&state.taints).map(|taint| {
-            format!("somebody else has deleted its pod {}, and its node has the taint {taint}", run.pod)
+        let last_phase = std::mem::replace(&mut run.replica.phase, ReplicaPhase::Stopping);
+        let eviction = run.evicting_taint(&state.taints).map(|taint| {
+            format!("another party has deleted its pod {}, and its node has the taint {taint}", run.pod)
         });
         drop(state);
+        // The caller of `stop` reports a requested stop.
         if run.stopping {
             return;
         }
-        let kind = match run.rejected.or(ousted) {
+        let kind = match run.rejected.or(eviction) {
             Some(message) => RuntimeEventKind::Rejected { message },
-            None if was == ReplicaPhase::BackingOff => RuntimeEventKind::Lost {
+            None if last_phase == ReplicaPhase::BackingOff => RuntimeEventKind::Lost {
                 message: format!("its pod {} has ended; there will be another one", run.pod),
             },
             None => {
-                RuntimeEventKind::Lost { message: format!("somebody else has deleted its pod {}", run.pod) }
+                RuntimeEventKind::Lost { message: format!("another party has deleted its pod {}", run.pod) }
             }
         };
         self.emit(replica, run.replica.workload.token, kind);
@@ -432,13 +438,15 @@ impl Shared {
         let namespace = pod.namespace().unwrap_or_default();
         tokio::spawn(async move {
             loop {
-                let wanted = run.as_ref().is_none_or(|(replica, token)| {
+                let should_retry = run.as_ref().is_none_or(|(replica, token)| {
                     let state = shared.state();
                     state.runs.get(replica).is_some_and(|run| run.replica.workload.token == *token)
                 });
                 // A refusal means that the pod is gone, or that another pod has its name.
                 match shared.delete(&namespace, &name, uid.clone()).await {
-                    Err(error) if wanted && !error.is_refusal() => tokio::time::sleep(CLEAR_RETRY).await,
+                    Err(error) if should_retry && !error.is_refusal() => {
+                        tokio::time::sleep(CLEANUP_RETRY).await
+                    }
                     _ => return,
                 }
             }
@@ -449,7 +457,7 @@ impl Shared {
         // If the queue is full, the event is dropped. The agent lists all replicas when it restarts, and
         // later changes are still sent.
         if self.events.try_send(RuntimeEvent { replica: replica.clone(), token, kind }).is_err() {
-            tracing::warn!(%replica, "the agent does not take what the runtime tells");
+            tracing::warn!(%replica, "a runtime event was dropped: the queue is full or closed");
         }
     }
 
@@ -458,10 +466,10 @@ impl Shared {
         let foreign = state.foreign.values().fold(Resources::default(), |sum, taken| sum.plus(taken));
         let (capacity, taints) = (state.capacity.clone(), state.taints.clone());
         drop(state);
-        self.capacity.send_if_modified(|room| {
-            let now = super::NodeCapacity { capacity, foreign, taints };
-            let changed = *room != now;
-            *room = now;
+        self.capacity.send_if_modified(|current| {
+            let latest = super::NodeCapacity { capacity, foreign, taints };
+            let changed = *current != latest;
+            *current = latest;
             changed
         });
     }

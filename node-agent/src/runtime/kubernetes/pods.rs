@@ -52,10 +52,10 @@ pub(crate) fn name_of(workload: &Workload) -> String {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     });
     let (app, replica) = (&workload.spec.app, &workload.replica);
-    let tail = format!("-{}-{:08x}", replica.index, hash >> 32);
+    let suffix = format!("-{}-{:08x}", replica.index, hash >> 32);
     let mut name = format!("{app}-{}", replica.service);
-    name.truncate(NAME_MAX - tail.len());
-    name.trim_end_matches('-').to_owned() + &tail
+    name.truncate(NAME_MAX - suffix.len());
+    name.trim_end_matches('-').to_owned() + &suffix
 }
 
 /// Returns the replica and token of a managed pod.
@@ -72,7 +72,7 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
     let mut pod: Value =
         serde_json::from_str(&spec.pod_spec_json).map_err(|e| format!("its pod spec: {e}"))?;
     let encoded = bincode::encode_to_vec(workload, bincode::config::standard()).map_err(|e| e.to_string())?;
-    let mut own = vec![
+    let mut injected = vec![
         (ENV_APP, spec.app.to_string()),
         (ENV_SERVICE, replica.service.to_string()),
         (ENV_NAMESPACE, spec.namespace.to_string()),
@@ -83,17 +83,18 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
     ];
     if let Some(Checkpoint { reference, fresh }) = spec.checkpoint() {
         // Escape `$`, or the kubelet would expand variable references.
-        own.push((ENV_CHECKPOINT, reference.as_str().replace('$', "$$")));
-        own.push((ENV_CHECKPOINT_FRESH, fresh.to_string()));
+        injected.push((ENV_CHECKPOINT, reference.as_str().replace('$', "$$")));
+        injected.push((ENV_CHECKPOINT_FRESH, fresh.to_string()));
     }
     for containers in ["containers", "initContainers"] {
         for container in pod.get_mut(containers).and_then(Value::as_array_mut).into_iter().flatten() {
             let env = &mut container["env"];
-            let mut all = env.as_array().cloned().unwrap_or_default();
-            all.extend(own.iter().map(|(name, value)| json!({ "name": name, "value": value })));
-            *env = all.into();
+            let mut variables = env.as_array().cloned().unwrap_or_default();
+            variables.extend(injected.iter().map(|(name, value)| json!({ "name": name, "value": value })));
+            *env = variables.into();
         }
     }
+    // A pod's checkpoint is its termination message, which the kubelet reports in the pod's status.
     if spec.partition == PartitionPolicy::Fence {
         for container in pod.get_mut("containers").and_then(Value::as_array_mut).into_iter().flatten() {
             let path = container.get("terminationMessagePath").cloned().unwrap_or(TERMINATION_MESSAGE.into());
@@ -159,8 +160,8 @@ pub(super) fn workload_of(pod: &Pod) -> Option<Workload> {
 
 /// Returns the replica's phase according to its pod, and the total restart count of its containers.
 pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
-    let none = PodStatus::default();
-    let status = pod.status.as_ref().unwrap_or(&none);
+    let no_status = PodStatus::default();
+    let status = pod.status.as_ref().unwrap_or(&no_status);
     let containers = status.container_statuses.as_deref().unwrap_or_default();
     let restarts =
         containers.iter().map(|container| u32::try_from(container.restart_count).unwrap_or(0)).sum();
@@ -170,7 +171,7 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
         .flatten()
         .any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let waiting = containers.iter().filter_map(|container| container.state.as_ref()?.waiting.as_ref());
-    let backs_off =
+    let is_backing_off =
         waiting.filter_map(|waiting| waiting.reason.as_deref()).any(|reason| reason.ends_with("BackOff"));
     let phase = match status.phase.as_deref() {
         _ if pod.metadata.deletion_timestamp.is_some() => ReplicaPhase::Stopping,
@@ -181,7 +182,7 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
             ReplicaPhase::Failed { message: format!("{reason}; `kubectl describe pod` tells more") }
         }
         _ if is_ready => ReplicaPhase::Running,
-        _ if backs_off => ReplicaPhase::BackingOff,
+        _ if is_backing_off => ReplicaPhase::BackingOff,
         _ => ReplicaPhase::Starting,
     };
     (phase, restarts)
@@ -191,10 +192,12 @@ pub(super) fn phase_of(pod: &Pod) -> (ReplicaPhase, u32) {
 /// the first container by name is used. Failed containers are ignored, because the kubelet may have put the
 /// end of their log there.
 pub(super) fn checkpoint_message(pod: &Pod) -> Option<(String, String)> {
-    let all = pod.status.as_ref()?.container_statuses.iter().flatten();
-    let ended = all.filter_map(|container| Some((container, container.state.as_ref()?.terminated.as_ref()?)));
-    let well = ended.filter(|(_, end)| end.exit_code == 0);
-    let messages = well.filter_map(|(container, end)| Some((container.name.clone(), end.message.clone()?)));
+    let containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let ended =
+        containers.filter_map(|container| Some((container, container.state.as_ref()?.terminated.as_ref()?)));
+    let succeeded = ended.filter(|(_, end)| end.exit_code == 0);
+    let messages =
+        succeeded.filter_map(|(container, end)| Some((container.name.clone(), end.message.clone()?)));
     messages.filter(|(_, message)| !message.trim().is_empty()).min()
 }
 
@@ -206,19 +209,20 @@ pub(super) fn container_to_restart(pod: &Pod, policy: RestartPolicy) -> Option<(
     if status.reason.is_some() {
         return None;
     }
-    let all = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-    let ended = all.filter_map(|container| {
+    let containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+    let ended = containers.filter_map(|container| {
         let exit = Exit::Code(container.state.as_ref()?.terminated.as_ref()?.exit_code);
         Some((container.name.clone(), exit))
     });
     let is_main =
         |name: &str| status.container_statuses.iter().flatten().any(|container| container.name == name);
-    let mut wanted = ended.filter(|(name, exit)| match policy {
+    let mut restartable = ended.filter(|(name, exit)| match policy {
         RestartPolicy::Never => false,
+        // An init container that has succeeded is not restarted.
         RestartPolicy::Always => is_main(name) || !exit.success(),
         RestartPolicy::OnFailure => !exit.success(),
     });
-    wanted.next()
+    restartable.next()
 }
 
 /// Converts a Kubernetes resource list to `Resources`.
@@ -239,12 +243,12 @@ pub(super) fn resources<'a>(amounts: impl IntoIterator<Item = (&'a String, &'a Q
 
 /// Returns a run's tolerations: the user's, plus those of every managed pod.
 pub(super) fn tolerations(workload: &Workload) -> Vec<Toleration> {
-    let own = TOLERATED_TAINTS.map(|key| Toleration {
+    let built_in = TOLERATED_TAINTS.map(|key| Toleration {
         key: Some(key.to_owned()),
         value: None,
         effect: Some(TaintEffect::NoExecute),
     });
-    tolerations_of(&workload.spec.pod_spec_json).into_iter().chain(own).collect()
+    tolerations_of(&workload.spec.pod_spec_json).into_iter().chain(built_in).collect()
 }
 
 fn has_ended(pod: &Pod) -> bool {
@@ -271,18 +275,19 @@ pub(super) fn requests_of(pod: &Pod) -> Resources {
         resources(requests.into_iter().flatten())
     };
     let is_sidecar = |container: &Container| container.restart_policy.as_deref() == Some("Always");
-    let first = spec.init_containers.iter().flatten().map(|one| (is_sidecar(one), requests(one)));
+    let init_containers =
+        spec.init_containers.iter().flatten().map(|container| (is_sidecar(container), requests(container)));
     let overhead = resources(spec.overhead.iter().flatten());
-    of_pod(spec.containers.iter().map(requests), first, &overhead)
+    of_pod(spec.containers.iter().map(requests), init_containers, &overhead)
 }
 
 /// Returns the requests of a foreign pod, including one of the node's pod slots.
 pub(super) fn foreign_usage_of(pod: &Pod) -> Resources {
-    let mut taken = requests_of(pod);
+    let mut usage = requests_of(pod);
     if !has_ended(pod) {
-        taken.extended.insert(PODS.to_owned(), 1);
+        usage.extended.insert(PODS.to_owned(), 1);
     }
-    taken
+    usage
 }
 
 #[cfg(test)]
@@ -309,14 +314,14 @@ mod tests {
         Workload { replica, token, spec: service.workload }
     }
 
-    fn made(workload: &Workload) -> Pod {
+    fn build_pod(workload: &Workload) -> Pod {
         serde_json::from_value(pod_of(workload, "node-1").unwrap()).unwrap()
     }
 
     #[test]
-    fn pod_tells_what_it_was_made_from_and_keeps_what_its_user_wrote() {
+    fn pod_records_its_workload_and_keeps_the_user_spec() {
         let workload = workload(1);
-        let mut pod = made(&workload);
+        let mut pod = build_pod(&workload);
         assert_eq!(workload_of(&pod), Some(workload));
         let spec = pod.spec.as_ref().unwrap();
         assert_eq!(spec.node_name.as_deref(), Some("node-1"));
@@ -329,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn each_run_of_a_replica_has_a_name_of_its_own_that_fits_a_host_name() {
+    fn pod_names_are_unique_per_run_and_fit_a_host_name() {
         let (first, mut second) = (workload(1), workload(2));
         assert_ne!(name_of(&first), name_of(&second));
         second.spec.app = codeco_protocol::ids::AppName::new("a".repeat(63)).unwrap();
@@ -338,15 +343,16 @@ mod tests {
     }
 
     #[test]
-    fn pod_that_may_run_once_only_is_marked_for_the_guard_and_never_restarted_by_its_kubelet() {
+    fn fence_pod_is_labelled_and_never_restarted_by_the_kubelet() {
         let mut workload = workload(1);
         workload.spec.partition = PartitionPolicy::Autonomous;
-        assert!(!made(&workload).metadata.labels.unwrap().contains_key(FENCE_LABEL));
+        assert!(!build_pod(&workload).metadata.labels.unwrap().contains_key(FENCE_LABEL));
         workload.spec.partition = PartitionPolicy::Fence;
-        let mut pod = made(&workload);
+        let mut pod = build_pod(&workload);
         assert_eq!(pod.metadata.labels.as_ref().unwrap()[FENCE_LABEL], "node-1");
         assert_eq!(pod.spec.as_ref().unwrap().restart_policy.as_deref(), Some("Never"));
-        let mut ended = |code: i32, reason: Option<&str>| {
+        // Returns, for each restart policy, whether the agent restarts a container that exited with `code`.
+        let mut restarts_after = |code: i32, reason: Option<&str>| {
             let state = json!({ "terminated": { "exitCode": code } });
             let main = json!({ "name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state });
             let status = json!({ "phase": "Running", "reason": reason, "containerStatuses": [main] });
@@ -354,13 +360,13 @@ mod tests {
             let policies = [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
             policies.map(|policy| container_to_restart(&pod, policy).is_some())
         };
-        assert_eq!(ended(0, None), [true, false, false]);
-        assert_eq!(ended(1, None), [true, true, false]);
-        assert_eq!(ended(137, Some("Evicted")), [false; 3]);
+        assert_eq!(restarts_after(0, None), [true, false, false]);
+        assert_eq!(restarts_after(1, None), [true, true, false]);
+        assert_eq!(restarts_after(137, Some("Evicted")), [false; 3]);
     }
 
     #[test]
-    fn pod_is_told_of_a_checkpoint_and_its_last_words_are_the_next_one() {
+    fn pod_receives_a_checkpoint_and_leaves_one_as_termination_message() {
         let mut workload = workload(1);
         let variable = |pod: &Pod, name: &str| {
             let env = pod.spec.as_ref().unwrap().containers[0].env.as_ref().unwrap();
@@ -368,17 +374,17 @@ mod tests {
         };
         workload.spec.partition = PartitionPolicy::Autonomous;
         assert_eq!(
-            variable(&made(&workload), ENV_CHECKPOINT_FILE),
+            variable(&build_pod(&workload), ENV_CHECKPOINT_FILE),
             None,
             "two copies may run: none is the last"
         );
         workload.spec.partition = PartitionPolicy::Fence;
-        let first = made(&workload);
+        let first = build_pod(&workload);
         assert_eq!(variable(&first, ENV_CHECKPOINT_FILE).as_deref(), Some("/dev/termination-log"));
         assert_eq!(variable(&first, ENV_CHECKPOINT), None);
         let reference = Reference::read(b"s3://b/$(HOME)?v=7").unwrap();
         workload.spec.set_checkpoint(&Checkpoint { reference, fresh: true });
-        let mut pod = made(&workload);
+        let mut pod = build_pod(&workload);
         assert_eq!(
             variable(&pod, ENV_CHECKPOINT).as_deref(),
             Some("s3://b/$$(HOME)?v=7"),
@@ -386,8 +392,10 @@ mod tests {
         );
         assert_eq!(variable(&pod, ENV_CHECKPOINT_FRESH).as_deref(), Some("true"));
 
-        let mut left = |ends: &[(&str, i32, &str)]| {
-            let ended = ends.iter().map(|(name, code, message)| {
+        // Takes the name, exit code and termination message of each container, and returns whose message
+        // counts.
+        let mut checkpoint_container = |exits: &[(&str, i32, &str)]| {
+            let ended = exits.iter().map(|(name, code, message)| {
                 let state = json!({ "terminated": { "exitCode": code, "message": message } });
                 json!({ "name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state })
             });
@@ -395,55 +403,58 @@ mod tests {
             pod.status = serde_json::from_value(status).unwrap();
             checkpoint_message(&pod).map(|(name, _)| name)
         };
-        assert_eq!(left(&[("b", 0, "8"), ("a", 0, "9")]).as_deref(), Some("a"));
-        assert_eq!(left(&[("a", 1, "the end of its log"), ("b", 0, "8")]).as_deref(), Some("b"));
-        assert_eq!(left(&[("a", 0, "\n")]), None);
+        assert_eq!(checkpoint_container(&[("b", 0, "8"), ("a", 0, "9")]).as_deref(), Some("a"));
+        assert_eq!(
+            checkpoint_container(&[("a", 1, "the end of its log"), ("b", 0, "8")]).as_deref(),
+            Some("b")
+        );
+        assert_eq!(checkpoint_container(&[("a", 0, "\n")]), None);
     }
 
     #[test]
-    fn phase_is_what_kubelet_says() {
-        let of = |status: Value| {
-            let mut pod = made(&workload(1));
+    fn phase_follows_the_pod_status() {
+        let phase = |status: Value| {
+            let mut pod = build_pod(&workload(1));
             pod.status = serde_json::from_value(status).unwrap();
             phase_of(&pod)
         };
-        let waits = |reason: &str| {
+        let waiting = |reason: &str| {
             json!([{ "name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 2,
                      "state": { "waiting": { "reason": reason } } }])
         };
-        assert_eq!(of(json!({ "phase": "Pending" })), (ReplicaPhase::Starting, 0));
+        assert_eq!(phase(json!({ "phase": "Pending" })), (ReplicaPhase::Starting, 0));
         let ready = json!([{ "type": "Ready", "status": "True" }]);
-        assert_eq!(of(json!({ "phase": "Running", "conditions": ready })), (ReplicaPhase::Running, 0));
-        let crashed = json!({ "phase": "Running", "containerStatuses": waits("CrashLoopBackOff") });
-        assert_eq!(of(crashed), (ReplicaPhase::BackingOff, 2));
-        assert_eq!(of(json!({ "phase": "Succeeded" })), (ReplicaPhase::Finished, 0));
-        let (failed, _) = of(json!({ "phase": "Failed" }));
+        assert_eq!(phase(json!({ "phase": "Running", "conditions": ready })), (ReplicaPhase::Running, 0));
+        let crashed = json!({ "phase": "Running", "containerStatuses": waiting("CrashLoopBackOff") });
+        assert_eq!(phase(crashed), (ReplicaPhase::BackingOff, 2));
+        assert_eq!(phase(json!({ "phase": "Succeeded" })), (ReplicaPhase::Finished, 0));
+        let (failed, _) = phase(json!({ "phase": "Failed" }));
         assert!(
             matches!(failed, ReplicaPhase::Failed { message } if message.starts_with("a container failed"))
         );
     }
 
     #[test]
-    fn pod_refused_by_kubelet_is_told_from_one_whose_container_failed() {
-        let of = |status: Value| {
-            let mut pod = made(&workload(1));
+    fn kubelet_rejection_differs_from_a_container_failure() {
+        let rejection = |status: Value| {
+            let mut pod = build_pod(&workload(1));
             pod.status = serde_json::from_value(status).unwrap();
             rejection_of(&pod)
         };
         let refused =
             json!({ "phase": "Failed", "reason": "OutOfcpu", "message": "Node didn't have enough" });
-        assert_eq!(of(refused).as_deref(), Some("kubelet: OutOfcpu: Node didn't have enough"));
+        assert_eq!(rejection(refused).as_deref(), Some("kubelet: OutOfcpu: Node didn't have enough"));
         assert_eq!(
-            of(json!({ "phase": "Failed", "reason": "Evicted" })).as_deref(),
+            rejection(json!({ "phase": "Failed", "reason": "Evicted" })).as_deref(),
             Some("kubelet: Evicted")
         );
-        assert_eq!(of(json!({ "phase": "Failed" })), None);
-        assert_eq!(of(json!({ "phase": "Failed", "reason": "DeadlineExceeded" })), None);
-        assert_eq!(of(json!({ "phase": "Running", "reason": "x" })), None);
+        assert_eq!(rejection(json!({ "phase": "Failed" })), None);
+        assert_eq!(rejection(json!({ "phase": "Failed", "reason": "DeadlineExceeded" })), None);
+        assert_eq!(rejection(json!({ "phase": "Running", "reason": "x" })), None);
     }
 
     #[test]
-    fn pods_of_others_take_what_their_greediest_phase_does_and_one_place() {
+    fn foreign_pod_uses_its_peak_requests_and_one_pod_slot() {
         let cpu = |amount: &str| json!({ "requests": { "cpu": amount } });
         let mut pod: Pod = serde_json::from_value(json!({
             "spec": {
@@ -456,8 +467,8 @@ mod tests {
             },
         }))
         .unwrap();
-        let taken = foreign_usage_of(&pod);
-        assert_eq!((taken.cpu.0, taken.extended.get(PODS)), (1_110, Some(&1)));
+        let usage = foreign_usage_of(&pod);
+        assert_eq!((usage.cpu.0, usage.extended.get(PODS)), (1_110, Some(&1)));
         pod.status = serde_json::from_value(json!({ "phase": "Succeeded" })).unwrap();
         assert_eq!(foreign_usage_of(&pod), Resources::default());
     }

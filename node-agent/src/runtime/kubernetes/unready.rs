@@ -10,14 +10,14 @@ const ORDINARY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 /// Maximum number of characters forwarded from a kubelet message.
 const MESSAGE_MAX: usize = 300;
 
-/// Describes the first container with a problem. Exits are included only if `with_ends` is set, because the
+/// Describes the first container with a problem. Exits are included only if `with_exits` is set, because the
 /// agent reports them itself for containers that it restarts.
-pub(super) fn reason(pod: &Pod, with_ends: bool) -> Option<String> {
+pub(super) fn reason(pod: &Pod, with_exits: bool) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
-    all.filter(|container| !container.ready).find_map(|container| {
-        let trouble = waiting(container).or_else(|| ended(container).filter(|_| with_ends))?;
-        Some(format!("container {} {trouble}", container.name))
+    let containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+    containers.filter(|container| !container.ready).find_map(|container| {
+        let problem = waiting(container).or_else(|| ended(container).filter(|_| with_exits))?;
+        Some(format!("container {} {problem}", container.name))
     })
 }
 
@@ -47,26 +47,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pod_that_is_not_ready_says_why_unless_it_is_only_starting() {
-        let trouble = |state: Value, last: Value, with_ends| {
+    fn unready_pod_has_a_reason_unless_it_is_starting() {
+        let reason_for = |state: Value, last: Value, with_exits| {
             let container = json!({"name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 0,
                                    "state": state, "lastState": last});
             reason(
                 &serde_json::from_value(json!({"status": {"containerStatuses": [container]}})).unwrap(),
-                with_ends,
+                with_exits,
             )
         };
         let waits = |reason: &str| json!({"waiting": {"reason": reason, "message": "no such image"}});
         let killed = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
-        assert_eq!(trouble(waits("ContainerCreating"), json!({}), true), None);
-        assert_eq!(trouble(json!({"terminated": {"exitCode": 0}}), json!({}), true), None);
-        assert_eq!(trouble(killed.clone(), json!({}), false), None);
+        assert_eq!(reason_for(waits("ContainerCreating"), json!({}), true), None);
+        assert_eq!(reason_for(json!({"terminated": {"exitCode": 0}}), json!({}), true), None);
+        assert_eq!(reason_for(killed.clone(), json!({}), false), None);
         assert_eq!(
-            trouble(waits("ImagePullBackOff"), json!({}), false).unwrap(),
+            reason_for(waits("ImagePullBackOff"), json!({}), false).unwrap(),
             "container a waits: ImagePullBackOff: no such image"
         );
         assert_eq!(
-            trouble(waits("CrashLoopBackOff"), killed, true).unwrap(),
+            reason_for(waits("CrashLoopBackOff"), killed, true).unwrap(),
             "container a ended with exit status 137, out of memory"
         );
     }

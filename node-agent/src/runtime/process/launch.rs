@@ -99,7 +99,10 @@ impl GuardConnection {
             if let Some(message) = decode(&mut self.buffer).map_err(io::Error::other)? {
                 return Ok(message);
             }
-            debug_assert!(self.buffer.len() <= FRAME_LEN_MAX + CHUNK_LEN, "a frame in hand is complete");
+            debug_assert!(
+                self.buffer.len() <= FRAME_LEN_MAX + CHUNK_LEN,
+                "a buffer this long would hold a complete frame"
+            );
             self.buffer.reserve(CHUNK_LEN);
             let mut chunk = (&mut self.stream).take(CHUNK_LEN as u64);
             if chunk.read_buf(&mut self.buffer).await? == 0 {
@@ -111,13 +114,13 @@ impl GuardConnection {
 
 /// Connects to the guard of the folder; starts one if there is none.
 pub(super) async fn connect(options: &ProcessOptions) -> Result<GuardConnection, ConnectError> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         if let Some(guard) = find(&options.state_folder).await? {
             return Ok(guard);
         }
         start(options).await?;
-        if begun.elapsed() > CONNECT_TIME_MAX {
+        if started.elapsed() > CONNECT_TIME_MAX {
             let reason = "it was started and is gone again".into();
             return Err(ConnectError::Timeout { folder: options.state_folder.clone(), reason });
         }
@@ -127,7 +130,7 @@ pub(super) async fn connect(options: &ProcessOptions) -> Result<GuardConnection,
 
 /// Connects to the guard of the folder; `None` if there is none.
 pub(super) async fn find(folder: &Path) -> Result<Option<GuardConnection>, ConnectError> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let reason = match try_connect(folder).await {
             Ok(stream) => match timeout(HELLO_TIME_MAX, handshake(stream)).await {
@@ -140,7 +143,7 @@ pub(super) async fn find(folder: &Path) -> Result<Option<GuardConnection>, Conne
             Err(error) if is_absent(&error) => return Ok(None),
             Err(error) => format!("its socket cannot be connected to: {error}"),
         };
-        if begun.elapsed() > CONNECT_TIME_MAX {
+        if started.elapsed() > CONNECT_TIME_MAX {
             return Err(ConnectError::Timeout { folder: folder.to_owned(), reason });
         }
         sleep(RETRY_PAUSE).await;
@@ -152,7 +155,7 @@ fn is_absent(error: &io::Error) -> bool {
 }
 
 async fn try_connect(folder: &Path) -> io::Result<UnixStream> {
-    let (_open, path) = socket::short_path(folder)?;
+    let (_folder_fd, path) = socket::short_path(folder)?;
     UnixStream::connect(path).await
 }
 
@@ -189,13 +192,13 @@ async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
     };
     let spawn_error =
         |source| ConnectError::Spawn { command: format!("{:?}", options.guard_command), source };
-    let (program, first) = options
+    let (program, leading_args) = options
         .guard_command
         .split_first()
         .ok_or_else(|| spawn_error(io::Error::new(io::ErrorKind::InvalidInput, "the command is empty")))?;
     // Do not create a process group: the guard calls `setsid`, which fails for a group leader.
     let mut child = Command::new(program)
-        .args(first)
+        .args(leading_args)
         .args(arguments.to_args())
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

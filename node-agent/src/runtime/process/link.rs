@@ -35,13 +35,13 @@ pub(super) struct Command {
 pub(super) struct Response {
     pub(super) answer: Answer,
     /// The replicas of one page of a listing.
-    pub(super) parts: Vec<RunningReplica>,
+    pub(super) replicas: Vec<RunningReplica>,
 }
 
 #[derive(Debug)]
 struct Pending {
     body: RequestBody,
-    parts: Vec<RunningReplica>,
+    replicas: Vec<RunningReplica>,
     /// `None` for requests that the link sends itself.
     reply: Option<oneshot::Sender<Response>>,
 }
@@ -69,7 +69,8 @@ pub(super) struct Link {
     /// True if the guard was replaced since the last complete listing.
     guard_changed: bool,
     /// True if an event did not fit into the queue, or may have been missed.
-    behind: bool,
+    is_behind: bool,
+    // The pages received so far of the link's own listing.
     listed: Vec<RunningReplica>,
 }
 
@@ -91,7 +92,7 @@ impl Link {
             reported: ReportedPhases::default(),
             has_baseline: false,
             guard_changed: false,
-            behind: false,
+            is_behind: false,
             listed: Vec::new(),
         }
     }
@@ -115,7 +116,8 @@ impl Link {
     }
 
     async fn step(&mut self) -> io::Result<Next> {
-        let catch_up = self.behind && self.listed.is_empty() && !self.is_listing();
+        // Missed events are recovered from a new listing, unless one is already in progress.
+        let needs_catch_up = self.is_behind && self.listed.is_empty() && !self.is_listing();
         tokio::select! {
             command = self.commands.recv() => match command {
                 None => Ok(Next::End),
@@ -125,7 +127,8 @@ impl Link {
                 Some(Command { body, reply }) => self.request(body, Some(reply)).await,
             },
             message = self.guard.receive() => self.handle(message?).await,
-            () = sleep(CATCH_UP_PAUSE), if catch_up => {
+            () = sleep(CATCH_UP_PAUSE), if needs_catch_up => {
+                // Wait until at least half of the event queue is free.
                 if self.events.capacity() * 2 < self.events.max_capacity() {
                     return Ok(Next::Continue);
                 }
@@ -149,12 +152,12 @@ impl Link {
         if let Err(error) = crate::guard::encode(&request) {
             if let Some(reply) = reply {
                 let answer = Answer::Refused(error.to_string());
-                // The caller has given up.
-                let _ = reply.send(Response { answer, parts: Vec::new() });
+                // Sending fails only if the caller has given up.
+                let _ = reply.send(Response { answer, replicas: Vec::new() });
             }
             return Ok(Next::Continue);
         }
-        self.pending.insert(request.id, Pending { body: request.body.clone(), parts: Vec::new(), reply });
+        self.pending.insert(request.id, Pending { body: request.body.clone(), replicas: Vec::new(), reply });
         self.guard.send(&request).await?;
         Ok(Next::Continue)
     }
@@ -165,8 +168,8 @@ impl Link {
     }
 
     fn is_listing(&self) -> bool {
-        let mut own = self.pending.values().filter(|pending| pending.reply.is_none());
-        own.any(|pending| matches!(pending.body, RequestBody::List { .. }))
+        let mut internal = self.pending.values().filter(|pending| pending.reply.is_none());
+        internal.any(|pending| matches!(pending.body, RequestBody::List { .. }))
     }
 
     async fn handle(&mut self, message: FromGuard) -> io::Result<Next> {
@@ -183,10 +186,10 @@ impl Link {
             }
             FromGuard::Listed { id, replica } => {
                 if let Some(pending) = self.pending.get_mut(&id) {
-                    if pending.parts.len() >= REPLICA_COUNT_MAX {
+                    if pending.replicas.len() >= REPLICA_COUNT_MAX {
                         return Err(io::Error::other("the guard lists more replicas than it may hold"));
                     }
-                    pending.parts.push(*replica);
+                    pending.replicas.push(*replica);
                 }
                 Ok(Next::Continue)
             }
@@ -195,17 +198,19 @@ impl Link {
     }
 
     async fn handle_answer(&mut self, id: u64, answer: Answer) -> io::Result<Next> {
-        let Some(Pending { parts, reply, .. }) = self.pending.remove(&id) else { return Ok(Next::Continue) };
-        let ends = answer == Answer::ShuttingDown(true);
-        if ends {
+        let Some(Pending { replicas: parts, reply, .. }) = self.pending.remove(&id) else {
+            return Ok(Next::Continue);
+        };
+        let is_exiting = answer == Answer::ShuttingDown(true);
+        if is_exiting {
             let gone = async { while self.guard.receive().await.is_ok() {} };
             // The guard has confirmed that nothing runs, so a slow exit is harmless.
             let _ = tokio::time::timeout(END_TIME_MAX, gone).await;
         }
         match (reply, answer) {
             (Some(reply), answer) => {
-                // The caller has given up.
-                let _ = reply.send(Response { answer, parts });
+                // Sending fails only if the caller has given up.
+                let _ = reply.send(Response { answer, replicas: parts });
             }
             (None, Answer::ListEnd { more }) => {
                 self.listed.extend(parts);
@@ -216,13 +221,13 @@ impl Link {
             }
             (None, _) => {}
         }
-        Ok(if ends { Next::End } else { Next::Continue })
+        Ok(if is_exiting { Next::End } else { Next::Continue })
     }
 
     /// Emits the events that the agent has missed, based on a complete listing.
     fn catch_up(&mut self) {
         let listed = std::mem::take(&mut self.listed);
-        self.behind = false;
+        self.is_behind = false;
         if !std::mem::replace(&mut self.has_baseline, true) {
             self.reported.begin_with(&listed);
         }
@@ -230,16 +235,16 @@ impl Link {
             self.emit(event);
         }
         // Keep the flag until all missed events are delivered, so that they are attributed to the same cause.
-        self.guard_changed &= self.behind;
+        self.guard_changed &= self.is_behind;
     }
 
     fn emit(&mut self, event: RuntimeEvent) {
         match self.events.try_reserve() {
-            Ok(place) => {
+            Ok(permit) => {
                 self.reported.record(&event);
-                place.send(event);
+                permit.send(event);
             }
-            Err(TrySendError::Full(())) => self.behind = true,
+            Err(TrySendError::Full(())) => self.is_behind = true,
             // The event receiver was dropped. Requests are still served.
             Err(TrySendError::Closed(())) => {}
         }
@@ -278,8 +283,8 @@ impl Link {
             self.request(RequestBody::ExtendLease { until: self.lease_until }, None).await?;
         }
         self.ask_for_list().await?;
-        let waits = |pending: &Pending| pending.reply.as_ref().is_some_and(|reply| !reply.is_closed());
-        for Pending { body, reply, .. } in pending.into_values().filter(waits) {
+        let has_caller = |pending: &Pending| pending.reply.as_ref().is_some_and(|reply| !reply.is_closed());
+        for Pending { body, reply, .. } in pending.into_values().filter(has_caller) {
             self.request(body, reply).await?;
         }
         Ok(())

@@ -104,11 +104,12 @@ impl ProcessRuntime {
     /// # Errors
     /// [`Unavailable`]: the guard may or may not have exited.
     pub async fn shutdown(&self, stop_all: bool) -> Result<bool, Unavailable> {
+        // Listing refreshes the grace periods.
         self.list().await?;
         let grace = self.graces().values().max().copied().unwrap_or_default();
         let time_max = (grace + PROOF_TIME_MAX).to_duration();
         match self.ask(RequestBody::Shutdown { stop_all }, time_max).await?.answer {
-            Answer::ShuttingDown(ends) => Ok(ends),
+            Answer::ShuttingDown(is_exiting) => Ok(is_exiting),
             other => Err(unexpected(&other)),
         }
     }
@@ -116,11 +117,11 @@ impl ProcessRuntime {
     async fn ask(&self, body: RequestBody, time_max: Duration) -> Result<Response, Unavailable> {
         let (reply, response) = oneshot::channel();
         let gone = || Unavailable::new("another agent is in charge of its guard, or the guard was shut down");
-        let asked = async {
+        let exchange = async {
             self.commands.send(Command { body, reply }).await.map_err(|_| gone())?;
             response.await.map_err(|_| gone())
         };
-        tokio::time::timeout(time_max, asked)
+        tokio::time::timeout(time_max, exchange)
             .await
             .map_err(|_| Unavailable::new(format!("its guard has not answered within {time_max:?}")))?
     }
@@ -133,7 +134,7 @@ impl ProcessRuntime {
 fn unexpected(answer: &Answer) -> Unavailable {
     match answer {
         Answer::Refused(reason) => Unavailable::new(reason.as_str()),
-        other => Unavailable::new(format!("its guard gave an answer to another question: {other:?}")),
+        other => Unavailable::new(format!("its guard gave an answer to a different request: {other:?}")),
     }
 }
 
@@ -169,7 +170,7 @@ impl Runtime for ProcessRuntime {
                 Ok(())
             }
             Answer::Started(Err(error)) => Err(error),
-            Answer::Refused(reason) => Err(StartError::Refused { replica, reason }),
+            Answer::Refused(reason) => Err(StartError::InvalidSpec { replica, reason }),
             other => Err(unexpected(&other).into()),
         }
     }
@@ -183,10 +184,11 @@ impl Runtime for ProcessRuntime {
                 self.graces().get(replica).copied().unwrap_or_default()
             }
         };
-        let waited = grace + PROOF_TIME_MAX;
+        let time_max = grace + PROOF_TIME_MAX;
         let body = RequestBody::Stop { replica: replica.clone(), token };
-        let response = match tokio::time::timeout(waited.to_duration(), self.ask(body, Duration::MAX)).await {
-            Err(_) => return Err(StopError::NotProven { replica: replica.clone(), waited }),
+        let response = match tokio::time::timeout(time_max.to_duration(), self.ask(body, Duration::MAX)).await
+        {
+            Err(_) => return Err(StopError::NotProven { replica: replica.clone(), waited: time_max }),
             Ok(response) => response?,
         };
         match response.answer {
@@ -206,23 +208,23 @@ impl Runtime for ProcessRuntime {
     }
 
     async fn list(&self) -> Result<Vec<RunningReplica>, Unavailable> {
-        let mut all: Vec<RunningReplica> = Vec::new();
+        let mut replicas: Vec<RunningReplica> = Vec::new();
         loop {
-            let after = all.last().map(|last| last.workload.replica.clone());
+            let after = replicas.last().map(|last| last.workload.replica.clone());
             let mut page = self.ask(RequestBody::List { after }, ANSWER_TIME_MAX).await?;
             let Answer::ListEnd { more } = page.answer else { return Err(unexpected(&page.answer)) };
-            let stuck = page.parts.is_empty() || all.len() > REPLICA_COUNT_MAX;
-            all.append(&mut page.parts);
+            let is_stuck = page.replicas.is_empty() || replicas.len() > REPLICA_COUNT_MAX;
+            replicas.append(&mut page.replicas);
             if !more {
                 break;
             }
-            if stuck {
+            if is_stuck {
                 return Err(Unavailable::new("its guard's list does not come to an end"));
             }
         }
         let grace = |r: &RunningReplica| (r.workload.replica.clone(), r.workload.spec.stop_grace);
-        *self.graces() = all.iter().map(grace).collect();
-        Ok(all)
+        *self.graces() = replicas.iter().map(grace).collect();
+        Ok(replicas)
     }
 
     async fn logs(

@@ -45,8 +45,8 @@ impl ReportedPhases {
         let runs: BTreeMap<&ReplicaId, &RunningReplica> =
             listed.iter().map(|listed| (&listed.workload.replica, listed)).collect();
         let lost = self.0.iter().filter_map(|(replica, (token, phase))| {
-            let kept = runs.get(replica).is_some_and(|listed| listed.workload.token == *token);
-            let kind = match (kept || phase.is_ended(), same_guard) {
+            let is_listed = runs.get(replica).is_some_and(|listed| listed.workload.token == *token);
+            let kind = match (is_listed || phase.is_ended(), same_guard) {
                 (true, _) => return None,
                 (false, true) => RuntimeEventKind::Stopped,
                 (false, false) => RuntimeEventKind::Lost {
@@ -58,17 +58,17 @@ impl ReportedPhases {
         });
         let changed = listed.iter().filter_map(|listed| {
             let (replica, token) = (&listed.workload.replica, listed.workload.token);
-            let known = self.0.get(replica).filter(|(known, _)| *known == token).map(|(_, phase)| phase);
+            let reported = self.0.get(replica).filter(|(known, _)| *known == token).map(|(_, phase)| phase);
             let kind = match &listed.phase {
-                phase if known == Some(phase) => return None,
+                phase if reported == Some(phase) => return None,
                 ReplicaPhase::Finished => RuntimeEventKind::Finished,
                 ReplicaPhase::Failed { message } => RuntimeEventKind::Failed { message: message.clone() },
                 ReplicaPhase::LeaseExpired => RuntimeEventKind::LeaseExpired,
-                ReplicaPhase::Running if matches!(known, None | Some(ReplicaPhase::Starting)) => {
+                ReplicaPhase::Running if matches!(reported, None | Some(ReplicaPhase::Starting)) => {
                     RuntimeEventKind::Ready
                 }
                 ReplicaPhase::Starting | ReplicaPhase::BackingOff
-                    if known == Some(&ReplicaPhase::Running) =>
+                    if reported == Some(&ReplicaPhase::Running) =>
                 {
                     RuntimeEventKind::Unready { message: "it is not ready any more".into() }
                 }

@@ -23,33 +23,35 @@ pub(super) struct ElectionBackoff {
 }
 
 impl ElectionBackoff {
-    /// Records a vote for a new term. `served` is the end of the last lease granted to the previous lead;
+    /// Records a vote for a new term. `lease_end` is the end of the last lease granted to the previous lead;
     /// `lease` is a voter's lease.
-    pub(super) fn on_term_start(&mut self, now: BootTime, served: BootTime, lease: Micros) {
-        let hasty = self.term_started.is_some() && !self.is_stable(served, lease);
-        self.short_terms = if hasty { self.short_terms.saturating_add(1) } else { 0 };
+    pub(super) fn on_term_start(&mut self, now: BootTime, lease_end: BootTime, lease: Micros) {
+        let was_short = self.term_started.is_some() && !self.is_stable(lease_end, lease);
+        self.short_terms = if was_short { self.short_terms.saturating_add(1) } else { 0 };
         self.term_started = Some(now);
     }
 
-    /// Records the end of a term whose lead had a lease until `served`. A stable term resets the back-off.
-    pub(super) fn on_term_end(&mut self, served: BootTime, lease: Micros) {
-        if self.is_stable(served, lease) {
+    /// Records the end of a term whose lead had a lease until `lease_end`. A stable term resets the back-off.
+    pub(super) fn on_term_end(&mut self, lease_end: BootTime, lease: Micros) {
+        if self.is_stable(lease_end, lease) {
             *self = Self::default();
         }
     }
 
-    /// Returns the multiplier for waits, given that the last lead had a lease until `served`.
-    pub(super) fn factor(&self, served: BootTime, lease: Micros) -> u64 {
-        if self.is_stable(served, lease) {
+    /// Returns the multiplier for waits, given that the last lead had a lease until `lease_end`.
+    pub(super) fn factor(&self, lease_end: BootTime, lease: Micros) -> u64 {
+        if self.is_stable(lease_end, lease) {
             1
         } else {
+            // The first short term does not count; each further one doubles the factor.
             1 << self.short_terms.saturating_sub(1).min(DOUBLINGS_MAX)
         }
     }
 
-    fn is_stable(&self, served: BootTime, lease: Micros) -> bool {
+    /// Returns `true` if the last term, measured up to `lease_end`, lasted long enough, or if there was none.
+    fn is_stable(&self, lease_end: BootTime, lease: Micros) -> bool {
         self.term_started
-            .is_none_or(|began| served.since(began).0 >= lease.0.saturating_mul(STABLE_TERM_LEASES))
+            .is_none_or(|began| lease_end.since(began).0 >= lease.0.saturating_mul(STABLE_TERM_LEASES))
     }
 }
 
@@ -60,33 +62,33 @@ mod tests {
     const LEASE: Micros = Micros(100);
 
     #[test]
-    fn unrest_grows_with_terms_that_follow_each_other_quickly_and_ends_with_one_that_lasts() {
-        let mut unrest = ElectionBackoff::default();
-        let (mut factors, mut served) = (Vec::new(), BootTime(0));
+    fn backoff_grows_with_short_terms_and_resets_after_a_stable_one() {
+        let mut backoff = ElectionBackoff::default();
+        let (mut factors, mut lease_end) = (Vec::new(), BootTime(0));
         for n in 0..8 {
             // The time without a lead between terms does not matter.
             let now = BootTime(1_000 + n * 200 * LEASE.0);
-            unrest.on_term_start(now, served, LEASE);
-            served = now + Micros(50);
-            factors.push(unrest.factor(served, LEASE));
+            backoff.on_term_start(now, lease_end, LEASE);
+            lease_end = now + Micros(50);
+            factors.push(backoff.factor(lease_end, LEASE));
         }
         assert_eq!(factors, [1, 1, 2, 4, 8, 16, 16, 16], "one failure is nothing unusual");
-        let later = served + Micros(LEASE.0 * STABLE_TERM_LEASES);
-        assert_eq!(unrest.factor(later, LEASE), 1, "the term has lasted");
-        unrest.on_term_start(later, later, LEASE);
-        unrest.on_term_start(later + Micros(200), later + Micros(100), LEASE);
-        assert_eq!(unrest.factor(later + Micros(250), LEASE), 1, "it begins anew");
+        let later = lease_end + Micros(LEASE.0 * STABLE_TERM_LEASES);
+        assert_eq!(backoff.factor(later, LEASE), 1, "the term is stable");
+        backoff.on_term_start(later, later, LEASE);
+        backoff.on_term_start(later + Micros(200), later + Micros(100), LEASE);
+        assert_eq!(backoff.factor(later + Micros(250), LEASE), 1, "the back-off was reset");
     }
 
     #[test]
-    fn unrest_before_a_term_that_lasted_does_not_slow_down_the_lead_that_has_left_it() {
-        let mut unrest = ElectionBackoff::default();
-        (0..8).for_each(|n| unrest.on_term_start(BootTime(1_000 + n * 200), BootTime(0), LEASE));
-        let mut hasty = unrest;
-        hasty.on_term_end(BootTime(2_500), LEASE);
-        assert_eq!(hasty, unrest);
-        unrest.on_term_end(BootTime(2_400) + Micros(LEASE.0 * STABLE_TERM_LEASES), LEASE);
+    fn backoff_resets_when_the_lead_of_a_stable_term_steps_down() {
+        let mut backoff = ElectionBackoff::default();
+        (0..8).for_each(|n| backoff.on_term_start(BootTime(1_000 + n * 200), BootTime(0), LEASE));
+        let mut after_short_term = backoff;
+        after_short_term.on_term_end(BootTime(2_500), LEASE);
+        assert_eq!(after_short_term, backoff);
+        backoff.on_term_end(BootTime(2_400) + Micros(LEASE.0 * STABLE_TERM_LEASES), LEASE);
         // A lead that steps down releases its own vote, so it appears never to have granted a lease.
-        assert_eq!(unrest.factor(BootTime(0), LEASE), 1);
+        assert_eq!(backoff.factor(BootTime(0), LEASE), 1);
     }
 }

@@ -42,14 +42,25 @@ impl Elector {
     /// Returns the time at which this member starts a pre-vote, or `None` if it may not lead.
     pub(super) fn election_deadline(&self) -> Option<BootTime> {
         let electorate = self.electorate.as_ref()?;
+        // Gossip has shown a newer electorate without this member, or it is a witness or no voter at all.
         if self.removed_in_version.is_some_and(|version| version > electorate.version())
             || !electorate.may_lead(self.me())
         {
             return None;
         }
-        let own = self.voter_state.promised().owner == self.me().member;
-        let free = if own { self.not_before } else { self.not_before.max(self.voter_state.bound_until()) };
-        Some(if electorate.majority() == 1 { free } else { free + self.election_delay_with_backoff() })
+        let voted_for_itself = self.voter_state.promised().owner == self.me().member;
+        // A vote for another member binds until its lease ends; a vote for itself does not.
+        let earliest = if voted_for_itself {
+            self.not_before
+        } else {
+            self.not_before.max(self.voter_state.bound_until())
+        };
+        // A single voter has no competitor, so it needs no random delay.
+        Some(if electorate.majority() == 1 {
+            earliest
+        } else {
+            earliest + self.election_delay_with_backoff()
+        })
     }
 
     /// Returns the election delay including back-off. It separates candidates that become free to run at the
@@ -57,8 +68,9 @@ impl Elector {
     fn election_delay_with_backoff(&self) -> Micros {
         let lease = self.lease().duration;
         let factor = self.backoff.factor(self.voter_state.bound_until(), lease);
-        let least = (lease.0 / ELECTION_DELAYS_PER_LEASE).saturating_mul(factor - 1);
-        Micros(least.saturating_add(self.election_delay.0.saturating_mul(factor)))
+        // Back-off both shifts and stretches the random delay. With a factor of 1, the fixed part is zero.
+        let fixed_part = (lease.0 / ELECTION_DELAYS_PER_LEASE).saturating_mul(factor - 1);
+        Micros(fixed_part.saturating_add(self.election_delay.0.saturating_mul(factor)))
     }
 
     /// Picks a new random election delay.
@@ -66,6 +78,7 @@ impl Elector {
         self.election_delay = self.random_below(Micros(self.lease().duration.0 / ELECTION_DELAYS_PER_LEASE));
     }
 
+    /// Returns the term to run for: one above every term that this member knows.
     fn next_term(&self) -> Term {
         let next =
             self.voter_state.promised().max(self.term_floor).max(self.lead.term()).next_for(self.me().member);
@@ -105,8 +118,9 @@ impl Elector {
         let (term, last) = (pre_vote.term, self.voter_state.last());
         let Some(electorate) = self.electorate.clone() else { return };
         for (voter, _) in electorate.voters().filter(|(voter, _)| *voter != self.me()) {
-            let life = voter.incarnation;
-            let ask = ElectionMessage::Ask { life, nonce: 0, term, last, pre_vote: true };
+            let incarnation = voter.incarnation;
+            // A pre-vote grants no lease, so its nonce is unused.
+            let ask = ElectionMessage::Ask { life: incarnation, nonce: 0, term, last, pre_vote: true };
             self.send(voter.member, ask, out);
         }
     }
@@ -134,10 +148,12 @@ impl Elector {
         }
     }
 
+    /// Becomes a candidate if a majority has granted the pre-vote.
     fn tally_pre_votes(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let (RaftRole::PreCandidate(pre_vote), Some(electorate)) = (&self.role, &self.electorate) else {
             return;
         };
+        // With `()` as the value, `quorum_value` only tests for a majority.
         if electorate.quorum_value(|voter| pre_vote.granted_by.contains(&voter).then_some(())).is_some() {
             let (term, electorate) = (pre_vote.term, electorate.clone());
             self.become_candidate(now, term, electorate, out);
@@ -152,17 +168,21 @@ impl Elector {
         electorate: Electorate,
         out: &mut Vec<ElectorOutput>,
     ) {
-        let (lease, served) = (self.lease(), self.voter_state.bound_until());
+        let (lease, previous_lease_end) = (self.lease(), self.voter_state.bound_until());
         self.role = RaftRole::Follower;
         if self.voter_state.grant(now, term, self.voter_state.last(), &lease).is_err() {
             self.withdraw(now);
             return;
         }
         out.push(ElectorOutput::Journal(ElectionRecord::Promised(term)));
-        self.backoff.on_term_start(now, served, lease.duration);
+        self.backoff.on_term_start(now, previous_lease_end, lease.duration);
         self.incoming_snapshot = None;
+        // Each candidacy has its own range of nonces, so that late answers to an earlier one match no
+        // request.
         self.nonce_base = self.nonce_base.wrapping_add(1 << 20);
         let mut leadership = Leadership::candidate(now, self.me(), term, electorate, self.nonce_base, &lease);
+        // If the records name a lease, a voter with the same records is bound for at least that long. It may
+        // be shorter than this member's own.
         if let recorded @ 1.. = self.lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE {
             leadership.initial_lease = Micros(recorded).min(lease.duration);
             leadership.candidacy_position = Some(self.voter_state.last());
@@ -172,49 +192,68 @@ impl Elector {
         self.become_leader_if_elected(now, out);
     }
 
+    /// Answers a request for a pre-vote, a vote or a lease renewal.
     pub(super) fn handle_vote_request(
         &mut self,
         now: BootTime,
         request: VoteRequest,
         out: &mut Vec<ElectorOutput>,
     ) {
-        let VoteRequest { nonce, term, last, pre_vote: canvass } = request;
-        let (from, lease, life) = (term.owner, self.lease(), self.incarnation);
-        let lapsed = matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected && now >= leadership.quorum.lease_until());
-        if lapsed && from != self.me().member {
-            self.step_down(now, "a majority of the voters did not answer, and another member stands", out);
+        let VoteRequest { nonce, term, last, pre_vote: is_pre_vote } = request;
+        let (from, lease, incarnation) = (term.owner, self.lease(), self.incarnation);
+        // A leader whose lease has expired yields to another candidate at once, without the grace period.
+        let own_lease_expired = matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected && now >= leadership.quorum.lease_until());
+        if own_lease_expired && from != self.me().member {
+            self.step_down(
+                now,
+                "a majority of the voters did not answer, and another member runs for election",
+                out,
+            );
         }
-        let (before, served) = (self.voter_state.promised(), self.voter_state.bound_until());
+        let (previously_promised, previous_lease_end) =
+            (self.voter_state.promised(), self.voter_state.bound_until());
         let verdict = if !term.is_possible() {
-            Err(Refusal::OldTerm(before))
-        } else if canvass {
+            Err(Refusal::OldTerm(previously_promised))
+        } else if is_pre_vote {
             self.voter_state.would_grant(now, term, last)
         } else {
             self.voter_state.grant(now, term, last, &vote_lease(&self.config, &self.lead))
         };
         if verdict.is_err() {
-            self.send(from, ElectionMessage::Refused { life, promised: self.voter_state.promised() }, out);
+            self.send(
+                from,
+                ElectionMessage::Refused { life: incarnation, promised: self.voter_state.promised() },
+                out,
+            );
             return;
         }
-        if canvass {
+        if is_pre_vote {
             // Give the member that wins this pre-vote time to run for election.
             if matches!(&self.role, RaftRole::PreCandidate(own) if own.term < term) {
                 self.withdraw(now);
             } else if matches!(self.role, RaftRole::Follower) {
                 self.not_before = self.not_before.max(now + Micros(lease.duration.0 / 8));
             }
-        } else if before != term {
+        } else if previously_promised != term {
+            // A vote for a new term, not a renewal.
             out.push(ElectorOutput::Journal(ElectionRecord::Promised(term)));
             self.step_down(now, "voted for another lead", out);
-            self.backoff.on_term_start(now, served, lease.duration);
+            self.backoff.on_term_start(now, previous_lease_end, lease.duration);
             self.randomize_election_delay();
         }
-        self.warm |= !canvass && self.voter_state.last().term == term;
-        let answer =
-            ElectionMessage::Granted { life, nonce, term, pre_vote: canvass, last: self.voter_state.last() };
+        // This member now follows a lead and already has records of that lead's term.
+        self.warm |= !is_pre_vote && self.voter_state.last().term == term;
+        let answer = ElectionMessage::Granted {
+            life: incarnation,
+            nonce,
+            term,
+            pre_vote: is_pre_vote,
+            last: self.voter_state.last(),
+        };
         self.send(from, answer, out);
     }
 
+    /// Handles a refusal by a voter that has promised the term `promised`.
     pub(super) fn handle_refused(
         &mut self,
         now: BootTime,
@@ -223,10 +262,10 @@ impl Elector {
         out: &mut Vec<ElectorOutput>,
     ) {
         // A learner's refusal matters too: it has to vote for this term before it can become a voter.
-        let prepared = matches!(&self.role, RaftRole::Leader(leadership)
-            if leadership.followers.get(&voter.member).is_some_and(|of| of.incarnation == Some(voter.incarnation)));
-        let votes = self.electorate().is_some_and(|known| known.contains(voter));
-        if !promised.is_plausible_report() || !(votes || prepared) {
+        let is_follower = matches!(&self.role, RaftRole::Leader(leadership)
+            if leadership.followers.get(&voter.member).is_some_and(|follower| follower.incarnation == Some(voter.incarnation)));
+        let is_voter = self.electorate().is_some_and(|electorate| electorate.contains(voter));
+        if !promised.is_plausible_report() || !(is_voter || is_follower) {
             return;
         }
         self.term_floor = self.term_floor.max(promised);
@@ -239,15 +278,16 @@ impl Elector {
         }
         let RaftRole::Leader(leadership) = &self.role else { return };
         let term = leadership.quorum.term();
+        // The voter's promise is no obstacle: it is this very term, or has a lower number.
         if promised == term || promised.number < term.number {
             return;
         }
         // This voter has promised a later term, or the same number, to another candidate, so it can never
         // vote for this term. If this lead still has its majority, a higher term wins the voter back. If not,
         // another member may be leading by now. Of two candidates with the same number, only one continues.
-        let goes_on = (leadership.elected && now < leadership.quorum.lease_until()) || promised < term;
+        let runs_again = (leadership.elected && now < leadership.quorum.lease_until()) || promised < term;
         self.step_down(now, "a voter has promised another term", out);
-        if goes_on {
+        if runs_again {
             self.start_pre_vote(now, out);
         } else {
             self.withdraw(now);
@@ -263,9 +303,13 @@ impl Elector {
         electorate: &Electorate,
         out: &mut Vec<ElectorOutput>,
     ) {
-        let Some(own) = self.electorate() else { return };
-        let later = term > self.voter_state.promised() && electorate.version() > own.version();
-        if later && electorate.is_valid() && !electorate.contains(self.me()) && own.contains(self.me()) {
+        let Some(own_electorate) = self.electorate() else { return };
+        let is_newer = term > self.voter_state.promised() && electorate.version() > own_electorate.version();
+        if is_newer
+            && electorate.is_valid()
+            && !electorate.contains(self.me())
+            && own_electorate.contains(self.me())
+        {
             self.removed_in_version = Some(electorate.version());
             self.step_down(now, "another electorate has taken over", out);
         }
@@ -274,9 +318,9 @@ impl Elector {
     /// Makes this member the only voter, at an operator's request.
     pub(super) fn impose(&mut self, now: BootTime, version: u64, term: Term, out: &mut Vec<ElectorOutput>) {
         self.step_down(now, "an operator has replaced the electorate", out);
-        let known =
+        let known_version =
             self.electorate.as_ref().map_or(0, Electorate::version).max(self.removed_in_version.unwrap_or(0));
-        let electorate = Electorate::imposed(self.me(), version.max(known));
+        let electorate = Electorate::imposed(self.me(), version.max(known_version));
         if term.is_plausible_report() {
             self.term_floor = self.term_floor.max(term);
         }
@@ -291,7 +335,7 @@ impl Elector {
     }
 
     /// Returns the voter for a member and an incarnation of its journal.
-    pub(super) fn as_voter(member: MemberId, life: codeco_protocol::ids::Incarnation) -> Voter {
-        Voter { member, incarnation: life }
+    pub(super) fn as_voter(member: MemberId, incarnation: codeco_protocol::ids::Incarnation) -> Voter {
+        Voter { member, incarnation }
     }
 }

@@ -43,8 +43,8 @@ pub(super) struct Leadership {
     candidacy_deadline: BootTime,
     pub(super) next_reconfigure: BootTime,
     next_send: BootTime,
-    /// The minimum time for which a vote binds a voter that lacks this term's records. Such a vote grants a
-    /// lease of this length.
+    /// The lease assumed for a vote from a voter that lacks this term's records, and so may not know this
+    /// lead's lease duration.
     pub(super) initial_lease: Micros,
     /// The position of the last record at the start of the candidacy; `initial_lease` is based on the records
     /// up to there.
@@ -83,14 +83,15 @@ impl Leadership {
     /// A voter learns from the records how long a vote binds. A lagging voter uses its own setting, which may
     /// be shorter than any this lead knows. Its vote counts for the election, but not for the right to act.
     pub(super) fn may_act(&self, now: BootTime) -> bool {
-        let bound = |voter: Voter| match self.followers.get(&voter.member) {
+        // Unlike the quorum's lease, a follower's `bound_until` counts only votes whose duration is certain.
+        let certainly_bound_until = |voter: Voter| match self.followers.get(&voter.member) {
             _ if voter.member == self.quorum.term().owner => Some(self.quorum.granted_until(voter)),
-            follower => {
-                follower.filter(|of| of.incarnation == Some(voter.incarnation)).map(|of| of.bound_until)
-            }
+            follower => follower
+                .filter(|progress| progress.incarnation == Some(voter.incarnation))
+                .map(|progress| progress.bound_until),
         };
         self.quorum.may_act(now)
-            && self.quorum.electorate().quorum_value(bound).is_some_and(|until| now < until)
+            && self.quorum.electorate().quorum_value(certainly_bound_until).is_some_and(|until| now < until)
     }
 
     /// Makes the next heartbeat due at once, for a voter that has just caught up.
@@ -105,11 +106,12 @@ impl Leadership {
 }
 
 impl Elector {
-    /// Runs the timers of a candidate or leader.
+    /// Runs the timers of a candidate or leader. `lead_ticked` is `true` if the lead has just checked its own
+    /// timers.
     pub(super) fn tick_leadership(&mut self, now: BootTime, lead_ticked: bool, out: &mut Vec<ElectorOutput>) {
         self.revert_failed_addition(now, out);
-        let RaftRole::Leader(reign) = &self.role else { return };
-        if !reign.elected && reign.candidacy_deadline <= now {
+        let RaftRole::Leader(leadership) = &self.role else { return };
+        if !leadership.elected && leadership.candidacy_deadline <= now {
             self.step_down(now, "not elected", out);
             self.withdraw(now);
             return;
@@ -117,15 +119,16 @@ impl Elector {
         // During the grace period this member stays leader but may not act. Late answers may still renew its
         // lease, if no other member runs for election.
         let lease = self.lease().duration;
-        let more = lease.0.saturating_mul(self.backoff.factor(reign.quorum.lease_until(), lease) - 1);
-        let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(more));
-        let lapsed = reign.elected && now >= reign.quorum.lease_until() + grace;
-        if lapsed {
+        let extra_grace =
+            lease.0.saturating_mul(self.backoff.factor(leadership.quorum.lease_until(), lease) - 1);
+        let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(extra_grace));
+        let grace_is_over = leadership.elected && now >= leadership.quorum.lease_until() + grace;
+        if grace_is_over {
             self.step_down(now, "a majority of the voters does not answer", out);
             self.withdraw(now);
             return;
         }
-        if reign.next_heartbeat <= now {
+        if leadership.next_heartbeat <= now {
             self.request_votes(now, out);
         }
         self.become_leader_if_elected(now, out);
@@ -146,24 +149,29 @@ impl Elector {
         let (lease, me, last) = (self.lease(), self.me(), self.voter_state.last());
         let resend = self.config.lead.resend;
         let RaftRole::Leader(leadership) = &mut self.role else { return };
-        let every = Micros(lease.duration.0 / 3);
-        leadership.next_heartbeat = now + if leadership.elected { every } else { every.min(resend) };
+        let interval = Micros(lease.duration.0 / 3);
+        leadership.next_heartbeat = now + if leadership.elected { interval } else { interval.min(resend) };
         let term = leadership.quorum.term();
+        // This member votes for itself, by the same rules as any other voter.
         if self.voter_state.grant(now, term, last, &lease).is_ok() {
             let nonce = leadership.quorum.start_request(now, me);
             leadership.quorum.on_granted(me, nonce, lease.duration);
         }
         let mut messages = Vec::new();
         for (member, follower) in &leadership.followers {
-            let Some(life) = follower.incarnation else { continue };
-            let nonce = leadership.quorum.start_request(now, Self::as_voter(*member, life));
-            messages.push((*member, ElectionMessage::Ask { life, nonce, term, last, pre_vote: false }));
+            let Some(incarnation) = follower.incarnation else { continue };
+            let nonce = leadership.quorum.start_request(now, Self::as_voter(*member, incarnation));
+            messages.push((
+                *member,
+                ElectionMessage::Ask { life: incarnation, nonce, term, last, pre_vote: false },
+            ));
         }
         for (to, message) in messages {
             self.send(to, message, out);
         }
     }
 
+    /// Handles a vote or a lease renewal. `last` is the position of the voter's last record.
     pub(super) fn handle_vote_granted(
         &mut self,
         now: BootTime,
@@ -180,13 +188,15 @@ impl Elector {
         }
         // The term's first snapshot includes the record of the lease duration.
         let knows_lease = last.term == term;
-        let is_new = leadership.quorum.on_granted(
+        let matches_request = leadership.quorum.on_granted(
             voter,
             nonce,
             if knows_lease { duration } else { leadership.initial_lease },
         );
+        // The duration of the vote is certain only if the voter has this term's records, or exactly those on
+        // which `initial_lease` is based.
         if let Some(follower) = leadership.followers.get_mut(&voter.member)
-            && is_new
+            && matches_request
             && follower.incarnation == Some(voter.incarnation)
             && (knows_lease || Some(last) == leadership.candidacy_position)
         {
@@ -200,18 +210,20 @@ impl Elector {
     pub(super) fn become_leader_if_elected(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let me = self.me();
         let RaftRole::Leader(leadership) = &mut self.role else { return };
+        // Before a majority has voted, `lease_until` is zero.
         if leadership.elected || now >= leadership.quorum.lease_until() {
             return;
         }
-        let at = leadership.quorum.last();
-        if self.voter_state.install(at).is_err() {
+        let snapshot_position = leadership.quorum.last();
+        if self.voter_state.install(snapshot_position).is_err() {
             return;
         }
         leadership.elected = true;
-        leadership.quorum.on_stored(me, at);
-        let term = at.term;
+        leadership.quorum.on_stored(me, snapshot_position);
+        let term = snapshot_position.term;
         out.push(ElectorOutput::Journal(ElectionRecord::Elected(term)));
         out.push(ElectorOutput::Note(ElectorNote::Elected(term)));
+        // The first term after a cold start cannot rely on the disks alone: see `lead::cold_start`.
         let was_warm = std::mem::replace(&mut self.warm, true);
         let input = if was_warm { LeadInput::StartTerm(term) } else { LeadInput::StartTermCold(term) };
         self.feed_lead(now, vec![input], out);
@@ -230,18 +242,20 @@ impl Elector {
         if !leadership.elected || leadership.held_back.len() >= HELD_BACK_MAX {
             return;
         }
-        let mut decided = Vec::new();
+        let mut outputs = Vec::new();
         self.lead.set_own_lease(leadership.quorum.lease_until());
-        self.lead.handle_all(now, inputs, &mut decided);
-        self.handle_lead_outputs(now, decided, out);
+        self.lead.handle_all(now, inputs, &mut outputs);
+        self.handle_lead_outputs(now, outputs, out);
     }
 
-    fn handle_lead_outputs(&mut self, now: BootTime, decided: Vec<LeadOutput>, out: &mut Vec<ElectorOutput>) {
-        let mut needs = None;
-        for output in decided {
+    /// Appends the lead's records to the log and holds back its other outputs. Runs for election again if the
+    /// lead needs a higher term.
+    fn handle_lead_outputs(&mut self, now: BootTime, outputs: Vec<LeadOutput>, out: &mut Vec<ElectorOutput>) {
+        let mut term_to_exceed = None;
+        for output in outputs {
             match output {
                 LeadOutput::Journal(record) => self.append(Entry::Lead(record), out),
-                LeadOutput::NeedsTerm(above) => needs = Some(above),
+                LeadOutput::NeedsTerm(above) => term_to_exceed = Some(above),
                 other => {
                     if let RaftRole::Leader(leadership) = &mut self.role {
                         leadership.held_back.push_back((leadership.quorum.last().sequence, other));
@@ -249,7 +263,7 @@ impl Elector {
                 }
             }
         }
-        if let Some(above) = needs {
+        if let Some(above) = term_to_exceed {
             self.term_floor = self.term_floor.max(above);
             self.step_down(now, "a higher term is known", out);
             self.start_pre_vote(now, out);
@@ -269,9 +283,9 @@ impl Elector {
         if !self.is_leading(now) {
             return None;
         }
-        let mut decided = Vec::new();
-        let answer = command(&mut self.lead, now, &mut decided);
-        self.handle_lead_outputs(now, decided, out);
+        let mut outputs = Vec::new();
+        let answer = command(&mut self.lead, now, &mut outputs);
+        self.handle_lead_outputs(now, outputs, out);
         self.tick_role(now, false, out);
         Some(answer)
     }
@@ -287,8 +301,8 @@ impl Elector {
     pub(super) fn store(&mut self, at: Position, entry: Entry, out: &mut Vec<ElectorOutput>) {
         let me = self.me();
         let RaftRole::Leader(leadership) = &mut self.role else { return };
-        let taken = self.voter_state.accept(at);
-        debug_assert_eq!(taken, Ok(at), "a lead's own records are in order");
+        let accepted = self.voter_state.accept(at);
+        debug_assert_eq!(accepted, Ok(at), "a lead's own records are in order");
         leadership.quorum.on_stored(me, at);
         let bytes = wire::encode(&entry).ok().filter(|bytes| bytes.len() <= PAGE_BYTES_MAX);
         leadership.log.push_back((at.sequence, bytes));
@@ -306,8 +320,11 @@ impl Elector {
             return;
         }
         let Some(committed) = leadership.quorum.committed() else { return };
-        while let Some((_, output)) = leadership.held_back.pop_front_if(|(after, _)| *after <= committed) {
+        while let Some((_, output)) =
+            leadership.held_back.pop_front_if(|(sequence, _)| *sequence <= committed)
+        {
             match output {
+                // An order may have become obsolete while it was held back.
                 LeadOutput::Send { message, .. } if !self.lead.is_order_current(now, &message) => {}
                 LeadOutput::Send { to, message } => out.push(ElectorOutput::Send { to, message }),
                 other => out.push(ElectorOutput::Lead(other)),
@@ -337,15 +354,16 @@ impl Elector {
     }
 
     /// Handles a member's report of its journal's incarnation.
-    pub(super) fn handle_incarnation(&mut self, now: BootTime, from: MemberId, life: Incarnation) {
+    pub(super) fn handle_incarnation(&mut self, now: BootTime, from: MemberId, incarnation: Incarnation) {
         let RaftRole::Leader(leadership) = &mut self.role else { return };
+        // A first or new incarnation: nothing known about the old journal applies to this one.
         if let Some(follower) = leadership.followers.get_mut(&from)
-            && follower.incarnation != Some(life)
+            && follower.incarnation != Some(incarnation)
         {
             if let Some(old) = follower.incarnation {
                 leadership.quorum.forget(Self::as_voter(from, old));
             }
-            *follower = FollowerProgress::new(now, Some(life));
+            *follower = FollowerProgress::new(now, Some(incarnation));
             leadership.next_heartbeat = now;
         }
     }

@@ -1,7 +1,7 @@
 //! The elector: a Raft-like node that votes and, with a majority of the votes, runs the lead of its cluster.
 //!
-//! Every agent has one. It keeps this member's [`VoterState`] and its copy of the lead's records, and runs
-//! for election when its vote is no longer bound to a lead. While it leads, it drives the [`Lead`] built from
+//! Every agent has one. It keeps this member's [`VoterState`] and stores the lead's records, and runs for
+//! election when its vote is no longer bound to a lead. While it leads, it drives the [`Lead`] built from
 //! these records, holds back the lead's outputs until a majority of the voters has stored the records before
 //! them, and reconfigures the electorate.
 //!
@@ -60,22 +60,22 @@ pub struct ElectorConfig {
 }
 
 impl ElectorConfig {
-    /// Defaults.
+    /// Creates the default settings, derived from the node lease in `lead`.
     #[must_use]
     pub fn new(lead: LeadConfig, first_nonce: u64, seed: u64) -> Self {
         let lost_after = Micros(lead.lease.duration.0.saturating_mul(LOST_AFTER_LEASES));
-        let part = |whole: Micros| Micros(whole.0 / VOTER_LEASES_PER_NODE_LEASE);
+        let for_voters = |for_nodes: Micros| Micros(for_nodes.0 / VOTER_LEASES_PER_NODE_LEASE);
         let lease = LeaseConfig {
-            duration: part(lead.lease.duration),
-            margin: part(lead.lease.margin),
+            duration: for_voters(lead.lease.duration),
+            margin: for_voters(lead.lease.margin),
             drift_ppm: lead.lease.drift_ppm,
         };
         Self { lead, first_nonce, seed, lease, lost_after, first_term: 0 }
     }
 }
 
-/// Returns the lease for which a vote binds. It lasts as long as the lead relies on it, even if the lead is
-/// configured with a longer lease than this member.
+/// Returns the lease for which a vote binds: this member's setting, or the lease in the lead's records if
+/// that is longer. The lead relies on the recorded one.
 fn vote_lease(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
     let recorded = Micros(lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE);
     if Rule::LongestVoteCounts.is_enabled() { config.lease.at_least(recorded) } else { config.lease }
@@ -204,22 +204,22 @@ impl Elector {
         fresh: Incarnation,
         now: BootTime,
     ) -> Result<(Self, Vec<ElectorOutput>), PageError> {
-        let written = RecoveredJournal::read(journal)?;
+        let recovered = RecoveredJournal::read(journal)?;
         let mut out = Vec::new();
-        if written.incarnation.is_none() {
+        if recovered.incarnation.is_none() {
             out.push(ElectorOutput::Journal(ElectionRecord::Incarnation(fresh)));
         }
         let (seed, first_nonce) = (config.seed, config.first_nonce);
-        let lead = Lead::recover(config.lead.clone(), &written.records);
+        let lead = Lead::recover(config.lead.clone(), &recovered.records);
         let elector = Self {
-            incarnation: written.incarnation.unwrap_or(fresh),
+            incarnation: recovered.incarnation.unwrap_or(fresh),
             voter_state: VoterState::recovered(
-                written.promised,
-                written.last,
+                recovered.promised,
+                recovered.last,
                 now,
                 &vote_lease(&config, &lead),
             ),
-            electorate: written.electorate,
+            electorate: recovered.electorate,
             lead,
             role: RaftRole::Follower,
             term_floor: Term::default(),
@@ -296,47 +296,55 @@ impl Elector {
     ) {
         use ElectionMessage as M;
         match message {
-            M::Ask { life, nonce, term, last, pre_vote: canvass } => {
-                let ask = campaign::VoteRequest { nonce, term, last, pre_vote: canvass };
-                if self.check_incarnation(from, life, out) && term.owner == from {
-                    self.handle_vote_request(now, ask, out);
+            M::Ask { life: incarnation, nonce, term, last, pre_vote: is_pre_vote } => {
+                let request = campaign::VoteRequest { nonce, term, last, pre_vote: is_pre_vote };
+                // A member may ask for votes, and send pages or records, only in a term that it owns.
+                if self.check_incarnation(from, incarnation, out) && term.owner == from {
+                    self.handle_vote_request(now, request, out);
                 }
             }
-            M::Granted { life, nonce, term, pre_vote: canvass, last } => {
-                let voter = Voter { member: from, incarnation: life };
-                if canvass {
+            M::Granted { life: incarnation, nonce, term, pre_vote: is_pre_vote, last } => {
+                let voter = Voter { member: from, incarnation };
+                if is_pre_vote {
                     self.handle_pre_vote_granted(now, voter, term, out);
                 } else {
                     self.handle_vote_granted(now, voter, nonce, term, last, out);
                 }
             }
-            M::Refused { life, promised } => {
-                self.handle_refused(now, Voter { member: from, incarnation: life }, promised, out);
+            M::Refused { life: incarnation, promised } => {
+                self.handle_refused(now, Voter { member: from, incarnation }, promised, out);
             }
             M::Invite => self.send(from, M::Life { life: self.incarnation }, out),
-            M::Life { life } => self.handle_incarnation(now, from, life),
-            M::Page { life, at, number, pages, bytes } => {
-                if self.check_incarnation(from, life, out) && at.term.owner == from {
+            M::Life { life: incarnation } => self.handle_incarnation(now, from, incarnation),
+            M::Page { life: incarnation, at, number, pages, bytes } => {
+                if self.check_incarnation(from, incarnation, out) && at.term.owner == from {
                     self.handle_page(from, replication::Page { at, number, pages, bytes }, out);
                 }
             }
-            M::Taken { life, at, pages } => self.handle_page_ack(now, from, life, at, pages, out),
-            M::Append { life, at, record } => {
-                if self.check_incarnation(from, life, out) && at.term.owner == from {
+            M::Taken { life: incarnation, at, pages } => {
+                self.handle_page_ack(now, from, incarnation, at, pages, out)
+            }
+            M::Append { life: incarnation, at, record } => {
+                if self.check_incarnation(from, incarnation, out) && at.term.owner == from {
                     self.handle_append(from, at, &record, out);
                 }
             }
-            M::Stored { life, last } => self.handle_stored(now, from, life, last, out),
+            M::Stored { life: incarnation, last } => self.handle_stored(now, from, incarnation, last, out),
         }
     }
 
     /// Returns `true` if a message is addressed to this incarnation. Otherwise sends the current incarnation
     /// to the sender.
-    fn check_incarnation(&self, from: MemberId, life: Incarnation, out: &mut Vec<ElectorOutput>) -> bool {
-        if life != self.incarnation {
+    fn check_incarnation(
+        &self,
+        from: MemberId,
+        addressed_to: Incarnation,
+        out: &mut Vec<ElectorOutput>,
+    ) -> bool {
+        if addressed_to != self.incarnation {
             self.send(from, ElectionMessage::Life { life: self.incarnation }, out);
         }
-        life == self.incarnation
+        addressed_to == self.incarnation
     }
 
     /// Runs the timers of the current role.
@@ -360,6 +368,7 @@ impl Elector {
         Voter { member: self.config.lead.id, incarnation: self.incarnation }
     }
 
+    /// Returns the lease settings for voters, not those for nodes.
     fn lease(&self) -> LeaseConfig {
         self.config.lease
     }
@@ -416,7 +425,8 @@ impl Elector {
         &self.voter_state
     }
 
-    /// Returns the members that the election needs connections to: all other voters, and the learners.
+    /// Returns the members that the election needs connections to: all other voters, and the learners. Empty
+    /// unless this member is a voter.
     pub fn peers(&self) -> impl Iterator<Item = MemberId> {
         let voters =
             self.electorate().into_iter().flat_map(Electorate::voters).map(|(voter, _)| voter.member);
@@ -424,9 +434,9 @@ impl Elector {
             RaftRole::Leader(leadership) => Some(leadership.followers.keys().copied()),
             _ => None,
         };
-        let votes = self.electorate().is_some_and(|electorate| electorate.contains(self.me()));
-        let own = self.me().member;
-        voters.chain(followers.into_iter().flatten()).filter(move |member| votes && *member != own)
+        let is_voter = self.electorate().is_some_and(|electorate| electorate.contains(self.me()));
+        let own_id = self.me().member;
+        voters.chain(followers.into_iter().flatten()).filter(move |member| is_voter && *member != own_id)
     }
 
     /// Returns the end of the lease that `voter` has granted to this member; zero unless this member is
@@ -446,12 +456,12 @@ impl Elector {
             RaftRole::Leader(reign) => Some(reign),
             _ => None,
         };
-        leadership.into_iter().flat_map(|reign| {
-            reign
+        leadership.into_iter().flat_map(|leadership| {
+            leadership
                 .quorum
                 .electorate()
                 .voters()
-                .map(|(voter, role)| (voter, role, reign.quorum.stored_by(voter)))
+                .map(|(voter, role)| (voter, role, leadership.quorum.stored_by(voter)))
         })
     }
 
@@ -481,12 +491,13 @@ impl Elector {
     /// Returns the time at which the next [`ElectorInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        let idle = now + Micros::from_secs(1);
+        let idle_tick = now + Micros::from_secs(1);
         let next = match &self.role {
-            RaftRole::Follower => self.election_deadline().unwrap_or(idle),
+            RaftRole::Follower => self.election_deadline().unwrap_or(idle_tick),
             RaftRole::PreCandidate(pre_vote) => pre_vote.next_send.min(pre_vote.deadline),
             RaftRole::Leader(leadership) => leadership.next_tick().min(self.lead.next_tick(now)),
         };
+        // The lower limit prevents a busy loop on an overdue timer.
         next.max(now + Micros::from_millis(2))
     }
 }

@@ -46,24 +46,26 @@ struct LostVoter {
 /// A voter that lost its journal is removed before another is added, since it can only count against the
 /// majority. A silent voter still has its records and may return, which helps if another voter fails during
 /// the change. So it is removed only after its replacement is added, unless the electorate is full.
-fn next_replacement_step(voters: usize, gone: &[LostVoter], ready: &[Voter]) -> Option<(Voter, bool)> {
-    let first = *gone.iter().find(|gone| gone.journal_lost).or(gone.first())?;
-    if voters.is_multiple_of(2) {
-        return Some((first.voter, false));
+fn next_replacement_step(voter_count: usize, lost: &[LostVoter], ready: &[Voter]) -> Option<(Voter, bool)> {
+    let to_replace = *lost.iter().find(|lost| lost.journal_lost).or(lost.first())?;
+    // An even count means that a change is half done, so the removal comes next.
+    if voter_count.is_multiple_of(2) {
+        return Some((to_replace.voter, false));
     }
-    let next = *ready.first()?;
-    let adds = !first.journal_lost && voters < VOTERS_MAX;
-    Some(if adds { (next, true) } else { (first.voter, false) })
+    let replacement = *ready.first()?;
+    let adds_first = !to_replace.journal_lost && voter_count < VOTERS_MAX;
+    Some(if adds_first { (replacement, true) } else { (to_replace.voter, false) })
 }
 
 impl Elector {
+    /// Chooses and invites learners, and makes at most one change of the electorate.
     pub(super) fn reconfigure(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let (me, resend, lost_after) = (self.me(), self.config.lead.resend, self.config.lost_after);
         let RaftRole::Leader(leadership) = &mut self.role else { return };
         // An even number of voters is only an intermediate step and tolerates no more failures than one voter
         // less, so continue without waiting.
-        let between = leadership.quorum.electorate().voters().count() % 2 == 0;
-        if (leadership.next_reconfigure > now && !between) || !leadership.may_act(now) {
+        let is_even = leadership.quorum.electorate().voters().count() % 2 == 0;
+        if (leadership.next_reconfigure > now && !is_even) || !leadership.may_act(now) {
             return;
         }
         leadership.next_reconfigure = now + resend;
@@ -74,24 +76,30 @@ impl Elector {
             .map(|(node, _)| node)
             .collect();
         let voters: Vec<Voter> = leadership.quorum.electorate().voters().map(|(voter, _)| voter).collect();
-        let gone = |voter: &Voter| {
+        let as_lost = |voter: &Voter| {
             let follower = leadership.followers.get(&voter.member);
-            let for_good = follower.and_then(|f| f.incarnation).is_some_and(|life| life != voter.incarnation);
-            let silent =
+            let has_new_journal = follower
+                .and_then(|f| f.incarnation)
+                .is_some_and(|incarnation| incarnation != voter.incarnation);
+            let is_silent =
                 follower.is_none_or(|f| f.incarnation.is_none() || now.since(f.last_contact) >= lost_after);
-            (*voter != me && (for_good || silent))
-                .then_some(LostVoter { voter: *voter, journal_lost: for_good })
+            (*voter != me && (has_new_journal || is_silent))
+                .then_some(LostVoter { voter: *voter, journal_lost: has_new_journal })
         };
-        let gone: Vec<LostVoter> = voters.iter().filter_map(gone).collect();
-        let is_gone = |voter: &&Voter| gone.iter().any(|gone| gone.voter == **voter);
-        let sound: Vec<Voter> = voters.iter().filter(|voter| !is_gone(voter)).copied().collect();
-        let missing = target_voters(present.len()).saturating_sub(sound.len());
-        let votes = |member: &MemberId| sound.iter().any(|voter| voter.member == *member);
+        let lost_voters: Vec<LostVoter> = voters.iter().filter_map(as_lost).collect();
+        let is_lost = |voter: &&Voter| lost_voters.iter().any(|lost| lost.voter == **voter);
+        let healthy: Vec<Voter> = voters.iter().filter(|voter| !is_lost(voter)).copied().collect();
+        let missing = target_voters(present.len()).saturating_sub(healthy.len());
+        let is_healthy_voter = |member: &MemberId| healthy.iter().any(|voter| voter.member == *member);
         // Current learners stay chosen; others are added in the order of their ids.
-        let known: Vec<MemberId> = leadership.followers.keys().copied().collect();
-        let mut learners: Vec<MemberId> =
-            known.into_iter().filter(|member| present.contains(member) && !votes(member)).collect();
-        learners.extend(present.iter().copied().filter(|member| !votes(member) && *member != me.member));
+        let tracked: Vec<MemberId> = leadership.followers.keys().copied().collect();
+        let mut learners: Vec<MemberId> = tracked
+            .into_iter()
+            .filter(|member| present.contains(member) && !is_healthy_voter(member))
+            .collect();
+        learners.extend(
+            present.iter().copied().filter(|member| !is_healthy_voter(member) && *member != me.member),
+        );
         let mut seen = BTreeSet::new();
         learners.retain(|member| seen.insert(*member));
         learners.truncate(missing);
@@ -110,22 +118,25 @@ impl Elector {
                     invited.push(*member);
                 }
                 None => {}
-                Some(life) => {
-                    let voter = Self::as_voter(*member, life);
-                    let near = leadership.quorum.stored_by(voter).is_some_and(|at| at + 8 >= end.sequence);
-                    if near && follower.bound_until > now {
+                Some(incarnation) => {
+                    let voter = Self::as_voter(*member, incarnation);
+                    // A learner is ready if it lags by at most eight records and its vote is binding.
+                    let is_caught_up =
+                        leadership.quorum.stored_by(voter).is_some_and(|at| at + 8 >= end.sequence);
+                    if is_caught_up && follower.bound_until > now {
                         ready.push(voter);
                     }
                 }
             }
         }
-        let change = if !gone.is_empty() {
-            next_replacement_step(voters.len(), &gone, &ready)
-        } else if between && missing == 0 {
+        let change = if !lost_voters.is_empty() {
+            next_replacement_step(voters.len(), &lost_voters, &ready)
+        } else if is_even && missing == 0 {
             // The extra voter was added to replace one that has since returned, or for a cluster that has
             // since shrunk.
             voters.iter().rfind(|voter| **voter != me).map(|surplus| (*surplus, false))
         } else {
+            // Grow only when all missing voters are ready, so that the count is even only briefly.
             ready.first().filter(|_| ready.len() >= missing).map(|voter| (*voter, true))
         };
         for member in invited {
@@ -149,6 +160,7 @@ impl Elector {
         }
     }
 
+    /// Adds `voter` if `add` is `true`, and removes it otherwise.
     pub(super) fn change_electorate(&mut self, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
         let RaftRole::Leader(leadership) = &mut self.role else { return };
         let step = |electorate: &Electorate| {
@@ -159,6 +171,7 @@ impl Elector {
         self.store_change(at, voter, add, out);
     }
 
+    /// Reports and journals a change that the quorum tracker has already applied.
     fn store_change(&mut self, at: Position, voter: Voter, add: bool, out: &mut Vec<ElectorOutput>) {
         let RaftRole::Leader(leadership) = &self.role else { return };
         let electorate = leadership.quorum.electorate().clone();
@@ -178,12 +191,12 @@ mod tests {
 
     use super::*;
 
-    fn voter(member: u128, life: u128) -> Voter {
-        Voter { member: MemberId(member), incarnation: Incarnation(life) }
+    fn voter(member: u128, incarnation: u128) -> Voter {
+        Voter { member: MemberId(member), incarnation: Incarnation(incarnation) }
     }
 
     #[test]
-    fn replacement_of_a_silent_voter_adds_the_other_one_first() {
+    fn silent_voter_is_removed_after_its_replacement_is_added() {
         let silent = LostVoter { voter: voter(3, 1), journal_lost: false };
         let next = voter(4, 1);
         assert_eq!(next_replacement_step(3, &[silent], &[next]), Some((next, true)));
@@ -197,13 +210,13 @@ mod tests {
     }
 
     #[test]
-    fn replacement_of_a_voter_whose_journal_is_gone_removes_it_first() {
+    fn voter_without_its_journal_is_removed_first() {
         let silent = LostVoter { voter: voter(2, 1), journal_lost: false };
         let lost = LostVoter { voter: voter(3, 1), journal_lost: true };
         assert_eq!(
             next_replacement_step(3, &[lost], &[voter(3, 2)]),
             Some((lost.voter, false)),
-            "its own next life"
+            "replaced by its own new incarnation"
         );
         assert_eq!(next_replacement_step(5, &[silent, lost], &[voter(6, 1)]), Some((lost.voter, false)));
         assert_eq!(next_replacement_step(4, &[silent, lost], &[]), Some((lost.voter, false)));

@@ -104,7 +104,7 @@ pub enum PageError {
     #[error("an entry of a snapshot: {0}")]
     Wire(String),
     /// The electorate is missing or invalid.
-    #[error("a snapshot begins with {0}, expected an electorate of one to five members, each in one life")]
+    #[error("a snapshot begins with {0}, expected an electorate of one to five members, each listed once")]
     Electorate(&'static str),
     /// Too large.
     #[error("a snapshot of {0} pages, expected at most {PAGES_MAX}")]
@@ -124,7 +124,7 @@ pub(super) fn from_pages(pages: &[Opaque]) -> Result<(Electorate, Vec<LeadRecord
             Entry::Electorate(found) if electorate.is_none() && records.is_empty() => {
                 electorate = Some(found);
             }
-            Entry::Electorate(_) => return Err(PageError::Electorate("one electorate and has another")),
+            Entry::Electorate(_) => return Err(PageError::Electorate("two electorates")),
             Entry::Lead(record) => records.push(record),
         }
     }
@@ -135,9 +135,11 @@ pub(super) fn from_pages(pages: &[Opaque]) -> Result<(Electorate, Vec<LeadRecord
     }
 }
 
+/// Decodes the first entry of `rest`, and advances `rest` past it.
 fn next_entry(rest: &mut &[u8]) -> Result<Entry, WireError> {
-    let cut = || WireError::Truncated { found: rest.len(), expected: ENVELOPE_LEN };
-    let envelope = rest.get(..ENVELOPE_LEN).ok_or_else(cut)?;
+    let truncated = || WireError::Truncated { found: rest.len(), expected: ENVELOPE_LEN };
+    let envelope = rest.get(..ENVELOPE_LEN).ok_or_else(truncated)?;
+    // Bytes 4 to 7 of the envelope are the length of the body.
     let len = u32::from_le_bytes([envelope[4], envelope[5], envelope[6], envelope[7]]) as usize;
     let end = ENVELOPE_LEN.saturating_add(len);
     let Some(frame) = rest.get(..end) else {
@@ -170,22 +172,24 @@ impl RecoveredJournal {
     /// [`PageError`] if an installed snapshot cannot be decoded.
     pub fn read(journal: &[ElectionRecord]) -> Result<Self, PageError> {
         let mut recovered = Self::default();
-        let mut coming: Option<(Position, Vec<Opaque>)> = None;
+        let mut partial_snapshot: Option<(Position, Vec<Opaque>)> = None;
         for record in journal {
             match record {
-                ElectionRecord::Incarnation(life) => recovered.incarnation = Some(*life),
+                ElectionRecord::Incarnation(incarnation) => recovered.incarnation = Some(*incarnation),
                 ElectionRecord::Promised(term) => recovered.promised = *term,
-                ElectionRecord::Page { at, number, bytes } => match &mut coming {
-                    Some((known, pages)) if known == at && pages.len() == *number as usize => {
+                ElectionRecord::Page { at, number, bytes } => match &mut partial_snapshot {
+                    // A page continues the snapshot, starts a new one, or is out of sequence and voids it.
+                    Some((position, pages)) if position == at && pages.len() == *number as usize => {
                         pages.push(bytes.clone());
                     }
-                    _ if *number == 0 => coming = Some((*at, vec![bytes.clone()])),
-                    _ => coming = None,
+                    _ if *number == 0 => partial_snapshot = Some((*at, vec![bytes.clone()])),
+                    _ => partial_snapshot = None,
                 },
                 ElectionRecord::Installed { at, pages } => {
-                    let complete =
-                        |(known, have): &(Position, Vec<_>)| known == at && have.len() == *pages as usize;
-                    if let Some((_, pages)) = coming.take().filter(complete) {
+                    let is_complete = |(position, collected): &(Position, Vec<_>)| {
+                        position == at && collected.len() == *pages as usize
+                    };
+                    if let Some((_, pages)) = partial_snapshot.take().filter(is_complete) {
                         let (electorate, records) = from_pages(&pages)?;
                         recovered.last = *at;
                         recovered.electorate = Some(electorate);

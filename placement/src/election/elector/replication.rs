@@ -57,9 +57,9 @@ pub(super) struct FollowerProgress {
 }
 
 impl FollowerProgress {
-    pub(super) fn new(now: BootTime, life: Option<Incarnation>) -> Self {
+    pub(super) fn new(now: BootTime, incarnation: Option<Incarnation>) -> Self {
         Self {
-            incarnation: life,
+            incarnation,
             last: None,
             last_contact: now,
             next_invite: now,
@@ -82,16 +82,19 @@ impl Elector {
         leadership.quorum.on_stored(voter, last);
         follower.last_contact = now;
         let term = leadership.quorum.term();
-        let has_caught_up = last.term == term && follower.last.is_none_or(|known| known.term != term);
+        let just_joined_term =
+            last.term == term && follower.last.is_none_or(|previous| previous.term != term);
         // Ignore a delayed report of an earlier position.
-        if follower.last.is_none_or(|known| known.term != term || last > known) {
+        if follower.last.is_none_or(|previous| previous.term != term || last > previous) {
             follower.last = Some(last);
         }
+        // The voter has installed the snapshot that was being sent.
         if follower.snapshot.as_ref().is_some_and(|snapshot| last >= snapshot.at) {
             follower.snapshot = None;
             follower.sent = last.sequence;
         }
-        if has_caught_up && follower.bound_until <= now {
+        // The voter now knows this term's lease, so its next vote certainly binds: ask for it at once.
+        if just_joined_term && follower.bound_until <= now {
             leadership.heartbeat_now(now);
         }
     }
@@ -101,23 +104,29 @@ impl Elector {
     pub(super) fn replicate(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let resend = self.config.lead.resend;
         let mut messages = Vec::new();
-        let mut next = now + self.lease().duration;
+        let mut next_wakeup = now + self.lease().duration;
         let RaftRole::Leader(leadership) = &mut self.role else { return };
         let end = leadership.quorum.last();
         for (member, follower) in &mut leadership.followers {
-            let (Some(life), Some(last)) = (follower.incarnation, follower.last) else { continue };
+            let (Some(incarnation), Some(last)) = (follower.incarnation, follower.last) else { continue };
             if last == end {
                 follower.snapshot = None;
                 continue;
             }
-            let due = follower.next_send <= now;
+            let resend_due = follower.next_send <= now;
             // The position comes from the voter and may be any number.
-            let lacks = last.sequence.saturating_add(1);
-            let first =
+            let first_missing = last.sequence.saturating_add(1);
+            let first_in_log =
                 leadership.log.front().map_or(end.sequence.saturating_add(1), |(sequence, _)| *sequence);
-            let follows = last.term == end.term && lacks >= first;
-            if follower.snapshot.is_none() && follows {
-                let from = if due { lacks } else { follower.sent.saturating_add(1).max(lacks) };
+            // Single records help only a voter that has this term's snapshot, and whose next record is still
+            // in the log.
+            let log_suffices = last.term == end.term && first_missing >= first_in_log;
+            if follower.snapshot.is_none() && log_suffices {
+                let from = if resend_due {
+                    first_missing
+                } else {
+                    follower.sent.saturating_add(1).max(first_missing)
+                };
                 let to = end.sequence.min(last.sequence.saturating_add(IN_FLIGHT_MAX));
                 let records = leadership.log.iter().filter(|(sequence, _)| (from..=to).contains(sequence));
                 for (sequence, record) in records {
@@ -125,12 +134,15 @@ impl Elector {
                     let at = Position { sequence: *sequence, ..end };
                     follower.sent = *sequence;
                     follower.next_send = now + resend;
-                    messages.push((*member, ElectionMessage::Append { life, at, record }));
+                    messages.push((*member, ElectionMessage::Append { life: incarnation, at, record }));
                 }
-                let stuck =
-                    leadership.log.iter().any(|(sequence, record)| *sequence == lacks && record.is_none());
-                if !stuck {
-                    next = next.min(follower.next_send);
+                // The next record is too large for one message.
+                let needs_snapshot = leadership
+                    .log
+                    .iter()
+                    .any(|(sequence, record)| *sequence == first_missing && record.is_none());
+                if !needs_snapshot {
+                    next_wakeup = next_wakeup.min(follower.next_send);
                     continue;
                 }
             }
@@ -143,38 +155,42 @@ impl Elector {
                 && follower.next_send <= now
             {
                 follower.next_send = now + resend;
-                messages.extend(snapshot.page(life).map(|page| (*member, page)));
+                messages.extend(snapshot.page(incarnation).map(|page| (*member, page)));
             }
-            next = next.min(follower.next_send);
+            next_wakeup = next_wakeup.min(follower.next_send);
         }
         for (to, message) in messages {
             self.send(to, message, out);
         }
-        self.set_next_send(next);
+        self.set_next_send(next_wakeup);
     }
 
+    /// Handles a voter's acknowledgement of `acked` pages of the snapshot at `at`, and sends the next page.
     pub(super) fn handle_page_ack(
         &mut self,
         now: BootTime,
         from: MemberId,
-        life: Incarnation,
+        incarnation: Incarnation,
         at: Position,
-        taken: u32,
+        acked: u32,
         out: &mut Vec<ElectorOutput>,
     ) {
         let resend = self.config.lead.resend;
         let RaftRole::Leader(leadership) = &mut self.role else { return };
-        let Some(follower) = leadership.followers.get_mut(&from).filter(|f| f.incarnation == Some(life))
+        let Some(follower) =
+            leadership.followers.get_mut(&from).filter(|f| f.incarnation == Some(incarnation))
         else {
             return;
         };
         let Some(snapshot) = follower.snapshot.as_mut().filter(|snapshot| snapshot.at == at) else { return };
         follower.last_contact = now;
-        let taken = taken as usize;
-        if taken > snapshot.acked_pages || taken == 0 {
-            snapshot.acked_pages = taken;
+        let acked = acked as usize;
+        // Zero means that the voter has lost its pages, so start over. Any other count without progress is a
+        // duplicate.
+        if acked > snapshot.acked_pages || acked == 0 {
+            snapshot.acked_pages = acked;
             follower.next_send = now + resend;
-            if let Some(page) = snapshot.page(life) {
+            if let Some(page) = snapshot.page(incarnation) {
                 self.send(from, page, out);
             }
         }
@@ -194,13 +210,22 @@ impl Elector {
     /// Handles one page of a snapshot, on the voter's side.
     pub(super) fn handle_page(&mut self, from: MemberId, page: Page, out: &mut Vec<ElectorOutput>) {
         let Page { at, number, pages, bytes } = page;
-        let life = self.incarnation;
+        let incarnation = self.incarnation;
         if at.term != self.voter_state.promised() {
-            self.send(from, ElectionMessage::Refused { life, promised: self.voter_state.promised() }, out);
+            self.send(
+                from,
+                ElectionMessage::Refused { life: incarnation, promised: self.voter_state.promised() },
+                out,
+            );
             return;
         }
+        // This voter already has everything in the snapshot.
         if at <= self.voter_state.last() {
-            self.send(from, ElectionMessage::Stored { life, last: self.voter_state.last() }, out);
+            self.send(
+                from,
+                ElectionMessage::Stored { life: incarnation, last: self.voter_state.last() },
+                out,
+            );
             return;
         }
         if pages > PAGES_MAX || number >= pages || bytes.len() > PAGE_BYTES_MAX {
@@ -210,18 +235,19 @@ impl Elector {
             self.incoming_snapshot = Some(IncomingSnapshot { at, pages: Vec::new() });
         }
         let Some(incoming) = &mut self.incoming_snapshot else { return };
+        // Only the next page in order is stored; the answer tells the lead where to continue.
         if incoming.pages.len() == number as usize {
             incoming.pages.push(bytes.clone());
             out.push(ElectorOutput::Journal(ElectionRecord::Page { at, number, bytes }));
         }
-        let taken = u32::try_from(incoming.pages.len()).unwrap_or(u32::MAX);
-        if taken < pages {
-            self.send(from, ElectionMessage::Taken { life, at, pages: taken }, out);
+        let received = u32::try_from(incoming.pages.len()).unwrap_or(u32::MAX);
+        if received < pages {
+            self.send(from, ElectionMessage::Taken { life: incarnation, at, pages: received }, out);
             return;
         }
-        let whole = from_pages(&incoming.pages);
+        let decoded = from_pages(&incoming.pages);
         self.incoming_snapshot = None;
-        match whole {
+        match decoded {
             Ok((electorate, records)) => {
                 if let Ok(last) = self.voter_state.install(at) {
                     out.push(ElectorOutput::Journal(ElectionRecord::Installed { at, pages }));
@@ -229,7 +255,7 @@ impl Elector {
                     self.removed_in_version = None;
                     self.warm = true;
                     self.lead = Lead::recover(self.config.lead.clone(), &records);
-                    self.send(from, ElectionMessage::Stored { life, last }, out);
+                    self.send(from, ElectionMessage::Stored { life: incarnation, last }, out);
                 }
             }
             Err(error) => out.push(ElectorOutput::Note(ElectorNote::BadSnapshot(error.to_string()))),
@@ -244,7 +270,7 @@ impl Elector {
         record: &[u8],
         out: &mut Vec<ElectorOutput>,
     ) {
-        let life = self.incarnation;
+        let incarnation = self.incarnation;
         if matches!(self.role, RaftRole::Leader(_)) {
             return;
         }
@@ -254,17 +280,23 @@ impl Elector {
         }
         let before = self.voter_state.last();
         if self.voter_state.accept(at).is_ok() {
+            // A duplicate is accepted too, but must not be applied twice.
             if at > before {
                 self.apply_entry(at, entry, out);
                 self.apply_buffered(at, out);
             }
         } else if at.term == self.voter_state.promised() {
+            // The term is right, but an earlier record is missing.
             self.buffer_out_of_order(at, entry);
         } else {
-            self.send(from, ElectionMessage::Refused { life, promised: self.voter_state.promised() }, out);
+            self.send(
+                from,
+                ElectionMessage::Refused { life: incarnation, promised: self.voter_state.promised() },
+                out,
+            );
             return;
         }
-        self.send(from, ElectionMessage::Stored { life, last: self.voter_state.last() }, out);
+        self.send(from, ElectionMessage::Stored { life: incarnation, last: self.voter_state.last() }, out);
     }
 
     /// Applies and journals an entry whose position has been accepted.
@@ -281,7 +313,7 @@ impl Elector {
     /// of the lead's outputs by that many intervals.
     fn buffer_out_of_order(&mut self, at: Position, entry: Entry) {
         let last = self.voter_state.last();
-        self.out_of_order.retain(|known, _| known.term == at.term && known.sequence > last.sequence);
+        self.out_of_order.retain(|buffered, _| buffered.term == at.term && buffered.sequence > last.sequence);
         if last.term == at.term && at.sequence <= last.sequence.saturating_add(IN_FLIGHT_MAX) {
             self.out_of_order.insert(at, entry);
         }
@@ -302,9 +334,9 @@ impl Elector {
 
 impl OutgoingSnapshot {
     /// Returns the next page to send.
-    fn page(&self, life: Incarnation) -> Option<ElectionMessage> {
+    fn page(&self, incarnation: Incarnation) -> Option<ElectionMessage> {
         let bytes = self.pages.get(self.acked_pages)?.clone();
         let (number, pages) = (u32::try_from(self.acked_pages).ok()?, u32::try_from(self.pages.len()).ok()?);
-        Some(ElectionMessage::Page { life, at: self.at, number, pages, bytes })
+        Some(ElectionMessage::Page { life: incarnation, at: self.at, number, pages, bytes })
     }
 }

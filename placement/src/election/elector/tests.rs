@@ -19,7 +19,7 @@ fn voter(n: u128) -> Voter {
     Voter { member: id(n), incarnation: Incarnation(n) }
 }
 
-fn three() -> Electorate {
+fn three_voters() -> Electorate {
     let two = Electorate::of_one(voter(1)).with(voter(2), VoterRole::Member).unwrap();
     two.with(voter(3), VoterRole::Member).unwrap()
 }
@@ -31,9 +31,11 @@ struct Net {
     config: BTreeMap<MemberId, ElectorConfig>,
     electors: BTreeMap<MemberId, Elector>,
     disks: BTreeMap<MemberId, Vec<ElectionRecord>>,
+    // Each entry: time of arrival, sender, receiver, message.
     in_flight: VecDeque<(BootTime, MemberId, MemberId, ControlMessage)>,
     notes: Vec<(MemberId, ElectorOutput)>,
-    cut: Vec<MemberId>,
+    // Members whose messages are dropped, in both directions.
+    cut_off: Vec<MemberId>,
 }
 
 impl Net {
@@ -46,7 +48,7 @@ impl Net {
             disks: BTreeMap::new(),
             in_flight: VecDeque::new(),
             notes: Vec::new(),
-            cut: Vec::new(),
+            cut_off: Vec::new(),
         };
         for (voter, _) in electorate.voters() {
             let lead =
@@ -61,6 +63,7 @@ impl Net {
         net
     }
 
+    /// Starts or restarts a member from its disk.
     fn start(&mut self, member: MemberId) {
         let disk = &self.disks[&member];
         let recovered = Elector::recover(self.config[&member].clone(), disk, Incarnation(99), self.now);
@@ -88,14 +91,15 @@ impl Net {
         }
     }
 
-    /// Advances time by `span` in steps of a millisecond.
+    /// Advances time by `span` in steps of a millisecond, and checks after each step that at most one member
+    /// leads.
     fn advance(&mut self, span: Micros) {
         let end = self.now + span;
         while self.now < end {
             self.now = self.now + Micros::from_millis(1);
             while self.in_flight.front().is_some_and(|(at, ..)| *at <= self.now) {
                 let Some((_, from, to, message)) = self.in_flight.pop_front() else { break };
-                if !self.cut.contains(&from) && !self.cut.contains(&to) {
+                if !self.cut_off.contains(&from) && !self.cut_off.contains(&to) {
                     self.feed(to, ElectorInput::Message { from, message });
                 }
             }
@@ -123,15 +127,15 @@ impl Net {
     }
 
     fn terms_started(&self, member: MemberId) -> usize {
-        let is = |output: &ElectorOutput| {
+        let is_term_start = |output: &ElectorOutput| {
             matches!(output, ElectorOutput::Lead(LeadOutput::Note(LeadNote::TermStarted(_))))
         };
-        self.notes.iter().filter(|(of, output)| *of == member && is(output)).count()
+        self.notes.iter().filter(|(author, output)| *author == member && is_term_start(output)).count()
     }
 }
 
 #[test]
-fn elector_that_votes_alone_leads_at_once_and_again_after_a_restart() {
+fn single_voter_leads_at_once_and_again_after_a_restart() {
     let mut net = Net::of(&Electorate::of_one(voter(1)), &[]);
     net.feed(id(1), ElectorInput::Tick);
     assert_eq!(net.lead(), id(1));
@@ -139,13 +143,13 @@ fn elector_that_votes_alone_leads_at_once_and_again_after_a_restart() {
     net.start(id(1));
     net.feed(id(1), ElectorInput::Tick);
     assert_eq!(net.lead(), id(1));
-    assert!(net.electors[&id(1)].lead().term() > term, "another life, another term");
+    assert!(net.electors[&id(1)].lead().term() > term, "a restart starts a new term");
 }
 
 #[test]
-fn elector_of_three_one_leads_and_its_death_makes_another_lead_that_knows_its_records() {
-    let known = LeadRecord::WaitedOut { node: id(7), term: Term { number: 1, owner: id(1) } };
-    let mut net = Net::of(&three(), &[known]);
+fn successor_of_a_dead_lead_has_its_records() {
+    let initial_record = LeadRecord::WaitedOut { node: id(7), term: Term { number: 1, owner: id(1) } };
+    let mut net = Net::of(&three_voters(), &[initial_record]);
     net.advance(Micros::from_secs(3));
     let first = net.lead();
     let (term, snapshot) = {
@@ -165,18 +169,18 @@ fn elector_of_three_one_leads_and_its_death_makes_another_lead_that_knows_its_re
     net.start(first);
     net.advance(Micros::from_secs(6));
     assert_eq!(net.lead(), second);
-    let (ours, theirs) = (net.electors[&first].last(), net.electors[&second].last());
-    assert_eq!(ours, theirs, "it has every record");
+    let (old_lead_position, new_lead_position) = (net.electors[&first].last(), net.electors[&second].last());
+    assert_eq!(old_lead_position, new_lead_position, "the old lead has caught up");
 }
 
 #[test]
-fn lead_whose_number_a_voter_has_promised_to_another_one_takes_the_next_and_has_its_vote() {
-    let mut net = Net::of(&three(), &[]);
+fn lead_raises_its_term_if_a_voter_promised_that_number_elsewhere() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
     let term = net.electors[&lead].lead().term();
-    let other = three().voters().map(|(voter, _)| voter).find(|voter| voter.member != lead).unwrap();
-    // The owner of the promised term does not matter: neither would ever vote for the other.
+    let other = three_voters().voters().map(|(voter, _)| voter).find(|voter| voter.member != lead).unwrap();
+    // Try a rival with a lower and with a higher id. Either way the voter can never vote for the lead's term.
     for owner in [id(0), id(u128::MAX)] {
         let before = net.electors[&lead].lead().term();
         let promised = Term { number: before.number, owner };
@@ -191,13 +195,14 @@ fn lead_whose_number_a_voter_has_promised_to_another_one_takes_the_next_and_has_
 }
 
 #[test]
-fn lead_takes_the_next_number_also_for_one_that_is_to_become_a_voter() {
-    let mut net = Net::of(&three(), &[]);
+fn lead_raises_its_term_for_a_learner_too() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let (lead, now) = (net.lead(), net.now);
     let term = net.electors[&lead].lead().term();
-    let RaftRole::Leader(reign) = &mut net.electors.get_mut(&lead).unwrap().role else { unreachable!() };
-    reign.followers.insert(id(4), replication::FollowerProgress::new(now, Some(Incarnation(4))));
+    let RaftRole::Leader(leadership) = &mut net.electors.get_mut(&lead).unwrap().role else { unreachable!() };
+    leadership.followers.insert(id(4), replication::FollowerProgress::new(now, Some(Incarnation(4))));
+    // The learner's incarnation is 4, so a refusal from incarnation 5 is ignored.
     for (life, number) in [(5, term.number), (4, term.number + 1)] {
         let promised = Term { number: term.number, owner: id(4) };
         let message =
@@ -205,109 +210,119 @@ fn lead_takes_the_next_number_also_for_one_that_is_to_become_a_voter() {
         net.feed(lead, ElectorInput::Message { from: id(4), message });
         net.advance(Micros::from_millis(20));
         assert_eq!(net.electors[&lead].lead().term().number, number, "life {life}");
-        let RaftRole::Leader(reign) = &mut net.electors.get_mut(&lead).unwrap().role else { unreachable!() };
-        reign.followers.insert(id(4), replication::FollowerProgress::new(now, Some(Incarnation(4))));
+        let RaftRole::Leader(leadership) = &mut net.electors.get_mut(&lead).unwrap().role else {
+            unreachable!()
+        };
+        leadership.followers.insert(id(4), replication::FollowerProgress::new(now, Some(Incarnation(4))));
     }
 }
 
 #[test]
-fn elector_without_a_majority_never_leads_and_what_it_decides_never_leaves() {
-    let mut net = Net::of(&three(), &[]);
+fn elector_without_a_majority_neither_leads_nor_releases_outputs() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
-    net.cut = three().voters().map(|(voter, _)| voter.member).filter(|member| *member != lead).collect();
-    let took = net.terms_started(lead);
+    net.cut_off =
+        three_voters().voters().map(|(voter, _)| voter.member).filter(|member| *member != lead).collect();
+    let terms_before = net.terms_started(lead);
     net.advance(Micros::from_secs(10));
     assert_eq!(net.leads(), vec![]);
-    assert_eq!(net.terms_started(lead), took);
-    net.cut.clear();
+    assert_eq!(net.terms_started(lead), terms_before);
+    net.cut_off.clear();
     net.advance(Micros::from_secs(4));
     assert_eq!(net.leads().len(), 1);
 }
 
 #[test]
-fn elector_that_returns_from_a_cut_deposes_no_healthy_lead() {
-    let mut net = Net::of(&three(), &[]);
+fn elector_returning_from_a_partition_does_not_depose_the_lead() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
     let term = net.electors[&lead].lead().term();
-    let other = three().voters().map(|(voter, _)| voter.member).find(|member| *member != lead).unwrap();
-    net.cut = vec![other];
+    let other =
+        three_voters().voters().map(|(voter, _)| voter.member).find(|member| *member != lead).unwrap();
+    net.cut_off = vec![other];
     net.advance(Micros::from_secs(8));
-    net.cut.clear();
+    net.cut_off.clear();
     net.advance(Micros::from_secs(8));
     assert_eq!((net.lead(), net.electors[&lead].lead().term()), (lead, term));
 }
 
 #[test]
-fn electors_whose_leads_fall_one_after_the_other_wait_longer_each_time_until_one_stays() {
-    let mut net = Net::of(&three(), &[]);
+fn elections_slow_down_after_repeated_failures_until_a_term_is_stable() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(20));
-    let succeed = |net: &mut Net| {
+    let time_failover = |net: &mut Net| {
         let (lead, began) = (net.lead(), net.now);
-        net.cut = vec![lead];
+        net.cut_off = vec![lead];
         while net.leads().iter().all(|other| *other == lead) {
             net.advance(Micros::from_millis(10));
-            assert!(net.now.since(began) < Micros::from_secs(10), "somebody stands in the end");
+            assert!(net.now.since(began) < Micros::from_secs(10), "no new lead was elected");
         }
-        net.cut.clear();
+        net.cut_off.clear();
         net.advance(Micros::from_millis(200));
         net.now.since(began)
     };
-    let waits: Vec<Micros> = (0..8).map(|_| succeed(&mut net)).collect();
+    let waits: Vec<Micros> = (0..8).map(|_| time_failover(&mut net)).collect();
     assert!(waits[1].0 < 2 * waits[0].0, "one failure is nothing unusual: {waits:?}");
     assert!(waits[7].0 > 2 * waits[0].0, "{waits:?}");
     net.advance(Micros::from_secs(20));
-    let calm = succeed(&mut net);
-    assert!(calm.0 < 2 * waits[0].0, "{calm} after a calm term, at first {waits:?}");
+    let after_stable_term = time_failover(&mut net);
+    assert!(
+        after_stable_term.0 < 2 * waits[0].0,
+        "{after_stable_term} after a stable term, at first {waits:?}"
+    );
 }
 
 #[test]
-fn elector_whose_disk_is_lost_answers_for_no_earlier_life() {
-    let mut net = Net::of(&three(), &[]);
+fn elector_with_a_new_disk_does_not_count_as_its_old_voter() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
-    let other = three().voters().map(|(voter, _)| voter.member).find(|member| *member != lead).unwrap();
+    let other =
+        three_voters().voters().map(|(voter, _)| voter.member).find(|member| *member != lead).unwrap();
     net.disks.insert(other, Vec::new());
     net.start(other);
     assert_ne!(net.electors[&other].incarnation(), Incarnation(other.0));
     // Now both remaining voters are needed.
-    let third = three().voters().map(|(voter, _)| voter.member).find(|m| *m != lead && *m != other).unwrap();
+    let third =
+        three_voters().voters().map(|(voter, _)| voter.member).find(|m| *m != lead && *m != other).unwrap();
     net.electors.remove(&third);
     net.advance(Micros::from_secs(10));
-    assert_eq!(net.leads(), vec![], "one voter, and one that is none");
+    assert_eq!(net.leads(), vec![], "only one of three voters is left");
     net.feed(lead, ElectorInput::Impose { version: 7, term: Term::default() });
     net.advance(Micros::from_secs(1));
-    assert_eq!(net.lead(), lead, "by an operator's word");
+    assert_eq!(net.lead(), lead, "an operator imposed the electorate");
     let electorate = net.electors[&lead].electorate().unwrap();
     assert_eq!((electorate.version(), electorate.size()), (8, 1));
 }
 
 #[test]
-fn lead_stays_in_office_when_a_member_dies_as_it_becomes_a_voter() {
+fn lead_keeps_its_term_when_a_newly_added_voter_dies() {
     // Two cases: the second voter of a growing cluster, and the replacement for a dead voter.
-    for before in [Electorate::of_one(voter(1)), three()] {
+    for before in [Electorate::of_one(voter(1)), three_voters()] {
         let mut net = Net::of(&before, &[]);
         net.advance(Micros::from_secs(3));
         let lead = net.lead();
         let term = net.electors[&lead].lead().term();
-        net.cut.extend(net.electors.keys().find(|member| **member != lead));
+        // Cut off one other voter, if there is one. Voter 4 is added but never runs.
+        net.cut_off.extend(net.electors.keys().find(|member| **member != lead));
         let mut out = Vec::new();
         net.electors.get_mut(&lead).unwrap().change_electorate(voter(4), true, &mut out);
         assert!(net.electors[&lead].electorate().unwrap().contains(voter(4)));
         net.apply_outputs(lead, out);
         net.advance(Micros::from_secs(10));
         assert_eq!((net.lead(), net.electors[&lead].lead().term()), (lead, term));
-        for member in net.electors.keys().filter(|member| !net.cut.contains(member)) {
-            let written = RecoveredJournal::read(&net.disks[member]).unwrap().electorate.unwrap();
-            assert!(written.voters().eq(before.voters()), "{written:?}");
+        for member in net.electors.keys().filter(|member| !net.cut_off.contains(member)) {
+            let journalled = RecoveredJournal::read(&net.disks[member]).unwrap().electorate.unwrap();
+            assert!(journalled.voters().eq(before.voters()), "{journalled:?}");
         }
     }
 }
 
 #[test]
-fn elector_journal_and_its_snapshot_stand_for_the_same_state() {
-    let mut net = Net::of(&three(), &[]);
+fn elector_journal_and_snapshot_recover_the_same_state() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     for (member, elector) in &net.electors {
         let (from_disk, from_snapshot) = (
@@ -323,13 +338,13 @@ fn elector_journal_and_its_snapshot_stand_for_the_same_state() {
 }
 
 #[test]
-fn elector_takes_long_snapshots_in_pages_and_a_torn_one_counts_for_nothing() {
+fn large_snapshots_are_paged_and_incomplete_ones_ignored() {
     let records: Vec<LeadRecord> = (0..6_000)
         .map(|n| LeadRecord::WaitedOut { node: id(1_000 + n), term: Term { number: 1, owner: id(1) } })
         .collect();
-    let pages = to_pages(&three(), records.clone());
+    let pages = to_pages(&three_voters(), records.clone());
     assert!(pages.len() > 2 && pages.iter().all(|page| page.len() <= PAGE_BYTES_MAX));
-    let mut net = Net::of(&three(), &records);
+    let mut net = Net::of(&three_voters(), &records);
     net.advance(Micros::from_secs(4));
     let lead = net.lead();
     for (member, elector) in &net.electors {
@@ -337,21 +352,22 @@ fn elector_takes_long_snapshots_in_pages_and_a_torn_one_counts_for_nothing() {
         assert_eq!(elector.lead().snapshot(), net.electors[&lead].lead().snapshot());
     }
     let mut torn = vec![ElectionRecord::Incarnation(Incarnation(1))];
-    torn.extend(snapshot_records(Position::default(), &three(), records));
+    torn.extend(snapshot_records(Position::default(), &three_voters(), records));
+    // Drop the second page.
     torn.remove(2);
     assert_eq!(RecoveredJournal::read(&torn).unwrap().electorate, None);
 }
 
 #[test]
 fn elector_refuses_a_snapshot_whose_electorate_is_impossible() {
-    let twice = Electorate::from_unchecked(
+    let duplicate_member = Electorate::from_unchecked(
         3,
         [
             (voter(1), VoterRole::Member),
             (Voter { incarnation: Incarnation(8), ..voter(1) }, VoterRole::Member),
         ],
     );
-    let pages = to_pages(&twice, Vec::new());
+    let pages = to_pages(&duplicate_member, Vec::new());
     assert!(matches!(record::from_pages(&pages), Err(PageError::Electorate(_))));
     let witnesses = Electorate::from_unchecked(3, [(voter(1), VoterRole::Witness)]);
     assert!(matches!(record::from_pages(&to_pages(&witnesses, Vec::new())), Err(PageError::Electorate(_))));
@@ -359,12 +375,12 @@ fn elector_refuses_a_snapshot_whose_electorate_is_impossible() {
 }
 
 #[test]
-fn elector_whose_voters_claim_more_records_than_there_can_be_goes_on() {
-    let mut net = Net::of(&three(), &[]);
+fn lead_survives_a_voter_that_reports_an_impossible_position() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
     let term = net.electors[&lead].lead().term();
-    let other = three().voters().map(|(voter, _)| voter).find(|voter| voter.member != lead).unwrap();
+    let other = three_voters().voters().map(|(voter, _)| voter).find(|voter| voter.member != lead).unwrap();
     let last = Position { term, sequence: u64::MAX };
     let stored = ElectionMessage::Stored { life: other.incarnation, last };
     net.feed(lead, ElectorInput::Message { from: other.member, message: ControlMessage::Election(stored) });
@@ -373,7 +389,7 @@ fn elector_whose_voters_claim_more_records_than_there_can_be_goes_on() {
 }
 
 #[test]
-fn elector_that_votes_alone_leads_again_whatever_term_a_node_has_heard_of() {
+fn single_voter_leads_again_whatever_term_a_node_reports() {
     for number in [Term::REPORTED_MAX, Term::REPORTED_MAX + 1, u64::MAX] {
         let mut net = Net::of(&Electorate::of_one(voter(1)), &[]);
         net.feed(id(1), ElectorInput::Tick);
@@ -382,18 +398,19 @@ fn elector_that_votes_alone_leads_again_whatever_term_a_node_has_heard_of() {
         net.advance(Micros::from_secs(8));
         assert_eq!(net.lead(), id(1));
         let term = net.electors[&id(1)].lead().term();
+        // A term above `REPORTED_MAX` is implausible, and is ignored.
         assert_eq!(term > highest, number == Term::REPORTED_MAX, "{term} after {highest}");
     }
 }
 
 #[test]
-fn voter_whose_letters_overtake_each_other_has_all_records_once_the_first_is_there() {
-    let mut net = Net::of(&three(), &[]);
+fn voter_buffers_reordered_records_until_the_first_arrives() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
     let voter = if lead == id(1) { id(2) } else { id(1) };
     let (life, last) = (net.electors[&voter].incarnation(), net.electors[&voter].last());
-    let mut letters: Vec<ControlMessage> = (1..=20_u128)
+    let mut appends: Vec<ControlMessage> = (1..=20_u128)
         .map(|n| {
             let record = LeadRecord::WaitedOut { node: id(100 + n), term: last.term };
             let at = Position { sequence: last.sequence + u64::try_from(n).unwrap(), ..last };
@@ -401,18 +418,19 @@ fn voter_whose_letters_overtake_each_other_has_all_records_once_the_first_is_the
             ControlMessage::Election(ElectionMessage::Append { life, at, record })
         })
         .collect();
-    letters.reverse();
-    let written = net.disks[&voter].len();
-    for message in letters {
-        assert_eq!(net.electors[&voter].last(), last, "nothing is taken before what it follows");
-        assert_eq!(net.disks[&voter].len(), written);
+    appends.reverse();
+    let journal_len = net.disks[&voter].len();
+    for message in appends {
+        assert_eq!(net.electors[&voter].last(), last, "no record is stored before its predecessor");
+        assert_eq!(net.disks[&voter].len(), journal_len);
         net.feed(voter, ElectorInput::Message { from: lead, message });
     }
     assert_eq!(net.electors[&voter].last().sequence, last.sequence + 20);
-    assert_eq!(net.disks[&voter].len(), written + 20);
+    assert_eq!(net.disks[&voter].len(), journal_len + 20);
     assert!(net.electors[&voter].out_of_order.is_empty());
 }
 
+/// Configures `member` with a longer lease than the others, from its next start.
 fn lengthen_lease(net: &mut Net, member: MemberId) {
     let lease = LeaseConfig::default().at_least(Micros::from_secs(6));
     let lead = LeadConfig { lease, ..net.config[&member].lead.clone() };
@@ -420,14 +438,16 @@ fn lengthen_lease(net: &mut Net, member: MemberId) {
 }
 
 #[test]
-fn first_lead_with_a_longer_lease_than_its_voters_is_alone_whenever_it_is_cut_off() {
+fn first_lead_with_a_longer_lease_never_overlaps_its_successor() {
     for millis in (0..20).step_by(2) {
-        let mut net = Net::of(&three(), &[]);
+        let mut net = Net::of(&three_voters(), &[]);
+        // Delay the others, so that member 1 runs for election first. `advance` checks that no two members
+        // lead.
         net.electors.values_mut().for_each(|elector| elector.not_before = net.now + Micros::from_millis(100));
         lengthen_lease(&mut net, id(1));
         net.start(id(1));
         net.advance(Micros::from_millis(millis));
-        net.cut.push(id(1));
+        net.cut_off.push(id(1));
         net.advance(Micros::from_secs(3));
         assert_ne!(net.lead(), id(1), "{millis}");
     }
@@ -436,15 +456,15 @@ fn first_lead_with_a_longer_lease_than_its_voters_is_alone_whenever_it_is_cut_of
 /// Cuts the lead off at every moment of the election, including before and while the voters receive the
 /// record of the longer lease.
 #[test]
-fn lead_with_a_longer_lease_than_its_voters_know_of_is_alone_whenever_it_is_cut_off() {
-    let mut net = Net::of(&three(), &[]);
+fn lead_restarted_with_a_longer_lease_never_overlaps_its_successor() {
+    let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(3));
     let lead = net.lead();
-    for lags in [false, true] {
+    for voters_lag in [false, true] {
         for millis in (0..20).step_by(2) {
             let mut net = net.clone();
             lengthen_lease(&mut net, lead);
-            if lags {
+            if voters_lag {
                 // Start a term that exists only in the lead's own journal: the voters have no record of it.
                 net.start(lead);
                 while net.electors[&lead].elected_lead().is_none() {
@@ -454,9 +474,9 @@ fn lead_with_a_longer_lease_than_its_voters_know_of_is_alone_whenever_it_is_cut_
             }
             net.start(lead);
             net.advance(Micros::from_millis(millis));
-            net.cut.push(lead);
+            net.cut_off.push(lead);
             net.advance(Micros::from_secs(3));
-            assert_ne!(net.lead(), lead, "{lags} {millis}");
+            assert_ne!(net.lead(), lead, "{voters_lag} {millis}");
         }
     }
 }

@@ -9,12 +9,12 @@ use super::*;
 fn connected() -> AppSpec {
     let mut spec = app(1, 100);
     let [cache, source] = ["cache", "source"].map(|name| ServiceName::new(name).unwrap());
-    let of = |name: &ServiceName, replicas| ServiceSpec {
+    let service = |name: &ServiceName, replicas| ServiceSpec {
         name: name.clone(),
         replicas,
         ..spec.services[0].clone()
     };
-    spec.services = vec![of(&cache, 2), of(&source, 1)];
+    spec.services = vec![service(&cache, 2), service(&source, 1)];
     spec.context.profile = Profile::Latency;
     spec.context.channels = vec![ChannelSpec {
         name: "misses".into(),
@@ -30,10 +30,10 @@ fn connected() -> AppSpec {
 }
 
 #[test]
-fn home_placing_services_that_assured_channels_connect_keeps_them_in_one_cluster() {
-    let mut play = Fixture::new();
-    let asked = play.apply(connected());
-    let offered = offers(&play.bids(&asked, EAST));
+fn home_keeps_services_with_an_assured_channel_in_one_cluster() {
+    let mut fixture = Fixture::new();
+    let asked = fixture.apply(connected());
+    let offered = offers(&fixture.answer_bids(&asked, EAST));
     // The two copies would score better apart, but then no cluster would suit the source.
     assert_eq!(offered.iter().map(|(lead, ..)| *lead).collect::<Vec<_>>(), [EAST; 3]);
 }

@@ -4,7 +4,7 @@ use codeco_protocol::workload::PartitionPolicy;
 
 use super::*;
 
-const LIMIT: Micros = Micros::from_secs(20);
+const LOST_AFTER: Micros = Micros::from_secs(20);
 const NORTH: MemberId = MemberId(3);
 const ALL: [MemberId; 3] = [EAST, WEST, NORTH];
 
@@ -14,19 +14,19 @@ fn name_of(lead: MemberId) -> ClusterName {
 
 impl Fixture {
     /// Returns a home with three reachable clusters, and one replica in the east that may start elsewhere
-    /// after [`LIMIT`].
+    /// after `LOST_AFTER`.
     fn among_three() -> Self {
-        let mut play = Self::new();
-        play.feed_reachable(&ALL);
+        let mut fixture = Self::new();
+        fixture.feed_reachable(&ALL);
         let mut spec = app(1, 100);
         spec.services[0].spec.partition = PartitionPolicy::Autonomous;
-        spec.services[0].spec.lost_after = Some(LIMIT);
-        let asked: Vec<_> = play.apply(spec).into_iter().filter(|(lead, _)| *lead == EAST).collect();
-        play.bids(&asked, EAST);
-        assert_eq!(offers(&play.advance(Micros::from_secs(1))).len(), 1, "offered to the one that has bid");
-        play.accepted(EAST, 0, 1);
-        play.feed_reachable(&ALL);
-        play
+        spec.services[0].spec.lost_after = Some(LOST_AFTER);
+        let asked: Vec<_> = fixture.apply(spec).into_iter().filter(|(lead, _)| *lead == EAST).collect();
+        fixture.answer_bids(&asked, EAST);
+        assert_eq!(offers(&fixture.advance(Micros::from_secs(1))).len(), 1, "offered to the only bidder");
+        fixture.report_accepted(EAST, 0, 1);
+        fixture.feed_reachable(&ALL);
+        fixture
     }
 
     /// Marks the given clusters as reachable and delivers a `Watch` from each; the others are silent.
@@ -66,81 +66,88 @@ impl Fixture {
 }
 
 #[test]
-fn home_that_misses_one_cluster_of_three_gives_its_replicas_to_others() {
-    let mut play = Fixture::among_three();
-    assert!(play.moves_within(Micros::from_secs(30), &[WEST, NORTH]));
+fn home_moves_replicas_when_one_cluster_of_three_is_silent() {
+    let mut fixture = Fixture::among_three();
+    assert!(fixture.moves_within(Micros::from_secs(30), &[WEST, NORTH]));
 }
 
 #[test]
-fn home_that_misses_most_clusters_gives_nothing_away_until_enough_are_heard_for_a_while() {
-    let mut play = Fixture::among_three();
-    assert!(!play.moves_within(Micros::from_secs(900), &[NORTH]), "it may be the one that is cut off");
-    assert!(play.home.is_braked());
-    assert!(!play.moves_within(Micros::from_secs(4), &[WEST, NORTH]), "enough are back, but only just");
-    assert!(play.moves_within(Micros::from_secs(3), &[WEST, NORTH]), "and stay");
-    assert!(!play.home.is_braked());
+fn home_brakes_until_enough_clusters_are_back_for_a_while() {
+    let mut fixture = Fixture::among_three();
+    assert!(!fixture.moves_within(Micros::from_secs(900), &[NORTH]), "it may be the one that is cut off");
+    assert!(fixture.home.is_braked());
+    assert!(!fixture.moves_within(Micros::from_secs(4), &[WEST, NORTH]), "enough are back, but only just");
+    assert!(
+        fixture.moves_within(Micros::from_secs(3), &[WEST, NORTH]),
+        "they have been back for long enough"
+    );
+    assert!(!fixture.home.is_braked());
 }
 
 #[test]
-fn home_whose_lost_cluster_comes_back_while_the_brake_holds_has_given_nothing_away() {
-    let mut play = Fixture::among_three();
-    assert!(!play.moves_within(Micros::from_secs(60), &[NORTH]));
-    assert!(!play.moves_within(Micros::from_secs(60), &ALL));
-    assert!(play.journal.iter().all(|record| !matches!(record, HomeRecord::Lost { .. })));
+fn cluster_that_returns_under_the_brake_keeps_its_replicas() {
+    let mut fixture = Fixture::among_three();
+    assert!(!fixture.moves_within(Micros::from_secs(60), &[NORTH]));
+    assert!(!fixture.moves_within(Micros::from_secs(60), &ALL));
+    assert!(fixture.journal.iter().all(|record| !matches!(record, HomeRecord::Lost { .. })));
 }
 
 #[test]
-fn home_told_by_an_operator_that_a_cluster_is_gone_gives_its_replicas_to_others() {
-    let mut play = Fixture::among_three();
+fn releasing_the_brake_for_a_cluster_moves_its_replicas() {
+    let mut fixture = Fixture::among_three();
     let mut out = vec![];
-    assert!(!play.home.release_brake(play.now, &cluster(EAST), &mut out), "nothing is held");
-    assert!(!play.moves_within(Micros::from_secs(60), &[NORTH]));
-    assert!(!play.home.release_brake(play.now, &name_of(NORTH), &mut out), "that one is heard");
-    assert!(play.home.release_brake(play.now, &cluster(EAST), &mut out));
-    let sent = play.write(out);
+    assert!(!fixture.home.release_brake(fixture.now, &cluster(EAST), &mut out), "the brake is not engaged");
+    assert!(!fixture.moves_within(Micros::from_secs(60), &[NORTH]));
+    assert!(!fixture.home.release_brake(fixture.now, &name_of(NORTH), &mut out), "the north is reachable");
+    assert!(fixture.home.release_brake(fixture.now, &cluster(EAST), &mut out));
+    let sent = fixture.carry_out(out);
     assert!(sent.iter().any(|(_, message)| matches!(message, M::BidRequest { .. })), "{sent:?}");
 }
 
 #[test]
-fn home_that_loses_clusters_one_after_the_other_over_a_long_time_has_no_brake() {
-    let mut play = Fixture::among_three();
-    assert!(play.moves_within(Micros::from_secs(30), &[WEST, NORTH]));
-    play.run_for(Micros::from_secs(700), &[WEST, NORTH]);
+fn home_does_not_brake_for_losses_far_apart_in_time() {
+    let mut fixture = Fixture::among_three();
+    assert!(fixture.moves_within(Micros::from_secs(30), &[WEST, NORTH]));
+    fixture.run_for(Micros::from_secs(700), &[WEST, NORTH]);
     let mut second = app(1, 100);
     second.context.uid = AppUid(2);
     second.context.name = AppName::new("b").unwrap();
-    second.services[0].spec.lost_after = Some(LIMIT);
-    let asked: Vec<_> = play.apply(second).into_iter().filter(|(lead, _)| *lead == WEST).collect();
-    play.bids(&asked, WEST);
-    play.advance(Micros::from_secs(1));
-    play.run_for(Micros::from_secs(60), &[NORTH]);
-    assert!(!play.home.is_braked(), "one of the two that are left");
-    let lost = play.journal.iter().filter(|record| matches!(record, HomeRecord::Lost { .. })).count();
+    second.services[0].spec.lost_after = Some(LOST_AFTER);
+    let asked: Vec<_> = fixture.apply(second).into_iter().filter(|(lead, _)| *lead == WEST).collect();
+    fixture.answer_bids(&asked, WEST);
+    fixture.advance(Micros::from_secs(1));
+    fixture.run_for(Micros::from_secs(60), &[NORTH]);
+    assert!(!fixture.home.is_braked(), "only one of the two remaining clusters is silent");
+    let lost = fixture.journal.iter().filter(|record| matches!(record, HomeRecord::Lost { .. })).count();
     assert_eq!(lost, 2);
 }
 
 #[test]
-fn home_does_not_miss_a_cluster_together_with_one_that_was_gone_long_before() {
-    let mut play = Fixture::among_three();
-    play.run_for(Micros::from_secs(700), &[EAST, NORTH]);
-    assert!(play.moves_within(Micros::from_secs(30), &[NORTH]), "one of the two that were left");
+fn home_brake_does_not_count_a_long_gone_cluster() {
+    let mut fixture = Fixture::among_three();
+    fixture.run_for(Micros::from_secs(700), &[EAST, NORTH]);
+    assert!(
+        fixture.moves_within(Micros::from_secs(30), &[NORTH]),
+        "only one of the two remaining clusters is silent"
+    );
 }
 
 #[test]
-fn home_told_that_fewer_copies_are_wanted_takes_them_away_at_a_bounded_pace_but_a_deletion_at_once() {
-    let recalling = |play: &Fixture| {
-        play.journal.iter().filter(|record| matches!(record, HomeRecord::Recalling { .. })).count()
+fn scaling_down_is_rate_limited_but_deletion_is_not() {
+    let recalling = |fixture: &Fixture| {
+        fixture.journal.iter().filter(|record| matches!(record, HomeRecord::Recalling { .. })).count()
     };
-    let mut play = Fixture::placed(60);
-    play.now = play.now + Micros::from_secs(60);
-    play.apply(app(1, 100));
-    assert_eq!(recalling(&play), 32);
-    play.advance(Micros::from_secs(1));
-    assert_eq!(recalling(&play), 40);
+    let mut fixture = Fixture::placed(60);
+    fixture.now = fixture.now + Micros::from_secs(60);
+    fixture.apply(app(1, 100));
+    // The rate limit allows a burst of 32 steps, and then 8 per second.
+    assert_eq!(recalling(&fixture), 32);
+    fixture.advance(Micros::from_secs(1));
+    assert_eq!(recalling(&fixture), 40);
     // The wrong replica count is corrected in time.
-    play.apply(app(60, 100));
-    play.advance(Micros::from_secs(60));
-    assert_eq!(recalling(&play), 40);
-    play.delete();
-    assert_eq!(recalling(&play), 60);
+    fixture.apply(app(60, 100));
+    fixture.advance(Micros::from_secs(60));
+    assert_eq!(recalling(&fixture), 40);
+    fixture.delete();
+    assert_eq!(recalling(&fixture), 60);
 }

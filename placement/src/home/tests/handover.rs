@@ -14,13 +14,13 @@ fn offered_checkpoint(sent: &[(MemberId, M)]) -> Option<Checkpoint> {
     spec.expect("an offer").checkpoint()
 }
 
-fn seven() -> Checkpoint {
+fn fresh_checkpoint() -> Checkpoint {
     Checkpoint { reference: Reference::read(b"7").unwrap(), fresh: true }
 }
 
 /// Returns a home with a copy in the east that was offered without a checkpoint.
 fn in_the_east() -> Fixture {
-    let mut play = Fixture::new();
+    let mut fixture = Fixture::new();
     let mut spec = app(1, 100);
     spec.services[0].spec.containers = vec![ContainerSpec {
         name: "c".into(),
@@ -31,10 +31,10 @@ fn in_the_east() -> Fixture {
         working_dir: None,
         requests: Default::default(),
     }];
-    let asked = play.apply(spec);
-    assert_eq!(offered_checkpoint(&play.bids(&asked, EAST)), None);
-    play.accepted(EAST, 0, 1);
-    play
+    let asked = fixture.apply(spec);
+    assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, EAST)), None);
+    fixture.report_accepted(EAST, 0, 1);
+    fixture
 }
 
 /// Returns the message with which the east hands back the first mandate and `checkpoint`.
@@ -44,54 +44,58 @@ fn handed_back(checkpoint: Checkpoint) -> M {
 }
 
 #[test]
-fn home_passes_on_what_came_back_with_a_mandate_and_calls_it_fresh_to_the_next_cluster_only() {
-    let mut play = in_the_east();
-    let fresh = seven();
+fn checkpoint_is_passed_on_and_is_fresh_only_for_the_next_mandate() {
+    let mut fixture = in_the_east();
+    let fresh = fresh_checkpoint();
     let (term, epoch) = (term(1, EAST), Epoch { number: 1, owner: HOME });
     let (mandate, replica, checkpoint) = (MandateId(1), replica(0), fresh.clone());
     let declined = Some("full".to_owned());
-    let asked = play.receive(EAST, M::HandedBack { term, epoch, mandate, replica, declined, checkpoint });
-    assert_eq!(offered_checkpoint(&play.bids(&asked, WEST)), Some(fresh.clone()));
-    let mut play = Fixture::from_journal(play.home.snapshot());
+    let asked = fixture.receive(EAST, M::HandedBack { term, epoch, mandate, replica, declined, checkpoint });
+    assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, WEST)), Some(fresh.clone()));
+    let mut fixture = Fixture::from_journal(fixture.home.snapshot());
     assert_eq!(
-        offered_checkpoint(&play.advance(Micros::from_secs(1))),
+        offered_checkpoint(&fixture.advance(Micros::from_secs(1))),
         Some(fresh.clone()),
         "also after a restart"
     );
 
     // The west returns the mandate without a checkpoint, so it is unknown what ran there.
     let (term, replica) = (super::term(1, WEST), super::replica(0));
-    let asked = play.receive(WEST, M::Returned { term, epoch, mandate: MandateId(2), replica });
+    let asked = fixture.receive(WEST, M::Returned { term, epoch, mandate: MandateId(2), replica });
     let old = Checkpoint { fresh: false, ..fresh };
-    assert_eq!(offered_checkpoint(&play.bids(&asked, EAST)), Some(old));
+    assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, EAST)), Some(old));
 }
 
 #[test]
-fn home_told_after_a_mandate_came_back_what_its_copy_has_left_gives_it_to_the_next_cluster() {
-    let mut play = in_the_east();
-    let asked = play.returned(EAST, 0);
-    let old = Checkpoint { fresh: false, ..seven() };
-    play.receive(EAST, handed_back(old.clone()));
-    let written = play.journal.len();
-    play.receive(EAST, handed_back(old.clone()));
-    assert_eq!(play.journal.len(), written, "said twice");
-    play.receive(WEST, handed_back(seven()));
-    assert_eq!(offered_checkpoint(&play.bids(&asked, WEST)), Some(old), "whatever others say");
+fn late_checkpoint_is_passed_to_the_next_cluster() {
+    let mut fixture = in_the_east();
+    let asked = fixture.return_mandate(EAST, 0);
+    let old = Checkpoint { fresh: false, ..fresh_checkpoint() };
+    fixture.receive(EAST, handed_back(old.clone()));
+    let written = fixture.journal.len();
+    fixture.receive(EAST, handed_back(old.clone()));
+    assert_eq!(fixture.journal.len(), written, "a repeat is not journalled");
+    fixture.receive(WEST, handed_back(fresh_checkpoint()));
+    assert_eq!(
+        offered_checkpoint(&fixture.answer_bids(&asked, WEST)),
+        Some(old),
+        "another cluster's checkpoint is ignored"
+    );
 }
 
 #[test]
-fn home_calls_nothing_fresh_that_came_back_after_another_cluster_was_given_the_replica() {
-    let mut play = in_the_east();
+fn checkpoint_returned_after_a_reassignment_is_not_fresh() {
+    let mut fixture = in_the_east();
     let mut out = vec![];
-    play.home.cluster_lost(play.now, &cluster(EAST), &mut out);
-    let mut asked = play.write(out);
-    asked.extend(play.advance(Micros(0)));
-    assert_eq!(offered_checkpoint(&play.bids(&asked, WEST)), None);
-    play.receive(EAST, handed_back(seven()));
-    let again = play.advance(Micros::from_secs(1));
+    fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut out);
+    let mut asked = fixture.carry_out(out);
+    asked.extend(fixture.advance(Micros(0)));
+    assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, WEST)), None);
+    fixture.receive(EAST, handed_back(fresh_checkpoint()));
+    let again = fixture.advance(Micros::from_secs(1));
     assert_eq!(
         offered_checkpoint(&again),
-        Some(Checkpoint { fresh: false, ..seven() }),
+        Some(Checkpoint { fresh: false, ..fresh_checkpoint() }),
         "a copy may have run there by now"
     );
 }

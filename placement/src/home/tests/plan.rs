@@ -4,7 +4,7 @@ use super::*;
 
 impl Fixture {
     /// Starts a plan and returns its id and the bid requests sent.
-    fn plans(&mut self, spec: AppSpec) -> (u64, Vec<(MemberId, M)>) {
+    fn start_plan(&mut self, spec: AppSpec) -> (u64, Vec<(MemberId, M)>) {
         let mut out = vec![];
         let request = self.home.begin_plan(self.now, spec, &mut out).unwrap();
         let asked = out.into_iter().map(|o| match o {
@@ -28,31 +28,31 @@ fn demanded(asked: &[(MemberId, M)]) -> Vec<(MemberId, Vec<u32>)> {
 }
 
 #[test]
-fn home_planning_an_application_writes_nothing_down() {
-    let mut play = Fixture::new();
-    let before = play.home.snapshot();
-    let (request, asked) = play.plans(app(2, 100));
+fn home_journals_nothing_for_a_plan() {
+    let mut fixture = Fixture::new();
+    let before = fixture.home.snapshot();
+    let (request, asked) = fixture.start_plan(app(2, 100));
     assert_eq!(demanded(&asked), [(EAST, vec![0, 1]), (WEST, vec![0, 1])]);
-    assert_eq!(play.home.finish_plan(play.now, request, &mut vec![]), None, "bids are awaited");
-    assert!(play.bids(&asked, WEST).is_empty(), "nothing is offered");
-    let plan = play.home.finish_plan(play.now, request, &mut vec![]).unwrap();
+    assert_eq!(fixture.home.finish_plan(fixture.now, request, &mut vec![]), None, "bids are awaited");
+    assert!(fixture.answer_bids(&asked, WEST).is_empty(), "nothing is offered");
+    let plan = fixture.home.finish_plan(fixture.now, request, &mut vec![]).unwrap();
     assert_eq!(plan.replicas.len(), 2);
     assert!(plan.replicas.iter().all(|r| r.action == PlanAction::Create && r.to.is_some()), "{plan:?}");
-    assert_eq!(play.home.snapshot(), before);
-    assert!(play.journal.is_empty());
+    assert_eq!(fixture.home.snapshot(), before);
+    assert!(fixture.journal.is_empty());
 }
 
 #[test]
-fn home_planning_what_runs_asks_for_places_only_for_what_needs_one() {
-    let mut play = Fixture::placed(2);
-    assert_eq!([play.holder(0), play.holder(1)], [EAST, WEST]);
-    let (request, asked) = play.plans(app(2, 100));
+fn plan_requests_bids_only_for_new_and_changed_replicas() {
+    let mut fixture = Fixture::placed(2);
+    assert_eq!([fixture.holder(0), fixture.holder(1)], [EAST, WEST]);
+    let (request, asked) = fixture.start_plan(app(2, 100));
     assert_eq!(demanded(&asked), [], "nothing would change");
-    let plan = play.home.finish_plan(play.now, request, &mut vec![]).unwrap();
+    let plan = fixture.home.finish_plan(fixture.now, request, &mut vec![]).unwrap();
     assert!(plan.replicas.iter().all(|r| r.action == PlanAction::Keep), "{plan:?}");
-    let (_, asked) = play.plans(app(3, 100));
+    let (_, asked) = fixture.start_plan(app(3, 100));
     assert_eq!(demanded(&asked), [(EAST, vec![2]), (WEST, vec![2])], "one more");
-    let (_, asked) = play.plans(app(3, 200));
+    let (_, asked) = fixture.start_plan(app(3, 200));
     assert_eq!(
         demanded(&asked),
         [(EAST, vec![0, 2]), (WEST, vec![1, 2])],

@@ -6,19 +6,19 @@ use codeco_protocol::workload::ChannelSpec;
 use super::*;
 
 /// Sets up two distant nodes. Only the one with less room has the `disk` label.
-fn apart() -> Harness {
-    let mut play = Harness::with_nodes();
+fn distant_nodes() -> Harness {
+    let mut harness = Harness::with_nodes();
     for (node, other) in [(N1, N2), (N2, N1)] {
-        let facts = play.lead.members.get_mut(&node).unwrap().facts.as_mut().unwrap();
+        let facts = harness.lead.members.get_mut(&node).unwrap().facts.as_mut().unwrap();
         facts.round_trips = vec![(other, Micros::from_millis(40))];
         facts.labels = if node == N2 { vec![("disk".into(), "ssd".into())] } else { vec![] };
     }
-    play
+    harness
 }
 
 /// The home requests a bid for two communicating services, of which the second needs the disk.
-fn asks_for_both(play: &mut Harness) -> AppContext {
-    let M::Offer { context, .. } = play.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
+fn request_joint_bid(harness: &mut Harness) -> AppContext {
+    let M::Offer { context, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let name = |name: &str| ServiceName::new(name).unwrap();
     let channel = ChannelSpec {
         name: "s-t".into(),
@@ -36,11 +36,11 @@ fn asks_for_both(play: &mut Harness) -> AppContext {
         resources: size(100),
         node_selector,
         rules: Default::default(),
-        once: false,
+        has_fence_policy: false,
     };
     let demands = vec![demand("s", vec![]), demand("t", vec![("disk".into(), "ssd".into())])];
-    let sent = play.receive(HOME, M::BidRequest { request: 1, context: context.clone(), demands });
-    assert!(any(
+    let sent = harness.receive(HOME, M::BidRequest { request: 1, context: context.clone(), demands });
+    assert!(any_sent(
         &sent,
         |m| matches!(m, M::Bid { lines, .. } if lines.iter().all(|line| line.answer.is_ok()))
     ));
@@ -48,37 +48,41 @@ fn asks_for_both(play: &mut Harness) -> AppContext {
 }
 
 #[test]
-fn first_of_those_that_talk_goes_where_the_others_must_be() {
-    let mut play = apart();
-    assert_eq!(reserve(&play.offered(1, 1, PartitionPolicy::Autonomous)).unwrap().0, N1, "more room");
+fn hint_sends_a_replica_to_the_node_that_its_partner_needs() {
+    let mut harness = distant_nodes();
+    assert_eq!(
+        find_reserve(&harness.send_offer(1, 1, PartitionPolicy::Autonomous)).unwrap().0,
+        N1,
+        "more room"
+    );
 
-    let mut play = apart();
-    let new = asks_for_both(&mut play);
+    let mut harness = distant_nodes();
+    let bid_context = request_joint_bid(&mut harness);
     let M::Offer { term, epoch, mandate, replica, spec, node_selector, replace, replaces, rules, .. } =
-        play.offer(1, 1, PartitionPolicy::Autonomous)
+        harness.offer(1, 1, PartitionPolicy::Autonomous)
     else {
         unreachable!()
     };
-    let context = new;
+    let context = bid_context;
     let offer =
         M::Offer { term, epoch, mandate, replica, spec, node_selector, context, replace, replaces, rules };
-    assert_eq!(reserve(&play.receive(HOME, offer)).unwrap().0, N2, "near the other one");
+    assert_eq!(find_reserve(&harness.receive(HOME, offer)).unwrap().0, N2, "near the other one");
 }
 
 #[test]
-fn what_a_bid_has_found_is_forgotten_soon_and_no_reason_to_take_a_node_that_cannot_be_had() {
+fn hint_is_ignored_if_expired_or_its_node_is_cordoned() {
     for is_cordoned in [false, true] {
-        let mut play = apart();
-        asks_for_both(&mut play);
+        let mut harness = distant_nodes();
+        request_joint_bid(&mut harness);
         if is_cordoned {
-            play.lead.members.get_mut(&N2).unwrap().facts.as_mut().unwrap().cordoned = true;
+            harness.lead.members.get_mut(&N2).unwrap().facts.as_mut().unwrap().cordoned = true;
         } else {
             for _ in 0..20 {
-                play.now = play.now + Micros::from_secs(1);
-                play.request_lease(N1, 1_000, vec![]);
-                play.request_lease(N2, 800, vec![]);
+                harness.now = harness.now + Micros::from_secs(1);
+                harness.request_lease(N1, 1_000, vec![]);
+                harness.request_lease(N2, 800, vec![]);
             }
         }
-        assert_eq!(reserve(&play.offered(1, 1, PartitionPolicy::Autonomous)).unwrap().0, N1);
+        assert_eq!(find_reserve(&harness.send_offer(1, 1, PartitionPolicy::Autonomous)).unwrap().0, N1);
     }
 }

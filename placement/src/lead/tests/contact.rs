@@ -5,31 +5,33 @@ use super::*;
 const LIMIT: Micros = Micros::from_secs(20);
 
 impl Harness {
-    /// A fenced replica on the first node, whose home may be silent for [`LIMIT`].
-    fn bounded() -> Self {
-        let mut play = Self::with_nodes();
-        let mut offer = play.offer(1, 1, PartitionPolicy::Fence);
+    /// Sets up a `fence` replica on the first node, whose home may be silent for [`LIMIT`].
+    fn with_lost_after() -> Self {
+        let mut harness = Self::with_nodes();
+        let mut offer = harness.offer(1, 1, PartitionPolicy::Fence);
         if let M::Offer { spec, .. } = &mut offer {
             spec.lost_after = Some(LIMIT);
         }
-        let sent = play.receive(HOME, offer);
+        let sent = harness.receive(HOME, offer);
         assert!(
             !sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })),
             "the home has not answered: {sent:?}"
         );
-        let nonce = watch(&sent).expect("the home is asked");
-        let sent = play.answered(nonce, vec![]);
+        let nonce = contact_nonce(&sent).expect("the home is asked");
+        let sent = harness.send_contact_answer(nonce, vec![]);
         let token = sent.iter().find_map(|(_, m)| match m {
             M::Reserve { token, .. } => Some(*token),
             _ => None,
         });
         let token = token.expect("placed once the home has answered");
-        play.receive(N1, M::Reserved { replica: self::replica(), token });
-        play.receive(N1, M::Committed { replica: self::replica(), token });
-        play
+        harness.receive(N1, M::Reserved { replica: self::replica(), token });
+        harness.receive(N1, M::Committed { replica: self::replica(), token });
+        harness
     }
 
-    fn answered(&mut self, nonce: u64, lost: Vec<(ReplicaId, MandateId)>) -> Vec<(MemberId, M)> {
+    /// Delivers the home's answer to a contact request, then a tick. `lost` are the mandates that the home
+    /// has reassigned.
+    fn send_contact_answer(&mut self, nonce: u64, lost: Vec<(ReplicaId, MandateId)>) -> Vec<(MemberId, M)> {
         let term = self.lead.term();
         let mut sent = self.receive(HOME, M::Watched { nonce, term, lost });
         sent.extend(self.feed(LeadInput::Tick));
@@ -44,80 +46,83 @@ impl Harness {
         vec![HeldBrief { replica: replica(), token, phase: HeldPhase::Committed, run: RunPhase::Ready }]
     }
 
-    fn later(&mut self, span: Micros) -> Vec<(MemberId, M)> {
+    fn tick_after(&mut self, span: Micros) -> Vec<(MemberId, M)> {
         self.now = self.now + span;
         self.feed(LeadInput::Tick)
     }
 }
 
-fn watch(sent: &[(MemberId, M)]) -> Option<u64> {
+/// Returns the nonce of the contact request in `sent`.
+fn contact_nonce(sent: &[(MemberId, M)]) -> Option<u64> {
     sent.iter().find_map(|(to, m)| match m {
         M::Watch { nonce, .. } if *to == HOME => Some(*nonce),
         _ => None,
     })
 }
 
-fn closes(sent: &[(MemberId, M)]) -> bool {
+fn has_close(sent: &[(MemberId, M)]) -> bool {
     sent.iter().any(|(_, m)| matches!(m, M::Close { .. }))
 }
 
 #[test]
-fn lead_stops_a_fenced_replica_when_its_home_has_been_silent_for_its_limit_and_not_before() {
-    let mut play = Harness::bounded();
-    let token = play.token();
-    let held = play.held(token);
-    let sent = play.advance(Micros(LIMIT.0 - 1_000_000), N1, &held);
-    assert!(!closes(&sent), "it may still run");
-    assert!(closes(&play.advance(Micros::from_secs(2), N1, &held)), "the limit is over");
-    let sent = play.request_lease(N1, 900, play.held(token));
+fn fence_replica_stops_only_after_its_home_is_silent_for_the_limit() {
+    let mut harness = Harness::with_lost_after();
+    let token = harness.token();
+    let held = harness.held(token);
+    let sent = harness.advance(Micros(LIMIT.0 - 1_000_000), N1, &held);
+    assert!(!has_close(&sent), "it may still run");
+    assert!(has_close(&harness.advance(Micros::from_secs(2), N1, &held)), "the limit is over");
+    let sent = harness.request_lease(N1, 900, harness.held(token));
     let revoked = sent.iter().any(|(_, m)| match m {
         M::LeaseGrant { revoke, .. } => revoke.iter().any(|(_, revoked)| *revoked == token),
         _ => false,
     });
     assert!(revoked, "no lease covers it: {sent:?}");
     let free = size(1_000);
-    play.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
-    let sent = play.later(Micros::from_secs(1));
+    harness.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
+    let sent = harness.tick_after(Micros::from_secs(1));
     assert!(!sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })), "not placed again: {sent:?}");
-    let nonce = watch(&sent).expect("the home is asked for as long as it takes");
-    let sent = play.answered(nonce, vec![]);
+    let nonce = contact_nonce(&sent).expect("the home is asked for as long as it takes");
+    let sent = harness.send_contact_answer(nonce, vec![]);
     assert!(sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })), "it may run again: {sent:?}");
 }
 
 #[test]
-fn lead_whose_home_has_given_a_mandate_away_gives_it_back_and_places_nothing() {
-    let mut play = Harness::bounded();
-    let token = play.token();
-    let nonce = watch(&play.later(Micros::from_secs(1))).unwrap();
-    let sent = play.answered(nonce, vec![(replica(), MandateId(1))]);
-    assert!(closes(&sent), "{sent:?}");
+fn mandate_reassigned_by_its_home_is_closed_and_returned() {
+    let mut harness = Harness::with_lost_after();
+    let token = harness.token();
+    let nonce = contact_nonce(&harness.tick_after(Micros::from_secs(1))).unwrap();
+    let sent = harness.send_contact_answer(nonce, vec![(replica(), MandateId(1))]);
+    assert!(has_close(&sent), "{sent:?}");
     let free = size(1_000);
-    let sent = play.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
+    let sent =
+        harness.receive(N1, M::Closed { replica: replica(), token, reason: ClosedReason::Stopped, free });
     assert!(sent.iter().any(|(to, m)| *to == HOME && matches!(m, M::Returned { .. })), "{sent:?}");
 }
 
 #[test]
-fn lead_new_in_office_grants_nothing_for_a_bounded_replica_before_its_home_has_answered() {
-    let mut play = Harness::bounded();
-    let token = play.token();
-    let mut play = Harness { now: play.now, ..Harness::from_journal(std::mem::take(&mut play.journal)) };
-    let spec = play.lead.mandates().next().unwrap().1.spec.clone();
-    let brief = play.held(token).remove(0);
-    play.reports(N1, 900, vec![HeldReplica { brief, spec }]);
+fn new_lead_grants_no_lease_for_a_lost_after_replica_before_its_home_answers() {
+    let mut harness = Harness::with_lost_after();
+    let token = harness.token();
+    let mut harness =
+        Harness { now: harness.now, ..Harness::from_journal(std::mem::take(&mut harness.journal)) };
+    let spec = harness.lead.mandates().next().unwrap().1.spec.clone();
+    let brief = harness.held(token).remove(0);
+    harness.send_report(N1, 900, vec![HeldReplica { brief, spec }]);
     let granted = |sent: &[(MemberId, M)]| sent.iter().any(|(_, m)| matches!(m, M::LeaseGrant { .. }));
-    assert!(!granted(&play.request_lease(N1, 900, play.held(token))), "the home is being asked");
-    let sent = play.later(Micros::from_secs(1));
-    assert!(closes(&sent), "never heard is not heard just now: {sent:?}");
+    assert!(!granted(&harness.request_lease(N1, 900, harness.held(token))), "the home is being asked");
+    let sent = harness.tick_after(Micros::from_secs(1));
+    assert!(has_close(&sent), "never heard is not heard just now: {sent:?}");
 }
 
 #[test]
 fn lead_keeps_an_autonomous_replica_however_long_its_home_is_silent() {
-    let mut play = Harness::with_nodes();
-    let mut offer = play.offer(1, 1, PartitionPolicy::Autonomous);
+    let mut harness = Harness::with_nodes();
+    let mut offer = harness.offer(1, 1, PartitionPolicy::Autonomous);
     if let M::Offer { spec, .. } = &mut offer {
         spec.lost_after = Some(LIMIT);
     }
-    let sent = play.receive(HOME, offer);
+    let sent = harness.receive(HOME, offer);
     assert!(sent.iter().any(|(_, m)| matches!(m, M::Reserve { .. })), "{sent:?}");
-    assert!(!closes(&play.later(Micros::from_secs(1_000))));
+    assert!(!has_close(&harness.tick_after(Micros::from_secs(1_000))));
 }

@@ -5,8 +5,9 @@ use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
-fn job(play: &Harness, generation: u64, schedule: Option<&str>) -> M {
-    let mut offer = play.offer(1, generation, PartitionPolicy::Autonomous);
+/// Builds the offer of a job, with an optional schedule.
+fn job_offer(harness: &Harness, generation: u64, schedule: Option<&str>) -> M {
+    let mut offer = harness.offer(1, generation, PartitionPolicy::Autonomous);
     if let M::Offer { spec, .. } = &mut offer {
         spec.restart = RestartPolicy::OnFailure;
         spec.containers.push(ContainerSpec {
@@ -22,58 +23,65 @@ fn job(play: &Harness, generation: u64, schedule: Option<&str>) -> M {
     offer
 }
 
-fn finishes(play: &mut Harness, (node, token): (NodeId, Token)) {
-    play.receive(node, M::Reserved { replica: replica(), token });
-    play.receive(node, M::Committed { replica: replica(), token });
-    play.receive(
+/// Commits the reserved copy, and reports it as finished.
+fn run_to_finish(harness: &mut Harness, (node, token): (NodeId, Token)) {
+    harness.receive(node, M::Reserved { replica: replica(), token });
+    harness.receive(node, M::Committed { replica: replica(), token });
+    harness.receive(
         node,
         M::Status { replica: replica(), token, run: RunPhase::Finished, order: ReportOrder::default() },
     );
 }
 
 #[test]
-fn finished_job_is_placed_by_no_lead_after_its_node_is_lost_until_it_is_changed() {
-    let mut play = Harness::with_nodes();
-    let first = reserve(&play.receive(HOME, job(&play, 1, None))).unwrap();
-    finishes(&mut play, first);
-    assert_eq!(reserve(&play.advance(Micros::from_secs(30), N2, &[])), None);
-    let mut play = Harness::from_journal(play.lead.snapshot());
-    play.reports(N2, 800, vec![]);
-    let sent = play.advance(Micros::from_secs(30), N2, &[]);
+fn finished_job_survives_node_loss_and_reruns_only_when_changed() {
+    let mut harness = Harness::with_nodes();
+    let first = find_reserve(&harness.receive(HOME, job_offer(&harness, 1, None))).unwrap();
+    run_to_finish(&mut harness, first);
+    assert_eq!(find_reserve(&harness.advance(Micros::from_secs(30), N2, &[])), None);
+    let mut harness = Harness::from_journal(harness.lead.snapshot());
+    harness.send_report(N2, 800, vec![]);
+    let sent = harness.advance(Micros::from_secs(30), N2, &[]);
     assert!(
-        reserve(&sent).is_none() && any(&sent, |m| matches!(m, M::Accepted { run: RunPhase::Finished, .. })),
+        find_reserve(&sent).is_none()
+            && any_sent(&sent, |m| matches!(m, M::Accepted { run: RunPhase::Finished, .. })),
         "{sent:?}"
     );
-    assert_eq!(reserve(&play.receive(HOME, job(&play, 2, None))).unwrap().0, N2);
+    assert_eq!(find_reserve(&harness.receive(HOME, job_offer(&harness, 2, None))).unwrap().0, N2);
 }
 
 #[test]
-fn scheduled_job_runs_at_its_times_and_once_for_all_that_it_has_missed() {
-    let mut play = Harness::with_nodes();
-    let minute = |play: &mut Harness, minute: u64| play.feed(LeadInput::Clock(WallTime(minute * 60_000)));
-    minute(&mut play, 61);
-    assert_eq!(reserve(&play.receive(HOME, job(&play, 1, Some("@hourly")))), None);
-    assert_eq!(reserve(&minute(&mut play, 119)), None);
-    let (node, token) = reserve(&minute(&mut play, 120)).unwrap();
-    finishes(&mut play, (node, token));
-    assert!(!any(&minute(&mut play, 179), |m| matches!(m, M::Close { .. })), "it is kept for its log");
-    assert!(any(&minute(&mut play, 610), |m| matches!(m, M::Close { .. })));
-    let next = reserve(&play.closed(node, token, ClosedReason::Stopped)).unwrap();
-    finishes(&mut play, next);
-    assert!(!any(&minute(&mut play, 611), |m| matches!(m, M::Close { .. } | M::Reserve { .. })));
+fn scheduled_job_runs_on_time_and_makes_up_missed_runs_once() {
+    let mut harness = Harness::with_nodes();
+    // Sets the wall clock to the given minute.
+    let minute =
+        |harness: &mut Harness, minute: u64| harness.feed(LeadInput::Clock(WallTime(minute * 60_000)));
+    minute(&mut harness, 61);
+    assert_eq!(find_reserve(&harness.receive(HOME, job_offer(&harness, 1, Some("@hourly")))), None);
+    assert_eq!(find_reserve(&minute(&mut harness, 119)), None);
+    let (node, token) = find_reserve(&minute(&mut harness, 120)).unwrap();
+    run_to_finish(&mut harness, (node, token));
+    assert!(
+        !any_sent(&minute(&mut harness, 179), |m| matches!(m, M::Close { .. })),
+        "it is kept for its log"
+    );
+    assert!(any_sent(&minute(&mut harness, 610), |m| matches!(m, M::Close { .. })));
+    let next = find_reserve(&harness.send_closed(node, token, ClosedReason::Stopped)).unwrap();
+    run_to_finish(&mut harness, next);
+    assert!(!any_sent(&minute(&mut harness, 611), |m| matches!(m, M::Close { .. } | M::Reserve { .. })));
 }
 
 #[test]
-fn copy_that_stands_in_for_a_lost_one_keeps_its_version_until_the_home_allows_the_change() {
-    let mut play = Harness::with_nodes();
-    let (node, token) = play.placed(PartitionPolicy::Autonomous);
-    play.closed(node, token, ClosedReason::Stopped);
-    let mut newer = play.offer(1, 2, PartitionPolicy::Autonomous);
+fn successor_of_a_lost_copy_keeps_its_version_until_the_home_allows_an_update() {
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    harness.send_closed(node, token, ClosedReason::Stopped);
+    let mut newer = harness.offer(1, 2, PartitionPolicy::Autonomous);
     if let M::Offer { replace, .. } = &mut newer {
         *replace = ReplacePolicy::Keep;
     }
-    play.receive(HOME, newer);
-    let p = play.stage().placement().unwrap();
-    let sent = play.receive(p.node, M::Reserved { replica: replica(), token: p.token });
-    assert!(any(&sent, |m| matches!(m, M::Commit { spec, .. } if spec.generation == 1)), "{sent:?}");
+    harness.receive(HOME, newer);
+    let p = harness.stage().placement().unwrap();
+    let sent = harness.receive(p.node, M::Reserved { replica: replica(), token: p.token });
+    assert!(any_sent(&sent, |m| matches!(m, M::Commit { spec, .. } if spec.generation == 1)), "{sent:?}");
 }

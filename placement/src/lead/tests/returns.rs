@@ -11,10 +11,10 @@ fn copy(token: Token) -> HeldReplica {
 impl Harness {
     /// A node requests its lease with its copy, and sends a full report if asked. Returns the tokens it must
     /// stop.
-    fn comes_back(&mut self, node: NodeId, free: u64, held: Token) -> Vec<Token> {
+    fn return_node(&mut self, node: NodeId, free: u64, held: Token) -> Vec<Token> {
         let mut sent = self.request_lease(node, free, vec![brief(held)]);
-        if any(&sent, |m| matches!(m, M::Fence { .. })) {
-            self.reports(node, free, vec![copy(held)]);
+        if any_sent(&sent, |m| matches!(m, M::Fence { .. })) {
+            self.send_report(node, free, vec![copy(held)]);
             sent = self.request_lease(node, free, vec![brief(held)]);
         }
         let revoked = sent.into_iter().filter_map(|(_, message)| match message {
@@ -24,7 +24,7 @@ impl Harness {
         revoked.flatten().collect()
     }
 
-    fn holds(&self) -> Option<Token> {
+    fn held_token(&self) -> Option<Token> {
         match self.stage() {
             Stage::Held(p) => Some(p.token),
             _ => None,
@@ -33,67 +33,68 @@ impl Harness {
 }
 
 #[test]
-fn lead_of_two_copies_whose_nodes_were_lost_keeps_the_one_placed_last_whichever_comes_back_first() {
+fn later_copy_wins_whichever_lost_node_returns_first() {
     for earlier_first in [true, false] {
-        let mut play = Harness::with_nodes();
-        let (_, earlier) = play.placed(PartitionPolicy::Autonomous);
-        let (_, later) = reserve(&play.advance(Micros::from_secs(4), N2, &[])).expect("N1 was waited out");
-        play.receive(N2, M::Reserved { replica: replica(), token: later });
-        play.receive(N2, M::Committed { replica: replica(), token: later });
-        play.now = play.now + Micros::from_secs(4);
-        play.feed(LeadInput::Tick);
-        assert!(!play.stage().may_run(), "both are silent");
+        let mut harness = Harness::with_nodes();
+        let (_, earlier) = harness.place_replica(PartitionPolicy::Autonomous);
+        let (_, later) =
+            find_reserve(&harness.advance(Micros::from_secs(4), N2, &[])).expect("N1 was waited out");
+        harness.receive(N2, M::Reserved { replica: replica(), token: later });
+        harness.receive(N2, M::Committed { replica: replica(), token: later });
+        harness.now = harness.now + Micros::from_secs(4);
+        harness.feed(LeadInput::Tick);
+        assert!(!harness.stage().may_run(), "both are silent");
         if earlier_first {
-            assert_eq!(play.comes_back(N1, 1_000, earlier), []);
-            assert_eq!(play.holds(), Some(earlier), "the only one that is there is good work");
+            assert_eq!(harness.return_node(N1, 1_000, earlier), []);
+            assert_eq!(harness.held_token(), Some(earlier), "the only one that is there is good work");
         }
-        assert_eq!(play.comes_back(N2, 800, later), []);
-        assert_eq!(play.holds(), Some(later));
-        assert_eq!(play.comes_back(N1, 1_000, earlier), [earlier]);
-        assert_eq!(play.holds(), Some(later));
+        assert_eq!(harness.return_node(N2, 800, later), []);
+        assert_eq!(harness.held_token(), Some(later));
+        assert_eq!(harness.return_node(N1, 1_000, earlier), [earlier]);
+        assert_eq!(harness.held_token(), Some(later));
     }
 }
 
 #[test]
-fn lead_that_takes_office_keeps_the_copy_placed_last_whichever_it_hears_of_first() {
-    let mut play = Harness::with_nodes();
-    let (_, earlier) = play.placed(PartitionPolicy::Autonomous);
+fn new_lead_keeps_the_later_copy_even_if_the_earlier_is_reported_first() {
+    let mut harness = Harness::with_nodes();
+    let (_, earlier) = harness.place_replica(PartitionPolicy::Autonomous);
     let later = Token { attempt: Attempt(earlier.attempt.0 + 1), ..earlier };
-    let left = LeadRecord::Owed { node: N2, replica: replica(), token: later };
-    for known in [vec![], vec![left]] {
-        let mut next = Harness::from_journal([play.journal.clone(), known].concat());
-        next.comes_back(N1, 1_000, earlier);
-        next.comes_back(N2, 800, later);
+    let owed = LeadRecord::Owed { node: N2, replica: replica(), token: later };
+    for extra_records in [vec![], vec![owed]] {
+        let mut next = Harness::from_journal([harness.journal.clone(), extra_records].concat());
+        next.return_node(N1, 1_000, earlier);
+        next.return_node(N2, 800, later);
         assert!(next.lead.is_ready());
-        assert_eq!(next.holds(), Some(later));
-        assert_eq!(next.comes_back(N1, 1_000, earlier), [earlier]);
+        assert_eq!(next.held_token(), Some(later));
+        assert_eq!(next.return_node(N1, 1_000, earlier), [earlier]);
     }
 }
 
 #[test]
-fn lead_that_takes_office_again_waits_out_a_node_that_was_lost_before_and_then_decides() {
-    let mut play = Harness::with_nodes();
-    play.advance(Micros::from_secs(4), N2, &[]);
-    play.receive(N2, M::Stale { highest: play.lead.term().next_for(N2) });
-    play.reports(N2, 800, vec![]);
-    assert!(!play.lead.is_ready(), "another lead may have heard of it");
-    play.advance(Micros::from_secs(4), N2, &[]);
-    assert!(play.lead.is_ready());
+fn new_term_waits_out_an_already_lost_node_again() {
+    let mut harness = Harness::with_nodes();
+    harness.advance(Micros::from_secs(4), N2, &[]);
+    harness.receive(N2, M::Stale { highest: harness.lead.term().next_for(N2) });
+    harness.send_report(N2, 800, vec![]);
+    assert!(!harness.lead.is_ready(), "another lead may have heard of it");
+    harness.advance(Micros::from_secs(4), N2, &[]);
+    assert!(harness.lead.is_ready());
 }
 
 #[test]
-fn lead_whose_home_is_silent_keeps_what_fits_nowhere_until_its_node_is_back() {
-    let mut play = Harness::with_nodes();
-    let mut offer = play.offer(1, 1, PartitionPolicy::Fence);
+fn unplaceable_replica_of_a_silent_home_is_kept_until_its_node_returns() {
+    let mut harness = Harness::with_nodes();
+    let mut offer = harness.offer(1, 1, PartitionPolicy::Fence);
     if let M::Offer { spec, .. } = &mut offer {
         spec.resources = size(900);
     }
-    let (node, token) = reserve(&play.receive(HOME, offer)).unwrap();
-    play.receive(node, M::Reserved { replica: replica(), token });
-    play.receive(node, M::Committed { replica: replica(), token });
-    let sent = play.advance(Micros::from_secs(30), N2, &[]);
-    assert!(!any(&sent, |m| matches!(m, M::Declined { .. })), "nobody would hear that");
-    play.request_lease(node, 1_000, vec![]);
-    play.now = play.now + Micros::from_secs(1);
-    assert_eq!(reserve(&play.request_lease(node, 1_000, vec![])).map(|(node, _)| node), Some(node));
+    let (node, token) = find_reserve(&harness.receive(HOME, offer)).unwrap();
+    harness.receive(node, M::Reserved { replica: replica(), token });
+    harness.receive(node, M::Committed { replica: replica(), token });
+    let sent = harness.advance(Micros::from_secs(30), N2, &[]);
+    assert!(!any_sent(&sent, |m| matches!(m, M::Declined { .. })), "the home is silent");
+    harness.request_lease(node, 1_000, vec![]);
+    harness.now = harness.now + Micros::from_secs(1);
+    assert_eq!(find_reserve(&harness.request_lease(node, 1_000, vec![])).map(|(node, _)| node), Some(node));
 }

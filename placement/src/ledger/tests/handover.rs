@@ -6,26 +6,31 @@ use codeco_protocol::workload::ContainerSpec;
 use super::*;
 
 #[test]
-fn ledger_calls_what_has_left_something_closed_only_once_its_lead_has_that_and_no_crash_loses_it() {
+fn copy_with_a_checkpoint_closes_only_after_the_ack_even_across_a_restart() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 600);
     node.commit(0, token(1, 1), spec(600, PartitionPolicy::Fence));
     let (term, replica, token) = (Term { number: 1, owner: LEAD }, replica(0), token(1, 1));
     let close = || ControlMessage::Close { term, replica: replica.clone(), token };
     assert!(matches!(node.order(close())[..], [LedgerOutput::Stop { .. }]));
-    let left = RuntimeFact::Checkpointed(Reference::read(b"7").unwrap());
-    let told = node.feed(LedgerInput::Runtime { replica: replica.clone(), token, fact: left });
-    assert!(matches!(answers(&told)[..], [ControlMessage::Left { .. }]), "{told:?}");
+    let checkpointed = RuntimeFact::Checkpointed(Reference::read(b"7").unwrap());
+    let outputs = node.feed(LedgerInput::Runtime { replica: replica.clone(), token, fact: checkpointed });
+    assert!(matches!(answers(&outputs)[..], [ControlMessage::Left { .. }]), "{outputs:?}");
     let stopped = RuntimeFact::Stopped;
     assert!(node.feed(LedgerInput::Runtime { replica: replica.clone(), token, fact: stopped }).is_empty());
 
     let again = node.restart();
     assert!(!again.iter().any(|o| matches!(o, LedgerOutput::Stop { .. })), "it has ended: {again:?}");
-    let mut told = node.feed(LedgerInput::LeadIs(LEAD));
-    told.extend(node.order(close()));
-    let left = answers(&told).into_iter().filter(|m| matches!(m, ControlMessage::Left { .. }));
-    assert_eq!(left.count(), 2, "with each request for a lease, and whenever it is asked: {told:?}");
+    let mut outputs = node.feed(LedgerInput::LeadIs(LEAD));
+    outputs.extend(node.order(close()));
+    let checkpoint_messages =
+        answers(&outputs).into_iter().filter(|m| matches!(m, ControlMessage::Left { .. }));
+    assert_eq!(
+        checkpoint_messages.count(),
+        2,
+        "with each request for a lease, and whenever it is asked: {outputs:?}"
+    );
     assert_eq!(node.ledger.free().cpu, MilliCpu(400));
 
     let old = Term { number: 0, owner: LEAD };
@@ -45,11 +50,11 @@ fn ledger_calls_what_has_left_something_closed_only_once_its_lead_has_that_and_n
 }
 
 #[test]
-fn ledger_reports_what_a_waiting_copy_was_told_as_no_longer_fresh_for_the_next_one() {
+fn waiting_copys_checkpoint_is_reported_stale_but_starts_fresh() {
     let mut node = Node::new();
-    node.lease();
-    let mut heir = spec(100, PartitionPolicy::Fence);
-    heir.containers = vec![ContainerSpec {
+    node.obtain_lease();
+    let mut successor = spec(100, PartitionPolicy::Fence);
+    successor.containers = vec![ContainerSpec {
         name: "c".into(),
         image: String::new(),
         command: vec![],
@@ -59,10 +64,10 @@ fn ledger_reports_what_a_waiting_copy_was_told_as_no_longer_fresh_for_the_next_o
         requests: Default::default(),
     }];
     let checkpoint = Checkpoint { reference: Reference::read(b"7").unwrap(), fresh: true };
-    heir.set_checkpoint(&checkpoint);
+    successor.set_checkpoint(&checkpoint);
     node.reserve(0, token(1, 1), 100);
     node.now = node.now + Micros::from_millis(3_100);
-    assert_eq!(starts(&node.commit(0, token(1, 1), heir)), 0, "it waits for a lease");
+    assert_eq!(count_starts(&node.commit(0, token(1, 1), successor)), 0, "it waits for a lease");
     // A lead without records adopts the copy from this report, and may never get another message about it.
     let outputs = node.order(ControlMessage::Fence { term: Term { number: 2, owner: LEAD } });
     let held = answers(&outputs).into_iter().find_map(|message| match message {
@@ -70,26 +75,26 @@ fn ledger_reports_what_a_waiting_copy_was_told_as_no_longer_fresh_for_the_next_o
         _ => None,
     });
     assert_eq!(held, Some(Checkpoint { fresh: false, ..checkpoint.clone() }));
-    let granted = node.lease_of(2);
+    let granted = node.obtain_lease_in(2);
     let started = granted.iter().find_map(|output| match output {
         LedgerOutput::Start(workload) => workload.spec.checkpoint(),
         _ => None,
     });
-    assert_eq!(started, Some(checkpoint), "for itself it is");
+    assert_eq!(started, Some(checkpoint), "fresh for the copy itself");
 }
 
 #[test]
-fn ledger_told_at_its_start_what_a_copy_has_left_does_not_start_that_copy_again() {
+fn copy_found_checkpointed_at_startup_is_not_started_again() {
     let mut node = Node::new();
-    node.lease();
+    node.obtain_lease();
     node.reserve(0, token(1, 1), 100);
     node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
     node.restart();
-    let left = RuntimeFact::Checkpointed(Reference::read(b"7").unwrap());
-    node.feed(LedgerInput::Runtime { replica: replica(0), token: token(1, 1), fact: left });
-    let mut told = node.lease();
-    assert_eq!(starts(&told), 0);
+    let checkpointed = RuntimeFact::Checkpointed(Reference::read(b"7").unwrap());
+    node.feed(LedgerInput::Runtime { replica: replica(0), token: token(1, 1), fact: checkpointed });
+    let mut outputs = node.obtain_lease();
+    assert_eq!(count_starts(&outputs), 0);
     node.now = node.ledger.next_tick();
-    told.extend(node.feed(LedgerInput::Tick));
-    assert!(answers(&told).iter().any(|m| matches!(m, ControlMessage::Left { .. })), "{told:?}");
+    outputs.extend(node.feed(LedgerInput::Tick));
+    assert!(answers(&outputs).iter().any(|m| matches!(m, ControlMessage::Left { .. })), "{outputs:?}");
 }

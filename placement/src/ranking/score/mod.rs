@@ -2,8 +2,8 @@
 //!
 //! Each part is normalised by a typical value, so that parts with different units can be added. For nodes
 //! ([`rank_nodes`]) that value is the contribution of an average replica of the cluster, which makes a total
-//! equal to the increase in the cluster's objective ([`score_scale`](crate::ranking::score_scale)). For clusters ([`rank`])
-//! it is the mean over the feasible candidates.
+//! equal to the increase in the cluster's objective ([`score_scale`](crate::ranking::score_scale)). For
+//! clusters ([`rank`]) it is the mean over the feasible candidates.
 //!
 //! An unknown input never counts as zero: it takes the worst value known among the candidates, and the part
 //! has a note saying so.
@@ -50,11 +50,11 @@ pub struct Site {
     /// Age of this information.
     pub age: Micros,
     /// A filter reason found before scoring, which rules the site out.
-    pub barred: Option<FilterReason>,
+    pub ruled_out: Option<FilterReason>,
     /// The load forecast for the site.
     pub outlook: Outlook,
     /// The replica's expected power there, if known; a cluster reports it for the node it would choose.
-    pub draws: Option<MilliWatts>,
+    pub expected_power: Option<MilliWatts>,
     /// The replica's hourly cost there, if known, in thousandths of the operator's currency unit.
     pub cost: Option<u64>,
 }
@@ -63,8 +63,8 @@ impl Site {
     /// Returns the sum of the one-way delays to the replica's channel partners, each as a share of its limit.
     /// Delay above a limit weighs more.
     pub(crate) fn distance(&self) -> Option<f64> {
-        let each = |partner: &Partner| Some(delay_in_limits(partner.delay?.one_way, partner.limit));
-        self.partners.iter().try_fold(0.0, |sum, partner| Some(sum + each(partner)?))
+        let delay_of = |partner: &Partner| Some(delay_in_limits(partner.delay?.one_way, partner.limit));
+        self.partners.iter().try_fold(0.0, |sum, partner| Some(sum + delay_of(partner)?))
     }
 
     #[allow(clippy::cast_precision_loss)]
@@ -105,9 +105,10 @@ impl From<Profile> for ScoreWeights {
 
 impl ScoreWeights {
     /// Weights of [`PARTS`], in that order.
-    pub(crate) fn weights(self) -> [f64; N] {
+    pub(crate) fn weights(self) -> [f64; PART_COUNT] {
         let mut weights = weights(self.profile);
         if self.apart {
+            // Index 2 is `spread`.
             weights[2] = weights[2].max(APART_WEIGHT);
         }
         weights
@@ -158,7 +159,7 @@ pub struct Ranking {
 }
 
 impl Ranking {
-    /// The winner.
+    /// Returns the winner, if any candidate passed the filters.
     #[must_use]
     pub fn best(&self) -> Option<&Candidate> {
         self.candidates.first().filter(|c| c.filter_reason.is_none())
@@ -168,8 +169,8 @@ impl Ranking {
     #[must_use]
     pub fn reasons(&self) -> String {
         let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-        for obstacle in self.candidates.iter().filter_map(|candidate| candidate.filter_reason.as_ref()) {
-            *counts.entry(obstacle.to_string()).or_default() += 1;
+        for reason in self.candidates.iter().filter_map(|candidate| candidate.filter_reason.as_ref()) {
+            *counts.entry(reason.to_string()).or_default() += 1;
         }
         if counts.is_empty() {
             return "there is no candidate".into();
@@ -184,7 +185,7 @@ impl Ranking {
 pub const APART_WEIGHT: f64 = 10.0;
 
 /// Number of parts.
-pub(crate) const N: usize = PARTS.len();
+pub(crate) const PART_COUNT: usize = PARTS.len();
 /// Names and units of the parts of a cluster's score.
 pub(crate) const PARTS: [(&str, &str); 7] = [
     ("load", "share"),
@@ -197,16 +198,17 @@ pub(crate) const PARTS: [(&str, &str); 7] = [
 ];
 
 /// Names and units of the parts of a node's score. All but `room` are terms of the cluster's objective.
-/// `room` estimates how the load will change while the replica runs: it lowers the score of a node that is
-/// only just crowded, and raises that of one that soon will be.
-const NODE_PARTS: [(&str, &str); N] = {
+/// `room` corrects `load` for the variation expected while the replica runs: it is negative for a node that
+/// is just above a load threshold, and positive for one that is just below.
+const NODE_PARTS: [(&str, &str); PART_COUNT] = {
     let mut parts = PARTS;
+    // The same as `PARTS`, except that `load` is in cores and `room` replaces `balance`.
     (parts[0].1, parts[1]) = ("cores", ("room", "cores"));
     parts
 };
 
 /// Weights of [`PARTS`], in that order.
-pub(crate) fn weights(profile: Profile) -> [f64; N] {
+pub(crate) fn weights(profile: Profile) -> [f64; PART_COUNT] {
     match profile {
         Profile::Balanced => [1.0, 0.5, 1.0, 1.0, 0.5, 1.0, 0.25],
         Profile::Greenness => [0.5, 0.25, 0.5, 0.5, 3.0, 1.0, 0.25],
@@ -222,9 +224,9 @@ pub fn rank(
     sites: &[Site],
     wanted: &Resources,
     selector: &[(String, String)],
-    weighing: impl Into<ScoreWeights>,
+    score_weights: impl Into<ScoreWeights>,
 ) -> Ranking {
-    rank_by(sites, wanted, selector, weighing.into(), None)
+    rank_by(sites, wanted, selector, score_weights.into(), None)
 }
 
 /// Filters and scores a cluster's nodes for one replica, normalised by the cluster's typical values.
@@ -233,44 +235,45 @@ pub fn rank_nodes(
     sites: &[Site],
     wanted: &Resources,
     selector: &[(String, String)],
-    weighing: impl Into<ScoreWeights>,
-    usual: &ScoreScale,
+    score_weights: impl Into<ScoreWeights>,
+    scale: &ScoreScale,
 ) -> Ranking {
-    rank_by(sites, wanted, selector, weighing.into(), Some(usual))
+    rank_by(sites, wanted, selector, score_weights.into(), Some(scale))
 }
 
 fn rank_by(
     sites: &[Site],
     wanted: &Resources,
     selector: &[(String, String)],
-    weighing: ScoreWeights,
-    usual: Option<&ScoreScale>,
+    score_weights: ScoreWeights,
+    scale: Option<&ScoreScale>,
 ) -> Ranking {
-    let mut weights = weighing.weights();
-    if usual.is_some() {
+    let mut weights = score_weights.weights();
+    if scale.is_some() {
         // `room` is future load, so it has the weight of `load`.
         weights[1] = weights[0];
     }
-    let raw = |site: &Site| usual.map_or_else(|| raw_parts(site, wanted), |usual| usual.raw(site, wanted));
+    let raw_values_of =
+        |site: &Site| scale.map_or_else(|| raw_parts(site, wanted), |scale| scale.raw_values(site, wanted));
     let mut candidates: Vec<Candidate> = Vec::with_capacity(sites.len());
-    let mut raws: Vec<[Option<f64>; N]> = Vec::with_capacity(sites.len());
+    let mut raw_values: Vec<[Option<f64>; PART_COUNT]> = Vec::with_capacity(sites.len());
     for site in sites {
-        let obstacle = filter(site, wanted, selector);
-        raws.push(if obstacle.is_none() { raw(site) } else { [None; N] });
+        let reason = filter(site, wanted, selector);
+        raw_values.push(if reason.is_none() { raw_values_of(site) } else { [None; PART_COUNT] });
         candidates.push(Candidate {
             name: site.name.clone(),
             id: site.id,
-            parts: Vec::with_capacity(if obstacle.is_none() { N } else { 0 }),
-            filter_reason: obstacle,
+            parts: Vec::with_capacity(if reason.is_none() { PART_COUNT } else { 0 }),
+            filter_reason: reason,
             total: 0.0,
             age: site.age,
         });
     }
     #[allow(clippy::cast_precision_loss)]
-    let partners: Vec<f64> = sites.iter().map(|site| site.partners.len() as f64).collect();
-    score(&mut candidates, &raws, &partners, &weights, usual);
+    let partner_counts: Vec<f64> = sites.iter().map(|site| site.partners.len() as f64).collect();
+    score(&mut candidates, &raw_values, &partner_counts, &weights, scale);
     note_estimates(&mut candidates, sites);
-    advice::add(&mut candidates, sites, wanted, weighing.profile);
+    advice::add(&mut candidates, sites, wanted, score_weights.profile);
     candidates.sort_by(|a, b| {
         (a.filter_reason.is_some(), a.total, &a.name)
             .partial_cmp(&(b.filter_reason.is_some(), b.total, &b.name))
@@ -291,9 +294,11 @@ fn note_estimates(candidates: &mut [Candidate], sites: &[Site]) {
     }
 }
 
+/// Returns the first reason that rules out a site: a given one, a label, resources, or an ASSURED channel's
+/// delay.
 fn filter(site: &Site, wanted: &Resources, selector: &[(String, String)]) -> Option<FilterReason> {
-    if let Some(obstacle) = &site.barred {
-        return Some(obstacle.clone());
+    if let Some(reason) = &site.ruled_out {
+        return Some(reason.clone());
     }
     for (key, value) in selector {
         if site.labels.get(key) != Some(value) {
@@ -305,32 +310,33 @@ fn filter(site: &Site, wanted: &Resources, selector: &[(String, String)]) -> Opt
         return Some(FilterReason::Insufficient(short));
     }
     site.partners.iter().filter(|partner| partner.assured).find_map(|partner| {
-        let most = partner.limit?;
-        partner.delay.is_none_or(|delay| delay.one_way > most).then(|| FilterReason::Delay {
+        let limit = partner.limit?;
+        partner.delay.is_none_or(|delay| delay.one_way > limit).then(|| FilterReason::Delay {
             channel: partner.channel.to_string(),
             other: partner.other.to_string(),
             delay: partner.delay.map(|delay| delay.one_way),
-            max: most,
+            max: limit,
         })
     })
 }
 
-/// Raw values, `None` where an input is unknown.
-fn raw_parts(site: &Site, wanted: &Resources) -> [Option<f64>; N] {
-    let share = |used: f64, all: f64| if all > 0.0 { used / all } else { 1.0 };
-    let after = |all: f64, free: f64, add: f64| share(all - free + add, all);
-    let cpu = after(site.capacity.cpu.as_f64(), site.free.cpu.as_f64(), wanted.cpu.as_f64());
-    let memory = after(site.capacity.memory.as_f64(), site.free.memory.as_f64(), wanted.memory.as_f64());
+/// Returns the value of each of `PARTS` in its own unit, or `None` where an input is unknown.
+fn raw_parts(site: &Site, wanted: &Resources) -> [Option<f64>; PART_COUNT] {
+    let share = |used: f64, total: f64| if total > 0.0 { used / total } else { 1.0 };
+    let share_after = |total: f64, free: f64, add: f64| share(total - free + add, total);
+    let cpu = share_after(site.capacity.cpu.as_f64(), site.free.cpu.as_f64(), wanted.cpu.as_f64());
+    let memory =
+        share_after(site.capacity.memory.as_f64(), site.free.memory.as_f64(), wanted.memory.as_f64());
     let fuller = cpu.max(memory);
     let load = fuller + 4.0 * (fuller - SAFETY_SHARE).max(0.0);
     let energy = site.power.map(|(idle, full)| {
         let dynamic =
             full.saturating_sub(idle).as_f64() * share(wanted.cpu.as_f64(), site.capacity.cpu.as_f64());
-        let wakes = if site.free == site.capacity { idle.as_f64() } else { 0.0 };
-        (dynamic + wakes) / 1_000.0
+        let wake_up_power = if site.free == site.capacity { idle.as_f64() } else { 0.0 };
+        (dynamic + wake_up_power) / 1_000.0
     });
     // For a cluster, use the power reported in its bid.
-    let energy = energy.or_else(|| site.draws.map(|draws| draws.as_f64() / 1_000.0));
+    let energy = energy.or_else(|| site.expected_power.map(|draws| draws.as_f64() / 1_000.0));
     [
         Some(load),
         Some((cpu - memory).abs()),
@@ -342,46 +348,48 @@ fn raw_parts(site: &Site, wanted: &Resources) -> [Option<f64>; N] {
     ]
 }
 
+/// Adds every part to each candidate that passed the filters.
 fn score(
     candidates: &mut [Candidate],
-    raws: &[[Option<f64>; N]],
-    partners: &[f64],
-    weights: &[f64; N],
-    usual: Option<&ScoreScale>,
+    raw_values: &[[Option<f64>; PART_COUNT]],
+    partner_counts: &[f64],
+    weights: &[f64; PART_COUNT],
+    scale: Option<&ScoreScale>,
 ) {
-    let parts = if usual.is_some() { NODE_PARTS } else { PARTS };
+    let parts = if scale.is_some() { NODE_PARTS } else { PARTS };
     for (part, ((name, unit), weight)) in parts.into_iter().zip(weights).enumerate() {
-        let known: Vec<f64> = raws.iter().filter_map(|raw| raw[part]).collect();
+        let known: Vec<f64> = raw_values.iter().filter_map(|raw| raw[part]).collect();
         let worst = known.iter().copied().fold(0.0, f64::max);
-        // An unknown delay counts as at least the limit, on every channel.
-        let assumed =
-            |candidate: usize| if name == "channel delay" { worst.max(partners[candidate]) } else { worst };
+        // Delays are in multiples of their limit, so an unknown delay counts as at least 1 for each partner.
+        let assumed = |candidate: usize| {
+            if name == "channel delay" { worst.max(partner_counts[candidate]) } else { worst }
+        };
         let mut feasible = 0.0;
         let mut sum = 0.0;
-        for (at, (candidate, raw)) in candidates.iter().zip(raws).enumerate() {
+        for (index, (candidate, raw)) in candidates.iter().zip(raw_values).enumerate() {
             if candidate.filter_reason.is_none() {
                 feasible += 1.0;
-                sum += raw[part].unwrap_or_else(|| assumed(at));
+                sum += raw[part].unwrap_or_else(|| assumed(index));
             }
         }
         let mean = if feasible > 0.0 { sum / feasible } else { 0.0 };
-        let usual = match usual {
-            Some(usual) => usual.parts[part],
+        let typical = match scale {
+            Some(scale) => scale.parts[part],
             // Bids are already scores: do not magnify slight differences between small ones.
             None if name == "bid" => mean.max(1.0),
             None => mean,
         };
-        for (at, (candidate, raw)) in candidates.iter_mut().zip(raws).enumerate() {
+        for (index, (candidate, raw)) in candidates.iter_mut().zip(raw_values).enumerate() {
             if candidate.filter_reason.is_some() {
                 continue;
             }
-            let value = raw[part].unwrap_or_else(|| assumed(at));
+            let value = raw[part].unwrap_or_else(|| assumed(index));
             let note = match (raw[part], value > 0.0) {
                 (Some(_), _) => None,
                 (None, true) => Some("unknown: the worst known value, or the limit, is assumed"),
                 (None, false) => Some("unknown everywhere: does not count"),
             };
-            let normalized = if usual > 0.0 { value / usual } else { 0.0 };
+            let normalized = if typical > 0.0 { value / typical } else { 0.0 };
             let contribution = normalized * weight;
             candidate.total += contribution;
             candidate.parts.push(Part {

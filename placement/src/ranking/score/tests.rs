@@ -17,8 +17,8 @@ pub(crate) fn site(name: &str, free: u64) -> Site {
         partners: vec![],
         bid: None,
         age: Micros(0),
-        barred: None,
-        draws: None,
+        ruled_out: None,
+        expected_power: None,
         cost: None,
         outlook: Outlook::Off,
     }
@@ -44,12 +44,12 @@ fn ranking_prefers_the_emptier_site_and_its_parts_add_up() {
 }
 
 #[test]
-fn ranking_of_nodes_adds_up_and_looks_ahead() {
-    let mut sums = crate::ranking::score_scale::ClusterTotals::default();
-    sums.add_node(&site("", 0).capacity, None, None);
-    sums.add_service(2.0, 200.0);
+fn ranking_of_nodes_adds_up_and_anticipates_load() {
+    let mut totals = crate::ranking::score_scale::ClusterTotals::default();
+    totals.add_node(&site("", 0).capacity, None, None);
+    totals.add_service(2.0, 200.0);
     let sites = [site("wide", 1_000), site("half", 600), site("full", 150)];
-    let ranking = rank_nodes(&sites, &wanted(), &[], Profile::Balanced, &sums.score_scale());
+    let ranking = rank_nodes(&sites, &wanted(), &[], Profile::Balanced, &totals.score_scale());
     let names: Vec<&str> = ranking.candidates.iter().map(|c| c.name.as_str()).collect();
     assert_eq!(names, ["wide", "half", "full"]);
     for candidate in &ranking.candidates {
@@ -78,14 +78,14 @@ fn ranking_of_an_unknown_delay_takes_the_worst_known_not_zero() {
         parts.flatten().find(|part| part.name == "channel delay").and_then(|part| part.note)
     };
     assert_eq!(note("near"), None);
-    assert!(note("far").unwrap().starts_with("estimated"), "an estimate passes for no measurement");
+    assert!(note("far").unwrap().starts_with("estimated"), "an estimate is marked as such");
     assert!(note("a-unknown").unwrap().starts_with("unknown"));
 }
 
 #[test]
 fn ranking_without_a_feasible_site_counts_the_reasons() {
     let mut barred = site("b", 1_000);
-    barred.barred = Some(FilterReason::Other("has not answered for 4.0 s".into()));
+    barred.ruled_out = Some(FilterReason::Other("has not answered for 4.0 s".into()));
     let ranking = rank(&[site("a", 50), barred], &wanted(), &[], Profile::Balanced);
     assert!(ranking.best().is_none());
     assert_eq!(ranking.reasons(), "1× has not answered for 4.0 s; 1× not enough cpu: wants 100m, 50m free");
@@ -107,14 +107,14 @@ fn ranking_by_greenness_avoids_waking_an_empty_machine() {
 }
 
 #[test]
-fn ranking_filters_by_the_delay_of_an_assured_channel_and_only_scores_that_of_a_best_effort_one() {
+fn ranking_filters_by_delay_only_for_assured_channels() {
     let with = |name: &str, delay: Option<Micros>, assured| {
         let delay = delay.map(|one_way| Delay { one_way, estimated: false });
         let mut site = site(name, 1_000);
         site.partners = vec![Partner { limit: Some(Micros(500)), assured, ..partner(delay) }];
         site
     };
-    let all = |assured| {
+    let sites = |assured| {
         [
             with("far", Some(Micros(900)), assured),
             with("near", Some(Micros(100)), assured),
@@ -122,7 +122,7 @@ fn ranking_filters_by_the_delay_of_an_assured_channel_and_only_scores_that_of_a_
         ]
     };
     let names = |assured| {
-        let ranking = rank(&all(assured), &wanted(), &[], Profile::Balanced);
+        let ranking = rank(&sites(assured), &wanted(), &[], Profile::Balanced);
         let left = ranking.candidates.iter().filter(|c| c.filter_reason.is_none()).map(|c| c.name.clone());
         (left.collect::<Vec<_>>(), ranking.reasons())
     };
@@ -140,14 +140,14 @@ fn ranking_by_cost_takes_the_cheaper_and_one_without_a_price_is_not_free() {
     let ranking = rank(&sites, &wanted(), &[], Profile::Cost);
     assert_eq!(ranking.best().map(|c| c.name.as_str()), Some("cheap"));
     let cost = |name: &str| {
-        let of = ranking.candidates.iter().find(|c| c.name == name);
-        of.and_then(|c| c.parts.iter().find(|p| p.name == "cost")).map(|p| p.raw)
+        let candidate = ranking.candidates.iter().find(|c| c.name == name);
+        candidate.and_then(|c| c.parts.iter().find(|p| p.name == "cost")).map(|p| p.raw)
     };
     assert_eq!(cost("a-unknown"), Some(90.0), "the worst known");
 }
 
 #[test]
-fn ranking_with_copies_to_be_kept_apart_prefers_an_empty_site_whatever_else_it_costs() {
+fn ranking_with_apart_prefers_a_site_without_copies_at_any_cost() {
     let mut empty = site("empty", 250);
     empty.power = Some((MilliWatts(100_000), MilliWatts(400_000)));
     let mut taken = site("taken", 900);

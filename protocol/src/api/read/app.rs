@@ -14,7 +14,7 @@ use crate::api::quantity::Quantity;
 use crate::units::{BitsPerSecond, Bytes, Micros};
 
 /// Metadata fields set by the Kubernetes API server. They are not part of the desired state.
-const METADATA_OF_SERVER: [&str; 10] = [
+const SERVER_SET_METADATA: [&str; 10] = [
     "creationTimestamp",
     "deletionGracePeriodSeconds",
     "deletionTimestamp",
@@ -27,7 +27,7 @@ const METADATA_OF_SERVER: [&str; 10] = [
     "uid",
 ];
 
-const REPLICAS_PLACE: (&str, &str) =
+const REPLICAS_HINT: (&str, &str) =
     ("replicas", "the number of copies belongs in spec.placement.services.NAME.replicas");
 
 pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
@@ -42,8 +42,8 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
     }
     let Some(fields) = node.object() else { return empty };
     // For another kind every field would be unknown, so report only the wrong kind or version.
-    let known_version = constant(&fields, "apiVersion", API_VERSION);
-    if !constant(&fields, "kind", KIND) || !known_version {
+    let known_version = require_value(&fields, "apiVersion", API_VERSION);
+    if !require_value(&fields, "kind", KIND) || !known_version {
         return empty;
     }
     fields.reject_unknown(&["apiVersion", "kind", "metadata", "spec"], &["status"], &[]);
@@ -54,24 +54,25 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
     CodecoApp { metadata: metadata.unwrap_or_default(), spec: spec.unwrap_or_default(), ..empty }
 }
 
-fn constant(fields: &Fields<'_>, key: &str, value: &str) -> bool {
+/// Returns `true` if the field `key` equals `value`; reports a problem otherwise.
+fn require_value(fields: &Fields<'_>, key: &str, value: &str) -> bool {
     let Some(node) = fields.require(key, value) else { return false };
-    let right = node.value.as_str() == Some(value);
-    if !right {
-        node.expected(value);
+    let is_valid = node.value.as_str() == Some(value);
+    if !is_valid {
+        node.report_expected(value);
     }
-    right
+    is_valid
 }
 
 fn read_metadata(fields: &Fields<'_>) -> Metadata {
-    fields.reject_unknown(&["name", "namespace", "labels", "annotations"], &METADATA_OF_SERVER, &[]);
+    fields.reject_unknown(&["name", "namespace", "labels", "annotations"], &SERVER_SET_METADATA, &[]);
     let name = fields.require("name", "the name of the application").and_then(|node| node.name());
     let namespace = fields.non_empty("namespace").and_then(|node| node.name());
     Metadata {
         name: name.unwrap_or_default(),
         namespace: namespace.unwrap_or_else(|| NAMESPACE_DEFAULT.to_owned()),
-        labels: fields.texts("labels").unwrap_or_default(),
-        annotations: fields.texts("annotations").unwrap_or_default(),
+        labels: fields.string_map("labels").unwrap_or_default(),
+        annotations: fields.string_map("annotations").unwrap_or_default(),
     }
 }
 
@@ -87,7 +88,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
         "codecoapp-msspec",
         "placement",
     ];
-    fields.reject_unknown(&known, &[], &[REPLICAS_PLACE, ("name", "did you mean \"appName\"?")]);
+    fields.reject_unknown(&known, &[], &[REPLICAS_HINT, ("name", "did you mean \"appName\"?")]);
     let spec = AppSpec {
         app_name: fields.non_empty("appName").and_then(|node| node.name()),
         qos_class: fields.choice("qosClass"),
@@ -108,11 +109,11 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
 fn read_percent(node: &Node<'_>) -> Option<String> {
     let expected = "per cent as a whole number from 0 to 100";
     let text = node.text_or_number(expected)?;
-    let right = text.len() <= 3 && text.parse::<u8>().is_ok_and(|n| n <= 100);
-    if !right {
-        node.expected(expected);
+    let is_valid = text.len() <= 3 && text.parse::<u8>().is_ok_and(|n| n <= 100);
+    if !is_valid {
+        node.report_expected(expected);
     }
-    right.then_some(text)
+    is_valid.then_some(text)
 }
 
 fn read_services(fields: &Fields<'_>) -> Vec<ServiceSpec> {
@@ -129,8 +130,8 @@ fn read_services(fields: &Fields<'_>) -> Vec<ServiceSpec> {
 fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
     let Some(fields) = node.object() else { return ServiceSpec::default() };
     // Fields of an earlier CRD version; accepted and ignored.
-    let earlier = ["nwbandwidth", "nwlatency"];
-    fields.reject_unknown(&["serviceName", "podspec", "serviceChannels"], &earlier, &[REPLICAS_PLACE]);
+    let obsolete = ["nwbandwidth", "nwlatency"];
+    fields.reject_unknown(&["serviceName", "podspec", "serviceChannels"], &obsolete, &[REPLICAS_HINT]);
     let service_name = fields.require("serviceName", "the name of the service").and_then(|n| n.name());
     if let Some(name) = &service_name {
         names.check(&fields, "serviceName", name, "service of this application");
@@ -149,10 +150,10 @@ fn read_service(node: &Node<'_>, names: &mut UniqueNames) -> ServiceSpec {
 fn read_channel(node: &Node<'_>, names: &mut UniqueNames) -> Channel {
     let Some(fields) = node.object() else { return Channel::default() };
     // The published operator's samples contain this misspelling, which has no effect there.
-    let slip = ["chanelName"];
+    let misspelt = ["chanelName"];
     fields.reject_unknown(
         &["channelName", "serviceClass", "otherService", "advancedChannelSettings"],
-        &slip,
+        &misspelt,
         &[],
     );
     let channel_name = fields.non_empty("channelName").or_else(|| fields.non_empty("chanelName"));
@@ -165,7 +166,7 @@ fn read_channel(node: &Node<'_>, names: &mut UniqueNames) -> Channel {
     Channel {
         channel_name,
         service_class: fields.choice("serviceClass"),
-        other_service: other.and_then(|n| n.object()).map(|f| read_other(&f)).unwrap_or_default(),
+        other_service: other.and_then(|n| n.object()).map(|f| read_other_service(&f)).unwrap_or_default(),
         advanced_channel_settings: settings.map(|f| read_settings(&f)),
     }
 }
@@ -173,15 +174,15 @@ fn read_channel(node: &Node<'_>, names: &mut UniqueNames) -> Channel {
 /// More permissive than service names: existing manifests have channel names like `cam_to_AI.1`.
 fn read_channel_name(node: &Node<'_>) -> Option<String> {
     let text = node.text()?;
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    let right = text.len() <= 63 && text.chars().all(plain);
-    if !right {
-        node.expected("at most 63 letters, digits, '-', '_' or '.'");
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+    let is_valid = text.len() <= 63 && text.chars().all(is_allowed);
+    if !is_valid {
+        node.report_expected("at most 63 letters, digits, '-', '_' or '.'");
     }
-    right.then_some(text)
+    is_valid.then_some(text)
 }
 
-fn read_other(fields: &Fields<'_>) -> OtherService {
+fn read_other_service(fields: &Fields<'_>) -> OtherService {
     fields.reject_unknown(&["appName", "serviceName", "port"], &[], &[]);
     let name = fields.require("serviceName", "the name of the receiving service").and_then(|n| n.name());
     // Go programs write zero for an unset port.
@@ -204,17 +205,17 @@ fn read_settings(fields: &Fields<'_>) -> ChannelSettings {
         send_interval: fields.quantity::<Micros>("sendInterval"),
     };
     let bits = |text: &Option<String>| text.as_deref().map(BitsPerSecond::parse_quantity);
-    if let (Some(old), Some(new)) = (bits(&settings.min_bandwidth), bits(&settings.bandwidth))
-        && old != new
+    if let (Some(min_bandwidth), Some(alias)) = (bits(&settings.min_bandwidth), bits(&settings.bandwidth))
+        && min_bandwidth != alias
         && let Some(node) = fields.get("bandwidth")
     {
-        node.expected("the same as minBandwidth, or only one of the two");
+        node.report_expected("the same as minBandwidth, or only one of the two");
     }
     settings
 }
 
 /// Returns `true` if the receiver may be in another object: several objects can share one `appName`.
-fn is_of_group(spec: &AppSpec, metadata_name: &str, other: &OtherService) -> bool {
+fn may_be_in_sibling_object(spec: &AppSpec, metadata_name: &str, other: &OtherService) -> bool {
     other.app_name.as_deref().is_some_and(|app| app != metadata_name && Some(app) == spec.app_name.as_deref())
 }
 
@@ -222,18 +223,20 @@ fn is_of_group(spec: &AppSpec, metadata_name: &str, other: &OtherService) -> boo
 fn check_channels(fields: &Fields<'_>, spec: &AppSpec, metadata_name: &str) {
     let names: BTreeSet<&str> =
         spec.services.iter().map(|s| s.service_name.as_str()).filter(|name| !name.is_empty()).collect();
-    let list: Vec<&str> = names.iter().copied().take(8).collect();
+    let listed_names: Vec<&str> = names.iter().copied().take(8).collect();
     for (i, service) in spec.services.iter().enumerate() {
         for (j, channel) in service.service_channels.iter().enumerate() {
             let other = &channel.other_service;
-            let own_app = other
+            let is_own_app = other
                 .app_name
                 .as_deref()
                 .is_none_or(|app| app == metadata_name || Some(app) == spec.app_name.as_deref());
             let is_known = names.contains(other.service_name.as_str());
-            if !own_app
+            // Skip receivers that cannot be checked here: in another application, without a valid name
+            // (already reported), or possibly in another object with the same `appName`.
+            if !is_own_app
                 || other.service_name.is_empty()
-                || (!is_known && is_of_group(spec, metadata_name, other))
+                || (!is_known && may_be_in_sibling_object(spec, metadata_name, other))
             {
                 continue;
             }
@@ -244,8 +247,14 @@ fn check_channels(fields: &Fields<'_>, spec: &AppSpec, metadata_name: &str) {
             if other.service_name == service.service_name {
                 report.add(&path, found, "another service than the one the channel leaves", None);
             } else if !is_known {
-                let hint = super::nearest(&other.service_name, &list).map(|n| format!("did you mean {n:?}?"));
-                report.add(&path, found, format!("a service of this application: {}", list.join(", ")), hint);
+                let hint = super::nearest(&other.service_name, &listed_names)
+                    .map(|n| format!("did you mean {n:?}?"));
+                report.add(
+                    &path,
+                    found,
+                    format!("a service of this application: {}", listed_names.join(", ")),
+                    hint,
+                );
             }
         }
     }

@@ -17,8 +17,8 @@ impl<'a> Fields<'a> {
         Self { object, node }
     }
 
-    /// Reports every field that is not in `known`. `elsewhere` maps misplaced field names to a hint about
-    /// their right place.
+    /// Reports every field that is neither `known` nor `ignored`. `elsewhere` maps misplaced field names to a
+    /// hint about their right place.
     pub(crate) fn reject_unknown(&self, known: &[&str], ignored: &[&str], elsewhere: &[(&str, &str)]) {
         for (key, value) in self.object {
             if self.node.report.is_full() {
@@ -29,12 +29,12 @@ impl<'a> Fields<'a> {
             }
             let place = elsewhere.iter().find(|(name, _)| name == key).map(|(_, place)| (*place).to_owned());
             let hint = place.or_else(|| nearest(key, known).map(|word| format!("did you mean {word:?}?")));
-            let at = self.node.child(Segment::Key(key.clone()), value);
-            at.report.add(&at.path, "an unknown field", format!("one of {}", known.join(", ")), hint);
+            let node = self.node.child(Segment::Key(key.clone()), value);
+            node.report.add(&node.path, "an unknown field", format!("one of {}", known.join(", ")), hint);
         }
     }
 
-    /// The fields not in `known`, untouched.
+    /// Returns the fields not in `known`, untouched.
     pub(crate) fn rest(&self, known: &[&str]) -> Map<String, Value> {
         self.object
             .iter()
@@ -74,13 +74,13 @@ impl<'a> Fields<'a> {
         self.non_empty(key).and_then(|node| node.quantity::<Q>())
     }
 
-    /// Every field, in order of the keys.
+    /// Iterates over all fields, in key order.
     pub(crate) fn each(&self) -> impl Iterator<Item = (&'a String, Node<'a>)> + '_ {
         self.object.iter().map(|(key, value)| (key, self.node.child(Segment::Key(key.clone()), value)))
     }
 
     /// Reads a map of strings (labels, selectors).
-    pub(crate) fn texts(&self, key: &str) -> Option<BTreeMap<String, String>> {
+    pub(crate) fn string_map(&self, key: &str) -> Option<BTreeMap<String, String>> {
         let fields = self.get(key)?.object()?;
         Some(fields.each().filter_map(|(key, node)| Some((key.clone(), node.text()?))).collect())
     }
@@ -91,13 +91,13 @@ impl<'a> Fields<'a> {
 pub(crate) struct UniqueNames(BTreeSet<String>);
 
 impl UniqueNames {
-    pub(crate) fn check(&mut self, fields: &Fields<'_>, key: &str, name: &str, what: &str) {
+    pub(crate) fn check(&mut self, fields: &Fields<'_>, key: &str, name: &str, item_kind: &str) {
         if !self.0.insert(name.to_owned()) {
             let (path, report) = (fields.node.path.key(key), fields.node.report);
             report.add(
                 &path,
                 format!("{} a second time", quoted(name)),
-                format!("a name no other {what} has"),
+                format!("a name no other {item_kind} has"),
                 None,
             );
         }

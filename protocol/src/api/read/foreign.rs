@@ -10,16 +10,17 @@ const GUIDE: &str = "docs/manifests.md shows how";
 
 /// Reports a document written for another tool. Returns `false` if the format is not recognised.
 pub(super) fn report_if_foreign(node: &Node<'_>) -> bool {
-    let Some((found, way_on)) = recognise(node.value) else { return false };
+    let Some((found, advice)) = recognise(node.value) else { return false };
     let path = if node.value["kind"].is_string() { node.path.key("kind") } else { node.path.clone() };
-    node.report.add(&path, found, KIND, Some(format!("{way_on}; {GUIDE}")));
+    node.report.add(&path, found, KIND, Some(format!("{advice}; {GUIDE}")));
     true
 }
 
+/// Returns the name of the document's format, and advice on converting it.
 fn recognise(document: &Value) -> Option<(String, String)> {
-    let moves = |what: &str| format!("{what} goes to spec.codecoapp-msspec[].podspec");
+    let goes_to_podspec = |part: &str| format!("{part} goes to spec.codecoapp-msspec[].podspec");
     let Some(kind) = document["kind"].as_str() else {
-        let (found, what) = match document {
+        let (found, part) = match document {
             Value::String(text) if text.contains("job \"") => ("a Nomad job", "each task, as a container,"),
             _ if document.get("apiVersion").is_some() => return None,
             _ if document["Job"].is_object() => ("a Nomad job", "each task, as a container,"),
@@ -29,15 +30,15 @@ fn recognise(document: &Value) -> Option<(String, String)> {
             }
             _ => return None,
         };
-        return Some((found.to_owned(), moves(what)));
+        return Some((found.to_owned(), goes_to_podspec(part)));
     };
-    let way_on = match kind {
+    let advice = match kind {
         "Deployment" | "StatefulSet" | "ReplicaSet" | "DaemonSet" | "Job" => {
-            moves("its spec.template.spec") + ", the number of copies to spec.placement.replicas"
+            goes_to_podspec("its spec.template.spec") + ", the number of copies to spec.placement.replicas"
         }
-        "CronJob" => moves("its spec.jobTemplate.spec.template.spec") + "; there are no schedules",
-        "Pod" => moves("its spec"),
-        "Application" | "ApplicationGroup" => moves("the template of each of its workloads"),
+        "CronJob" => goes_to_podspec("its spec.jobTemplate.spec.template.spec") + "; there are no schedules",
+        "Pod" => goes_to_podspec("its spec"),
+        "Application" | "ApplicationGroup" => goes_to_podspec("the template of each of its workloads"),
         "Service" => {
             "leave it out: services name each other in spec.codecoapp-msspec[].serviceChannels".to_owned()
         }
@@ -46,5 +47,5 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         }
         _ => return None,
     };
-    Some((quoted(kind), way_on))
+    Some((quoted(kind), advice))
 }

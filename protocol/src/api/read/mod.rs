@@ -79,7 +79,7 @@ pub(super) fn quoted(text: &str) -> String {
     }
 }
 
-/// A value as it appears in messages.
+/// Formats a value for a message.
 pub(super) fn describe(value: &Value) -> String {
     match value {
         Value::Null => "nothing".to_owned(),
@@ -109,11 +109,11 @@ impl<'a> Node<'a> {
     }
 
     /// Reports that this value differs from the expected one.
-    pub(super) fn expected(&self, expected: impl Into<String>) {
+    pub(super) fn report_expected(&self, expected: impl Into<String>) {
         self.report.add(&self.path, describe(self.value), expected, None);
     }
 
-    pub(super) fn expected_hint(&self, expected: impl Into<String>, hint: impl Into<String>) {
+    pub(super) fn report_expected_with_hint(&self, expected: impl Into<String>, hint: impl Into<String>) {
         self.report.add(&self.path, describe(self.value), expected, Some(hint.into()));
     }
 
@@ -121,38 +121,43 @@ impl<'a> Node<'a> {
     pub(super) fn object(&self) -> Option<Fields<'a>> {
         let object = self.value.as_object();
         if object.is_none() {
-            self.expected("an object");
+            self.report_expected("an object");
         }
         object.map(|object| Fields::new(object, self.clone()))
     }
 
-    /// Returns the elements of a list, or reports a problem. Elements beyond `most` are reported and not
+    /// Returns the elements of a list, or reports a problem. Elements beyond `max_len` are reported and not
     /// read.
-    pub(super) fn list(&self, most: usize) -> Vec<Node<'a>> {
+    pub(super) fn list(&self, max_len: usize) -> Vec<Node<'a>> {
         let Some(list) = self.value.as_array() else {
-            self.expected("a list");
+            self.report_expected("a list");
             return Vec::new();
         };
-        if list.len() > most {
-            self.report.add(&self.path, format!("{} elements", list.len()), format!("at most {most}"), None);
+        if list.len() > max_len {
+            self.report.add(
+                &self.path,
+                format!("{} elements", list.len()),
+                format!("at most {max_len}"),
+                None,
+            );
         }
-        list.iter().take(most).enumerate().map(|(i, v)| self.child(Segment::Index(i), v)).collect()
+        list.iter().take(max_len).enumerate().map(|(i, v)| self.child(Segment::Index(i), v)).collect()
     }
 
     /// Reads a string. As in Kubernetes, a number is not accepted.
     pub(super) fn text(&self) -> Option<String> {
         match self.value {
             Value::String(text) if text.contains('\0') => {
-                self.expected("text without NUL characters");
+                self.report_expected("text without NUL characters");
                 None
             }
             Value::String(text) => Some(text.clone()),
             Value::Number(_) | Value::Bool(_) => {
-                self.expected_hint("text", QUOTE_IT);
+                self.report_expected_with_hint("text", QUOTE_IT);
                 None
             }
             _ => {
-                self.expected("text");
+                self.report_expected("text");
                 None
             }
         }
@@ -164,7 +169,7 @@ impl<'a> Node<'a> {
             Value::String(text) => Some(text.clone()),
             Value::Number(number) => Some(number.to_string()),
             _ => {
-                self.expected(expected);
+                self.report_expected(expected);
                 None
             }
         }
@@ -182,7 +187,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// A name (RFC 1123 label).
+    /// Reads a name (RFC 1123 label).
     pub(super) fn name(&self) -> Option<String> {
         let text = self.text()?;
         if crate::ids::ServiceName::new(text.as_str()).is_ok() {
@@ -193,17 +198,17 @@ impl<'a> Node<'a> {
              (RFC 1123)"
         );
         match nearest_name(&text) {
-            Some(name) => self.expected_hint(expected, format!("for example {name:?}")),
-            None => self.expected(expected),
+            Some(name) => self.report_expected_with_hint(expected, format!("for example {name:?}")),
+            None => self.report_expected(expected),
         }
         None
     }
 
-    /// A whole number between two bounds.
-    pub(super) fn integer(&self, least: u64, most: u64) -> Option<u64> {
-        let number = self.value.as_u64().filter(|n| (least..=most).contains(n));
+    /// Reads an integer from `min` to `max`.
+    pub(super) fn integer(&self, min: u64, max: u64) -> Option<u64> {
+        let number = self.value.as_u64().filter(|n| (min..=max).contains(n));
         if number.is_none() {
-            self.expected(format!("a whole number from {least} to {most}"));
+            self.report_expected(format!("a whole number from {min} to {max}"));
         }
         number
     }
@@ -225,12 +230,12 @@ impl<'a> Node<'a> {
     }
 
     /// Returns the items of a kubectl-style `List`, or else this document itself.
-    pub(super) fn documents(&self, most: usize) -> Vec<Self> {
+    pub(super) fn documents(&self, max_len: usize) -> Vec<Self> {
         if !is_list(self.value) {
             return vec![self.clone()];
         }
         let items = self.object().and_then(|fields| fields.require("items", "a list of applications"));
-        items.map(|items| items.list(most)).unwrap_or_default()
+        items.map(|items| items.list(max_len)).unwrap_or_default()
     }
 }
 
@@ -258,10 +263,10 @@ pub(super) fn from_serde<'de, D: Deserializer<'de>, T>(
 ) -> Result<T, D::Error> {
     let value = Value::deserialize(deserializer)?;
     let report = Report::default();
-    let read = read(&Node::root(&value, &report));
+    let result = read(&Node::root(&value, &report));
     let problems = report.into_problems();
     if problems.is_empty() {
-        return Ok(read);
+        return Ok(result);
     }
     let texts: Vec<String> =
         problems.iter().map(|p| format!("{}: found {}, expected {}", p.path, p.found, p.expected)).collect();

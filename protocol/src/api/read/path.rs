@@ -39,10 +39,10 @@ impl Path {
     /// Returns the segments, root first.
     pub(crate) fn segments(&self) -> Vec<Segment> {
         let mut segments = Vec::new();
-        let mut here = self;
-        while let Some(step) = &here.0 {
+        let mut current = self;
+        while let Some(step) = &current.0 {
             segments.push(step.1.clone());
-            here = &step.0;
+            current = &step.0;
         }
         segments.reverse();
         segments
@@ -56,8 +56,8 @@ impl fmt::Display for Path {
             match segment {
                 Segment::Index(index) => write!(f, "[{index}]")?,
                 Segment::Key(key) => {
-                    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-                    if !key.is_empty() && key.len() <= KEY_LEN_MAX && key.chars().all(plain) {
+                    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+                    if !key.is_empty() && key.len() <= KEY_LEN_MAX && key.chars().all(is_plain) {
                         write!(f, "{}{key}", if i > 0 { "." } else { "" })?;
                     } else {
                         write!(f, "[{:?}]", key.chars().take(KEY_LEN_MAX).collect::<String>())?;

@@ -40,13 +40,13 @@ pub(crate) fn read_placement(fields: &Fields<'_>) -> Placement {
     let mut services = BTreeMap::new();
     if let Some(list) = fields.get("services").and_then(|node| node.object()) {
         for (name, node) in list.each() {
-            if let Some(own) = node.object() {
-                own.reject_unknown(&RULES, &[], &[]);
-                services.insert(name.clone(), read_rules(&own));
+            if let Some(rules) = node.object() {
+                rules.reject_unknown(&RULES, &[], &[]);
+                services.insert(name.clone(), read_rules(&rules));
             }
         }
     }
-    let adopt_after = fields.non_empty("adoptAfter").and_then(|node| read_lost_after(&node));
+    let adopt_after = fields.non_empty("adoptAfter").and_then(|node| read_positive_duration(&node));
     Placement { all: read_rules(fields), services, adopt_after }
 }
 
@@ -54,7 +54,9 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
     let replicas = fields.get("replicas").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
     let each = fields.choice("each");
     if let Some(node) = fields.get("replicas").filter(|_| each.is_some()) {
-        node.expected("either replicas or each: with each, the places decide the number");
+        node.report_expected(
+            "either replicas or each: with each, the matching nodes or clusters decide the number",
+        );
     }
     PlacementRules {
         replicas: replicas.and_then(|n| u32::try_from(n).ok()),
@@ -67,7 +69,7 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         residency: fields.get("residency").map(|node| read_residency(&node)),
         spread: fields.get("spread").and_then(|node| read_spread(&node)),
         partition_policy: fields.choice("partitionPolicy"),
-        lost_after: fields.non_empty("lostAfter").and_then(|node| read_lost_after(&node)),
+        lost_after: fields.non_empty("lostAfter").and_then(|node| read_positive_duration(&node)),
         on_reconnect: fields.choice("onReconnect"),
         cold_start: fields.choice("coldStart"),
         disruption_budget: fields.get("disruptionBudget").and_then(|node| read_budget(&node)),
@@ -76,20 +78,21 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
 
 fn read_schedule(node: &Node<'_>) -> Option<String> {
     let text = node.text()?;
-    text.parse::<Schedule>().map_err(|expected| node.expected(expected)).ok().map(|_| text)
+    text.parse::<Schedule>().map_err(|expected| node.report_expected(expected)).ok().map(|_| text)
 }
 
 fn read_values(node: &Node<'_>) -> Option<Values> {
-    let (places, mut values) = (node.object()?, Values::new());
-    for (place, node) in places.each() {
-        let (cluster, name) = place.split_once('/').map_or((place.as_str(), None), |(a, b)| (a, Some(b)));
-        if ClusterName::new(cluster).is_err() || name.is_some_and(|name| NodeName::new(name).is_err()) {
-            node.report.add(&node.path, "no name of a place", "CLUSTER or CLUSTER/NODE", None);
+    let (locations, mut values) = (node.object()?, Values::new());
+    for (location, node) in locations.each() {
+        let (cluster, node_name) =
+            location.split_once('/').map_or((location.as_str(), None), |(a, b)| (a, Some(b)));
+        if ClusterName::new(cluster).is_err() || node_name.is_some_and(|name| NodeName::new(name).is_err()) {
+            node.report.add(&node.path, "an invalid location", "CLUSTER or CLUSTER/NODE", None);
         }
-        let variables = places.texts(place).unwrap_or_default();
-        let is_wrong =
+        let variables = locations.string_map(location).unwrap_or_default();
+        let is_invalid =
             |name: &&String| name.is_empty() || name.contains('=') || RESERVED_ENV.contains(&name.as_str());
-        for name in variables.keys().filter(is_wrong) {
+        for name in variables.keys().filter(is_invalid) {
             node.report.add(
                 &node.path.key(name),
                 format!("{name:?}"),
@@ -97,13 +100,13 @@ fn read_values(node: &Node<'_>) -> Option<Values> {
                 None,
             );
         }
-        values.insert(place.clone(), variables);
+        values.insert(location.clone(), variables);
     }
     Some(values)
 }
 
 pub(super) fn read_selector(fields: &Fields<'_>, key: &str) -> Option<BTreeMap<String, String>> {
-    let labels = fields.texts(key)?;
+    let labels = fields.string_map(key)?;
     if labels.len() > SELECTOR_LABELS_MAX {
         let report = fields.node.report;
         let found = format!("{} labels", labels.len());
@@ -120,11 +123,11 @@ fn read_residency(node: &Node<'_>) -> Vec<String> {
     list.iter()
         .filter_map(|item| {
             let region = item.text()?;
-            let right = (1..=63).contains(&region.len());
-            if !right {
-                item.expected("the name of a region, 1 to 63 characters");
+            let is_valid = (1..=63).contains(&region.len());
+            if !is_valid {
+                item.report_expected("the name of a region, 1 to 63 characters");
             }
-            right.then_some(region)
+            is_valid.then_some(region)
         })
         .collect()
 }
@@ -132,30 +135,30 @@ fn read_residency(node: &Node<'_>) -> Vec<String> {
 fn read_spread(node: &Node<'_>) -> Option<Spread> {
     let fields = node.object()?;
     fields.reject_unknown(&["maxPerNode", "maxPerCluster", "maxPerZone"], &[], &[]);
-    let most = |key| {
+    let read_limit = |key| {
         let number = fields.get(key).and_then(|n| n.integer(1, u64::from(REPLICAS_PER_SERVICE_MAX)));
         number.and_then(|n| u32::try_from(n).ok())
     };
     Some(Spread {
-        max_per_node: most("maxPerNode"),
-        max_per_cluster: most("maxPerCluster"),
-        max_per_zone: most("maxPerZone"),
+        max_per_node: read_limit("maxPerNode"),
+        max_per_cluster: read_limit("maxPerCluster"),
+        max_per_zone: read_limit("maxPerZone"),
     })
 }
 
 fn read_budget(node: &Node<'_>) -> Option<DisruptionBudget> {
     let fields = node.object()?;
     fields.reject_unknown(&["maxUnavailable"], &[], &[]);
-    let most = fields.get("maxUnavailable").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
-    Some(DisruptionBudget { max_unavailable: most.and_then(|n| u32::try_from(n).ok()) })
+    let limit = fields.get("maxUnavailable").and_then(|n| n.integer(0, u64::from(REPLICAS_PER_SERVICE_MAX)));
+    Some(DisruptionBudget { max_unavailable: limit.and_then(|n| u32::try_from(n).ok()) })
 }
 
 /// Rejects zero, which would start a second copy or replace a home after one missed message.
-fn read_lost_after(node: &Node<'_>) -> Option<String> {
+fn read_positive_duration(node: &Node<'_>) -> Option<String> {
     let text = node.quantity::<Micros>()?;
     let positive = Micros::parse_quantity(&text).is_ok_and(|span| span > Micros::ZERO);
     if !positive {
-        node.expected("a span of time above zero");
+        node.report_expected("a span of time above zero");
     }
     positive.then_some(text)
 }
@@ -168,8 +171,8 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
     let names: Vec<&str> = spec.services.iter().map(|s| s.service_name.as_str()).take(64).collect();
     for name in placement.services.keys().filter(|name| !names.contains(&name.as_str())) {
         let hint = nearest(name, &names).map(|n| format!("did you mean {n:?}?"));
-        let first: Vec<&str> = names.iter().copied().take(8).collect();
-        let expected = format!("a service of this application: {}", first.join(", "));
+        let listed_names: Vec<&str> = names.iter().copied().take(8).collect();
+        let expected = format!("a service of this application: {}", listed_names.join(", "));
         report.add(&path.key("services").key(name), "an unknown service", expected, hint);
     }
     let replicas: u32 =
@@ -180,15 +183,15 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
     }
     for service in &spec.services {
         let rules = placement.rules_for(&service.service_name);
-        let fenced = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());
-        if fenced == Partition::Fence && placement.max_unavailable(&service.service_name) == 0 {
+        let policy = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());
+        if policy == Partition::Fence && placement.max_unavailable(&service.service_name) == 0 {
             let expected = format!(
                 "1 or more: {} runs under partitionPolicy fence, so a copy stops before the next one starts",
                 service.service_name
             );
             report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
         }
-        check_kind(report, &path, service, &rules);
+        check_schedule_and_each(report, &path, service, &rules);
         for (label, wanted) in rules.node_selector.iter().flatten() {
             if let Some(other) = service.pod_spec.node_selector.get(label).filter(|other| *other != wanted) {
                 let expected =
@@ -200,21 +203,25 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
 }
 
 /// Reports rules that conflict with `schedule` or `each`.
-fn check_kind(report: &Report, path: &Path, service: &ServiceSpec, rules: &PlacementRules) {
+fn check_schedule_and_each(report: &Report, path: &Path, service: &ServiceSpec, rules: &PlacementRules) {
     let name = &service.service_name;
     if rules.schedule.is_some() && matches!(service.pod_spec.restart_policy, None | Some(Restart::Always)) {
         let expected =
             format!("restartPolicy OnFailure or Never in the pod spec of {name}: a run must be able to end");
         report.add(&path.key("schedule"), "a service that is always started again", expected, None);
     }
-    let by_node = rules.each == Some(Each::Node);
-    if by_node && rules.disruption_budget.is_some_and(|budget| budget.max_unavailable == Some(0)) {
+    let is_per_node = rules.each == Some(Each::Node);
+    if is_per_node && rules.disruption_budget.is_some_and(|budget| budget.max_unavailable == Some(0)) {
         let expected =
             format!("1 or more: {name} has each: node, so a copy stops before the next one starts");
         report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
     }
-    if let Some(place) =
-        rules.values.iter().flatten().map(|(place, _)| place).find(|place| !by_node && place.contains('/'))
+    if let Some(place) = rules
+        .values
+        .iter()
+        .flatten()
+        .map(|(place, _)| place)
+        .find(|place| !is_per_node && place.contains('/'))
     {
         let expected = format!("a cluster: values by node need each: node for {name}");
         report.add(&path.key("values").key(place), "a node", expected, None);

@@ -30,9 +30,9 @@ const TYPOGRAPHIC_QUOTES: [char; 6] = ['“', '”', '„', '‘', '’', '«'];
 const STRAIGHT_QUOTES: &str = "these quotes are a word processor's: write \" instead";
 
 pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
-    let mut typed = node.value.clone();
-    pod_fields::coerce_yaml_1_1(&mut typed);
-    let node = Node { value: &typed, path: node.path.clone(), report: node.report };
+    let mut coerced = node.value.clone();
+    pod_fields::coerce_yaml_1_1(&mut coerced);
+    let node = Node { value: &coerced, path: node.path.clone(), report: node.report };
     let Some(fields) = node.object() else { return PodSpec::default() };
     report_misspellings(&fields, pod_fields::POD);
     check_user(&fields);
@@ -76,7 +76,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
         names.check(&fields, "name", name, "container of this pod");
     }
     let image = fields.non_empty("image").and_then(|n| read_image(&n));
-    let command = texts(&fields, "command");
+    let command = read_string_list(&fields, "command");
     if let Some(program) = command.first().filter(|program| program.starts_with(TYPOGRAPHIC_QUOTES)) {
         let hint = Some(STRAIGHT_QUOTES.to_owned());
         node.report.add(&node.path.key("command").index(0), quoted(program), "the name of a program", hint);
@@ -90,7 +90,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
         name: name.unwrap_or_default(),
         image,
         command,
-        args: texts(&fields, "args"),
+        args: read_string_list(&fields, "args"),
         env: read_env(&fields),
         working_dir: fields.non_empty("workingDir").and_then(|n| n.text()),
         resources: resources.map(|f| read_resources(&f)).unwrap_or_default(),
@@ -102,15 +102,16 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
 /// Checks the characters of an image reference (github.com/distribution/reference, «Grammar»).
 fn read_image(node: &Node<'_>) -> Option<String> {
     let image = node.text()?;
-    let Some(odd) = image.chars().find(|c| !c.is_ascii_alphanumeric() && !"._-/:@+[]".contains(*c)) else {
+    let Some(invalid) = image.chars().find(|c| !c.is_ascii_alphanumeric() && !"._-/:@+[]".contains(*c))
+    else {
         return Some(image);
     };
-    let hint = match odd {
+    let hint = match invalid {
         '$' | '{' | '<' => "fill this placeholder in first".to_owned(),
-        odd if TYPOGRAPHIC_QUOTES.contains(&odd) => STRAIGHT_QUOTES.to_owned(),
-        odd => format!("remove {odd:?}"),
+        invalid if TYPOGRAPHIC_QUOTES.contains(&invalid) => STRAIGHT_QUOTES.to_owned(),
+        invalid => format!("remove {invalid:?}"),
     };
-    node.expected_hint("the name of an image, such as registry.example/web:1.2", hint);
+    node.report_expected_with_hint("the name of an image, such as registry.example/web:1.2", hint);
     None
 }
 
@@ -122,11 +123,11 @@ fn check_user(fields: &Fields<'_>) {
         id.integer(0, i32::MAX as u64);
     }
     if let Some(node) = context.get("runAsNonRoot").filter(|node| !node.value.is_boolean()) {
-        node.expected("true or false");
+        node.report_expected("true or false");
     }
 }
 
-fn texts(fields: &Fields<'_>, key: &str) -> Vec<String> {
+fn read_string_list(fields: &Fields<'_>, key: &str) -> Vec<String> {
     let list = fields.get(key).map(|node| node.list(CONTAINER_ITEMS_MAX)).unwrap_or_default();
     list.iter().filter_map(Node::text).collect()
 }
@@ -141,19 +142,19 @@ fn read_variable(fields: &Fields<'_>) -> EnvVar {
     let name = fields.require("name", "the name of the variable").and_then(|node| {
         let name = node.text()?;
         if name.is_empty() || name.contains('=') {
-            node.expected("a name, not empty and without '='");
+            node.report_expected("a name, not empty and without '='");
             return None;
         }
         if RESERVED_ENV.contains(&name.as_str()) {
-            node.expected("another name: this variable is set for every replica");
+            node.report_expected("another name: this variable is set for every replica");
             return None;
         }
         Some(name)
     });
     let value_from = fields.get("valueFrom");
-    let filled = fields.get("value").is_some_and(|node| node.value.as_str() != Some(""));
-    if let (true, Some(node)) = (filled, &value_from) {
-        node.expected("either value or valueFrom");
+    let has_value = fields.get("value").is_some_and(|node| node.value.as_str() != Some(""));
+    if let (true, Some(node)) = (has_value, &value_from) {
+        node.report_expected("either value or valueFrom");
     }
     EnvVar {
         name: name.unwrap_or_default(),
@@ -178,7 +179,7 @@ fn read_port(node: &Node<'_>) -> ContainerPort {
 fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
     report_misspellings(fields, pod_fields::RESOURCES);
     for (name, node) in fields.each().filter(|(name, _)| matches!(name.as_str(), "cpu" | "memory")) {
-        let hint = Some(format!("{name} belongs into requests, or into limits"));
+        let hint = Some(format!("{name} belongs in requests or limits"));
         node.report.add(&node.path, "an unknown field", "requests or limits", hint);
     }
     let demands = ResourceDemands {
@@ -198,10 +199,10 @@ fn read_resources(fields: &Fields<'_>) -> ResourceDemands {
 }
 
 fn exceeds_limit(name: &str, request: &str, limit: &str) -> bool {
-    fn pair<Q: Quantity + PartialOrd>(a: &str, b: &str) -> bool {
+    fn is_greater<Q: Quantity + PartialOrd>(a: &str, b: &str) -> bool {
         matches!((Q::parse_quantity(a), Q::parse_quantity(b)), (Ok(a), Ok(b)) if a > b)
     }
-    if name == "cpu" { pair::<MilliCpu>(request, limit) } else { pair::<Bytes>(request, limit) }
+    if name == "cpu" { is_greater::<MilliCpu>(request, limit) } else { is_greater::<Bytes>(request, limit) }
 }
 
 /// Returns `true` for Kubernetes' built-in resources other than `cpu` and `memory`.
@@ -242,7 +243,7 @@ fn read_count(node: &Node<'_>) -> Option<String> {
     match parse_count(&text) {
         Ok(_) => Some(text),
         Err(error) => {
-            node.expected(error.expected);
+            node.report_expected(error.expected);
             None
         }
     }

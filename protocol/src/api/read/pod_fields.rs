@@ -134,8 +134,8 @@ pub(super) fn coerce_yaml_1_1(value: &mut Value) {
         Value::Array(list) => list.iter_mut().for_each(coerce_yaml_1_1),
         Value::Object(object) => {
             for (key, value) in object.iter_mut().filter(|(key, _)| !FREE_FORM.contains(&key.as_str())) {
-                match value.as_str().and_then(|text| typed(key, text)) {
-                    Some(typed) => *value = typed,
+                match value.as_str().and_then(|text| yaml_1_1_value(key, text)) {
+                    Some(coerced) => *value = coerced,
                     None => coerce_yaml_1_1(value),
                 }
             }
@@ -144,7 +144,8 @@ pub(super) fn coerce_yaml_1_1(value: &mut Value) {
     }
 }
 
-fn typed(key: &str, text: &str) -> Option<Value> {
+/// Returns the YAML 1.1 value of `text`, if `key` is a boolean or file mode field.
+fn yaml_1_1_value(key: &str, text: &str) -> Option<Value> {
     if FILE_MODES.contains(&key) {
         return u32::from_str_radix(text.strip_prefix('0')?, 8).ok().map(Value::from);
     }

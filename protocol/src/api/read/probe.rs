@@ -25,9 +25,10 @@ pub(crate) fn read_probe(container: &Fields<'_>, kind: ProbeKind) -> Option<Prob
     // Go programs write zero for an unset number.
     let [delay, period, timeout, successes, failures, grace] =
         NUMBERS.map(|key| fields.get(key).and_then(|node| node.integer(0, NUMBER_MAX)).filter(|n| *n > 0));
-    let named: Vec<&str> = CHECKS.into_iter().filter(|key| fields.get(key).is_some()).collect();
-    let [check] = named[..] else {
-        let found = if named.is_empty() { "no check".to_owned() } else { named.join(" and ") };
+    let present_checks: Vec<&str> = CHECKS.into_iter().filter(|key| fields.get(key).is_some()).collect();
+    let [check] = present_checks[..] else {
+        let found =
+            if present_checks.is_empty() { "no check".to_owned() } else { present_checks.join(" and ") };
         fields.node.report.add(&fields.node.path, found, format!("one of {}", CHECKS.join(", ")), None);
         return None;
     };
@@ -82,6 +83,7 @@ fn read_headers(node: &Node<'_>) -> Vec<(String, String)> {
     node.list(CONTAINER_ITEMS_MAX).iter().filter_map(Node::object).filter_map(header).collect()
 }
 
+/// Reads a port, given as a number or as the name of one of the container's ports.
 fn read_port(node: &Node<'_>, container: &Fields<'_>) -> Option<u16> {
     let Some(name) = node.value.as_str() else {
         return node.integer(1, u64::from(u16::MAX)).and_then(|port| u16::try_from(port).ok());
@@ -90,7 +92,7 @@ fn read_port(node: &Node<'_>, container: &Fields<'_>) -> Option<u16> {
     let named = ports.find(|port| port["name"] == name).and_then(|port| port["containerPort"].as_u64());
     let port = named.and_then(|port| u16::try_from(port).ok()).or_else(|| name.parse().ok());
     if port.is_none() {
-        node.expected("a number, or the name of one of the container's ports");
+        node.report_expected("a number, or the name of one of the container's ports");
     }
     port
 }

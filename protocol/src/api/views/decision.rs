@@ -207,7 +207,7 @@ impl Candidate {
             |what: String, found, computed| SumError { candidate: self.name.clone(), what, found, computed };
         for part in &self.parts {
             let product = part.normalized * part.weight;
-            if !near(part.contribution, product, product.abs()) {
+            if !is_close(part.contribution, product, product.abs()) {
                 return Err(error(format!("contribution {}", part.name), part.contribution, product));
             }
         }
@@ -218,7 +218,7 @@ impl Candidate {
             };
         };
         let largest = self.parts.iter().map(|part| part.contribution.abs()).fold(0.0, f64::max);
-        if near(total, self.sum(), largest) {
+        if is_close(total, self.sum(), largest) {
             Ok(())
         } else {
             Err(error("total".to_owned(), total, self.sum()))
@@ -231,7 +231,7 @@ impl Candidate {
 }
 
 /// Approximate equality. Always false for NaN, so a NaN score is an error.
-fn near(a: f64, b: f64, scale: f64) -> bool {
+fn is_close(a: f64, b: f64, scale: f64) -> bool {
     (a - b).abs() <= SUM_ERROR_MAX * scale.max(a.abs()).max(b.abs())
 }
 
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn decision_whose_parts_add_up_is_right_and_any_other_is_named() {
+    fn decision_check_names_the_sum_that_is_wrong() {
         assert_eq!(decision(Some(0.1 + 0.2), vec![part(0.1, 1.0), part(1.0, 0.2)]).check_sums(), Ok(()));
         assert_eq!(decision(None, Vec::new()).check_sums(), Ok(()), "filtered");
         let error = decision(Some(0.4), vec![part(0.1, 1.0), part(1.0, 0.2)]).check_sums().unwrap_err();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn decision_written_as_json_and_read_again_is_the_same_and_camel_case() {
+    fn decision_round_trips_through_camel_case_json() {
         let decision = decision(Some(0.5), vec![part(0.5, 1.0)]);
         let text = serde_json::to_string(&decision).unwrap();
         assert_eq!(serde_json::from_str::<DecisionView>(&text).unwrap(), decision);

@@ -45,23 +45,24 @@ fn compare(field: &str, from: Option<&Value>, to: Option<&Value>, found: &mut Ve
     if from == to || found.len() == DIFFERENCES_MAX {
         return;
     }
-    let before = found.len();
-    if let (Some(from), Some(to)) = (from.and_then(parts), to.and_then(parts)) {
-        let steps: BTreeSet<&String> = from.iter().chain(&to).map(|(step, _)| step).collect();
-        for step in steps {
-            let [from, to] =
-                [&from, &to].map(|all| all.iter().rfind(|(known, _)| known == step).map(|(_, value)| *value));
-            compare(format!("{field}{step}").trim_start_matches('.'), from, to, found);
+    let count_before = found.len();
+    if let (Some(from), Some(to)) = (from.and_then(named_children), to.and_then(named_children)) {
+        let segments: BTreeSet<&String> = from.iter().chain(&to).map(|(segment, _)| segment).collect();
+        for segment in segments {
+            let [from, to] = [&from, &to]
+                .map(|all| all.iter().rfind(|(known, _)| known == segment).map(|(_, value)| *value));
+            compare(format!("{field}{segment}").trim_start_matches('.'), from, to, found);
         }
     }
-    // This also reports a list whose items were only reordered.
-    if found.len() == before {
+    // No difference was found further down, so report the value as a whole. This includes a list whose items
+    // were only reordered.
+    if found.len() == count_before {
         found.push(Difference { field: field.to_owned(), from: from.cloned(), to: to.cloned() });
     }
 }
 
-/// The fields of an object, or the items of a list if all have names.
-fn parts(value: &Value) -> Option<Vec<(String, &Value)>> {
+/// Returns the fields of an object, or the items of a list if all have names, each with its path segment.
+fn named_children(value: &Value) -> Option<Vec<(String, &Value)>> {
     let name = |item: &Value| {
         ["serviceName", "name", "channelName"]
             .iter()
@@ -81,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn item_put_before_others_is_one_difference_and_a_new_order_is_one_too() {
+    fn inserted_item_and_reordered_list_are_one_difference_each() {
         let (a, b) = (json!({"name": "A", "value": "1"}), json!({"name": "B"}));
         let fields =
             |from, to| differences(&from, &to).into_iter().map(|found| found.field).collect::<Vec<_>>();

@@ -44,7 +44,7 @@ impl CheckView {
 
     /// Adds a suggested fix, unless the check passed.
     #[must_use]
-    pub fn next(mut self, next: impl Into<String>) -> Self {
+    pub fn with_fix(mut self, next: impl Into<String>) -> Self {
         self.next = (self.verdict != Verdict::Ok).then(|| next.into());
         self
     }

@@ -78,13 +78,13 @@ pub struct ModelView {
 }
 
 impl ModelView {
-    /// The loss of the model.
+    /// Returns the loss of the model.
     #[must_use]
     pub fn loss(&self) -> Option<f64> {
         self.losses.iter().find(|loss| loss.name == "model").map(|loss| loss.loss)
     }
 
-    /// The best baseline.
+    /// Returns the baseline with the lowest loss.
     #[must_use]
     pub fn best_baseline(&self) -> Option<&LossView> {
         let baselines = self.losses.iter().filter(|loss| loss.name != "model");

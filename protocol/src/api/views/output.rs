@@ -26,7 +26,7 @@ impl LogMark {
     #[must_use]
     pub fn end_of(log: &[u8]) -> Self {
         let window = &log[log.len().saturating_sub(WINDOW)..];
-        Self { len: log.len(), hash: window.iter().rfold(0, |hash, byte| before(*byte, hash)) }
+        Self { len: log.len(), hash: window.iter().rfold(0, |hash, byte| prepend_to_hash(*byte, hash)) }
     }
 
     /// Returns the part of `log` after this mark, or all of it if the marked position is gone.
@@ -34,19 +34,25 @@ impl LogMark {
     pub fn after(self, log: &[u8]) -> &[u8] {
         let mut end = self.len.min(log.len());
         let mut hash = Self::end_of(&log[..end]).hash;
-        let last = (1..WINDOW).fold(1_u64, |power, _| power.wrapping_mul(BASE));
+        let top_power = (1..WINDOW).fold(1_u64, |power, _| power.wrapping_mul(BASE));
+        // Truncation moves the marked position towards the front, so slide the window back byte by byte until
+        // the hash matches.
         while hash != self.hash {
             if end <= WINDOW {
                 return log;
             }
             end -= 1;
-            hash = before(log[end - WINDOW], hash.wrapping_sub(last.wrapping_mul(log[end].into())));
+            hash = prepend_to_hash(
+                log[end - WINDOW],
+                hash.wrapping_sub(top_power.wrapping_mul(log[end].into())),
+            );
         }
         &log[end..]
     }
 }
 
-fn before(byte: u8, hash: u64) -> u64 {
+/// Returns the hash of a window with `byte` put in front of it.
+fn prepend_to_hash(byte: u8, hash: u64) -> u64 {
     hash.wrapping_mul(BASE).wrapping_add(byte.into())
 }
 
@@ -111,14 +117,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mark_finds_what_is_new_among_equal_lines_and_after_the_beginning_is_lost() {
+    fn mark_survives_repeated_lines_and_truncation() {
         assert_eq!(LogMark::end_of(b"").after(b"a\n"), b"a\n");
         assert_eq!(LogMark::end_of(b"a\na\n").after(b"a\na\na\n"), b"a\n");
         let log: Vec<u8> = (0..2_000).flat_map(|line| format!("{line}\n").into_bytes()).collect();
         let mark = LogMark::end_of(&log[..6_000]);
         assert_eq!(mark.to_string().parse(), Ok(mark));
-        for lost in [0, 1, 4_000] {
-            assert_eq!(mark.after(&log[lost..]), &log[6_000..], "{lost}");
+        for truncated in [0, 1, 4_000] {
+            assert_eq!(mark.after(&log[truncated..]), &log[6_000..], "{truncated}");
         }
         assert_eq!(mark.after(&log[7_000..]), &log[7_000..]);
     }

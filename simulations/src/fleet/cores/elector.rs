@@ -19,106 +19,115 @@ use crate::engine::invariant::Violation;
 const PUBLISH_INTERVAL: Micros = Micros::from_millis(250);
 
 impl World {
-    pub(crate) fn feed_elector(&mut self, at: usize, input: ElectorInput) -> Result<(), Violation> {
-        self.feed_elector_all(at, vec![input])
+    pub(crate) fn feed_elector(&mut self, host: usize, input: ElectorInput) -> Result<(), Violation> {
+        self.feed_elector_all(host, vec![input])
     }
 
     /// Feeds inputs that arrived together.
-    pub(crate) fn feed_elector_all(&mut self, at: usize, inputs: Vec<ElectorInput>) -> Result<(), Violation> {
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let heard = |input| process.syncing.elector.pass_or_queue(input);
-        let inputs: Vec<ElectorInput> = inputs.into_iter().filter_map(heard).collect();
-        let Some(one) = self.pick_random(&inputs) else { return Ok(()) };
-        let now = self.read_clock(at);
+    pub(crate) fn feed_elector_all(
+        &mut self,
+        host: usize,
+        inputs: Vec<ElectorInput>,
+    ) -> Result<(), Violation> {
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        let pass_or_queue = |input| process.syncing.elector.pass_or_queue(input);
+        let inputs: Vec<ElectorInput> = inputs.into_iter().filter_map(pass_or_queue).collect();
+        // One input of the batch may be delivered again afterwards, to check that a repeat changes nothing.
+        let Some(sample) = self.pick_random(&inputs) else { return Ok(()) };
+        let now = self.read_clock(host);
         let replayed =
-            (matches!(one, ElectorInput::Message { .. }) && self.should_replay()).then(|| one.clone());
-        let cluster = self.machines[at].cluster().unwrap_or_default();
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
+            (matches!(sample, ElectorInput::Message { .. }) && self.should_replay()).then(|| sample.clone());
+        let cluster = self.machines[host].cluster().unwrap_or_default();
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let Some(elector) = &mut process.elector else { return Ok(()) };
-        let renews = inputs.iter().all(|input| {
+        let only_renewals = inputs.iter().all(|input| {
             matches!(input, ElectorInput::Message { message: ControlMessage::LeaseRequest { .. }, .. })
         });
         let waiting = elector.elected_lead().map(BrakeOracle::before_step).unwrap_or_default();
-        let office = elector.elected_lead().map(codeco_placement::lead::Lead::term);
-        let led = elector.is_leading(now);
+        let term_before = elector.elected_lead().map(codeco_placement::lead::Lead::term);
+        let was_leading = elector.is_leading(now);
         let was_ready = elector.lead().is_ready();
-        let before =
+        let clone_before =
             replayed.as_ref().and_then(|input| crate::engine::replay::clone_before_step(elector, now, input));
-        let told = node_report_of(&inputs);
+        let node_report = node_report_of(&inputs);
         for input in &inputs {
             let ElectorInput::Message { message, .. } = input else { continue };
             if let ControlMessage::Report { facts, .. }
             | ControlMessage::LeaseRequest { facts: Some(facts), .. } = message
             {
-                self.oracles.known.record_report(at, facts.incarnation);
+                self.oracles.reported.record_report(host, facts.incarnation);
             }
         }
         let mut out = Vec::new();
         elector.handle_all(now, inputs, &mut out);
         // A plain lease renewal changes nothing that is checked here.
-        let calm = renews && out.iter().all(is_plain_grant);
-        if let Some(lead) = elector.elected_lead().filter(|_| !calm) {
+        let is_plain_renewal = only_renewals && out.iter().all(is_plain_grant);
+        if let Some(lead) = elector.elected_lead().filter(|_| !is_plain_renewal) {
             check_links(lead)?;
             let pace = (now, cluster, self.scenario.fleet.moves_per_second);
-            self.oracles.brakes.check_step(pace, lead, &waiting, &self.oracles.places, &told)?;
-            self.oracles.stops.note_silence(self.now, now, at, lead);
+            self.oracles.brakes.check_step(pace, lead, &waiting, &self.oracles.places, &node_report)?;
+            self.oracles.stops.note_silence(self.now, now, host, lead);
         }
         // Skip the replay if the lead became ready in this step: it did not answer the input before that.
         if let Some(input) = replayed.filter(|_| elector.lead().is_ready() == was_ready) {
             self.counts.replays += 1;
-            crate::engine::replay::elector_or_after_time(elector, before, now, &input, &out)?;
+            crate::engine::replay::elector_with_retry(elector, clone_before, now, &input, &out)?;
         }
-        let changed = elector.elected_lead().map(codeco_placement::lead::Lead::term) != office;
-        // Checking each lead when it begins to act is enough: of two leads, the second is caught.
-        if elector.is_leading(now) && !led {
-            self.check_one_lead(at)?;
+        let leadership_changed =
+            elector.elected_lead().map(codeco_placement::lead::Lead::term) != term_before;
+        // It is enough to check each lead when it begins to act: if two overlap, the second one fails the
+        // check.
+        if elector.is_leading(now) && !was_leading {
+            self.check_one_lead(host)?;
         }
-        self.execute_elector_outputs(at, out, calm)?;
-        if changed {
-            self.mark_views_changed(at);
+        self.execute_elector_outputs(host, out, is_plain_renewal)?;
+        if leadership_changed {
+            self.mark_views_changed(host);
         }
         Ok(())
     }
 
+    /// Journals an elector's records, then executes its other outputs. After a plain lease renewal,
+    /// compaction, publishing and rescheduling are skipped.
     pub(crate) fn execute_elector_outputs(
         &mut self,
-        at: usize,
+        host: usize,
         out: Vec<ElectorOutput>,
-        calm: bool,
+        is_plain_renewal: bool,
     ) -> Result<(), Violation> {
-        let sort = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
+        let classify = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
             ElectorOutput::Journal(record) => records.push(record),
             other => others.push(other),
         };
-        let Some((records, others, step)) = self.split_outputs(at, Core::Elector, out, sort) else {
+        let Some((records, others, step)) = self.split_outputs(host, Core::Elector, out, classify) else {
             return Ok(());
         };
         let wrote = !records.is_empty();
         for record in records {
-            self.on_election_record(at, &record);
-            self.machines[at].disk.election.records.push(record);
+            self.on_election_record(host, &record);
+            self.machines[host].disk.election.records.push(record);
         }
-        match self.sync(at, Core::Elector, step, wrote) {
-            SyncOutcome::Synced => self.finish_elector_step(at, others, step, calm),
+        match self.sync(host, Core::Elector, step, wrote) {
+            SyncOutcome::Synced => self.finish_elector_step(host, others, step, is_plain_renewal),
             SyncOutcome::Pending => {
-                if let Some(process) = &mut self.machines[at].process {
+                if let Some(process) = &mut self.machines[host].process {
                     process.syncing.elector.defer_outputs(others);
                 }
                 Ok(())
             }
-            SyncOutcome::Torn => self.crash(at),
+            SyncOutcome::Torn => self.crash(host),
         }
     }
 
     /// Executes the remaining outputs of an elector once its records are synced.
     pub(crate) fn finish_elector_step(
         &mut self,
-        at: usize,
+        host: usize,
         mut others: Vec<ElectorOutput>,
         step: StepExtent,
-        calm: bool,
+        is_plain_renewal: bool,
     ) -> Result<(), Violation> {
-        if let Some(process) = &mut self.machines[at].process {
+        if let Some(process) = &mut self.machines[host].process {
             process.synced_leader_term = process.leader_term();
         }
         for output in &others {
@@ -126,91 +135,92 @@ impl World {
                 self.oracles.brakes.ordered.insert(replica.clone(), *to);
             }
         }
-        if let StepExtent::CrashWhileSending(some) = step {
-            others.truncate(some);
+        if let StepExtent::CrashWhileSending(count) = step {
+            others.truncate(count);
         }
-        if step == StepExtent::Whole && !calm {
-            self.compact_election(at);
-            self.publish_elector(at);
+        if step == StepExtent::Whole && !is_plain_renewal {
+            self.compact_election(host);
+            self.publish_elector(host);
         }
-        let mut letters = Vec::new();
+        let mut messages = Vec::new();
         for output in others {
             match output {
                 ElectorOutput::Send { to, message } => {
-                    self.check_lead_orders(at, &message)?;
-                    letters.extend(self.machine(to).map(|to| (to, message)));
+                    self.check_lead_orders(host, &message)?;
+                    messages.extend(self.machine(to).map(|to| (to, message)));
                 }
                 ElectorOutput::Lead(LeadOutput::Note(note)) => {
-                    self.on_lead_note(at, &note)?;
-                    self.note(at, format_args!("lead notes {note:?}"));
+                    self.on_lead_note(host, &note)?;
+                    self.note(host, format_args!("lead notes {note:?}"));
                 }
                 ElectorOutput::Note(note) => {
                     if let ElectorNote::ElectorateChanged { added, removed, .. } = &note {
                         self.counts.voters_added += u64::from(added.is_some());
                         self.counts.voters_removed += u64::from(removed.is_some());
                     }
-                    self.note(at, format_args!("elector notes {note:?}"));
+                    self.note(host, format_args!("elector notes {note:?}"));
                 }
                 ElectorOutput::Lead(_) | ElectorOutput::Journal(_) => {}
             }
         }
-        self.send_control(at, letters);
+        self.send_control(host, messages);
         if step != StepExtent::Whole {
-            return self.crash(at);
+            return self.crash(host);
         }
-        if !calm {
-            self.schedule_elector_tick(at);
+        if !is_plain_renewal {
+            self.schedule_elector_tick(host);
         }
         Ok(())
     }
 
-    fn schedule_elector_tick(&mut self, at: usize) {
-        let now = self.read_clock(at);
-        let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
+    fn schedule_elector_tick(&mut self, host: usize) {
+        let now = self.read_clock(host);
+        let elector = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
         if let Some(next) = elector.map(|elector| elector.next_tick(now)) {
-            self.schedule_tick(at, next, |ticks| &mut ticks.elector, |life| Event::Elector { at, life });
+            self.schedule_tick(host, next, |ticks| &mut ticks.elector, |life| Event::Elector { host, life });
         }
     }
 
-    fn compact_election(&mut self, at: usize) {
-        let Machine { process, disk, .. } = &mut self.machines[at];
+    fn compact_election(&mut self, host: usize) {
+        let Machine { process, disk, .. } = &mut self.machines[host];
         let elector = process.as_ref().and_then(|process| process.elector.as_ref());
         self.counts.compactions += u64::from(disk.election.compact(elector.map(|core| || core.snapshot())));
     }
 
     /// Publishes the cluster's facts if this process leads it.
-    fn publish_elector(&mut self, at: usize) {
-        let now = self.read_clock(at);
-        let machine = &mut self.machines[at];
+    fn publish_elector(&mut self, host: usize) {
+        let now = self.read_clock(host);
+        let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &machine.node) else { return };
         let Some(elector) = &process.elector else { return };
         let Some(lead) = elector.elected_lead() else {
+            // A former lead withdraws its facts.
             if process.lead_digest.take().is_some() {
                 process.knowledge.publish(now, |state| {
                     for key in &FactKey::OF_A_LEAD {
                         state.remove(key);
                     }
                 });
-                self.schedule_flush(at);
+                self.schedule_flush(host);
             }
             return;
         };
         if !elector.is_leading(now) {
             return;
         }
-        let gist = LeadDigest::of(lead, elector);
-        if process
-            .lead_digest
-            .is_some_and(|(told, known)| known == gist && now.since(told) < PUBLISH_INTERVAL)
-        {
+        let digest = LeadDigest::of(lead, elector);
+        // Publish when the digest changes, and otherwise once per interval.
+        if process.lead_digest.is_some_and(|(published_at, published)| {
+            published == digest && now.since(published_at) < PUBLISH_INTERVAL
+        }) {
             return;
         }
-        process.lead_digest = Some((now, gist));
+        process.lead_digest = Some((now, digest));
         let cluster = &self.clusters[node.cluster];
         let name: &NodeName = &node.ledger.name;
         let fact = cluster_fact(cluster, name, &node.cluster_labels, lead);
-        let before = process.knowledge.own_fact(&FactKey::Cluster);
-        let known = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
+        let previous = process.knowledge.own_fact(&FactKey::Cluster);
+        let same_status = matches!(&previous, Some(Fact::Cluster(same_status)) if (same_status.term, same_status.ready) == (fact.term, fact.ready));
         process.knowledge.publish_fact(now, &FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if let Some(fact) = electorate_fact(lead, elector, now) {
             process.knowledge.publish_fact(now, &FactKey::Electorate, Fact::Electorate(Box::new(fact)));
@@ -227,30 +237,31 @@ impl World {
             }
         }
         // Publish a new or newly ready lead at once: members cannot follow it before they learn of it.
-        if !known && process.knowledge.flush_facts() {
-            self.wake_gossip(at);
+        if !same_status && process.knowledge.flush_facts() {
+            self.wake_gossip(host);
         }
-        self.schedule_flush(at);
+        self.schedule_flush(host);
     }
 
-    fn on_lead_note(&mut self, at: usize, note: &LeadNote) -> Result<(), Violation> {
-        let cluster = self.machines[at].cluster().unwrap_or(0);
+    fn on_lead_note(&mut self, host: usize, note: &LeadNote) -> Result<(), Violation> {
+        let cluster = self.machines[host].cluster().unwrap_or(0);
         match note {
             LeadNote::TermStarted(term) => {
-                let knew = self.machines[at]
+                let knows_nodes = self.machines[host]
                     .process
                     .as_ref()
                     .and_then(|process| process.elector.as_ref())
                     .is_some_and(|elector| elector.lead().members().next().is_some());
-                self.counts.takeovers += u64::from(knew);
-                self.check_succession(at)?;
-                self.skip_the_wait(at, *term)?;
+                self.counts.takeovers += u64::from(knows_nodes);
+                self.check_succession(host)?;
+                // Acts only if its defect is planted, like `take_the_brake_off` below.
+                self.skip_the_wait(host, *term)?;
             }
             LeadNote::NodeLost(_) => self.counts.nodes_lost += 1,
             LeadNote::NodeBack(_) => self.counts.nodes_back += 1,
             LeadNote::BrakeEngaged(_) => {
                 self.counts.brakes_engaged += 1;
-                self.take_the_brake_off(at);
+                self.take_the_brake_off(host);
             }
             LeadNote::BrakeReleased { .. } => self.counts.brakes_released += 1,
             LeadNote::Revoked(..) => self.counts.revocations += 1,
@@ -269,6 +280,7 @@ impl World {
     }
 }
 
+/// Returns `true` for a lease grant that revokes nothing.
 fn is_plain_grant(output: &ElectorOutput) -> bool {
     matches!(
         output,
@@ -278,22 +290,22 @@ fn is_plain_grant(output: &ElectorOutput) -> bool {
 
 /// Collects the replicas that these inputs report on, and the sending node if it reported all its copies.
 fn node_report_of(inputs: &[ElectorInput]) -> NodeReportSummary {
-    let mut said = NodeReportSummary::default();
+    let mut summary = NodeReportSummary::default();
     for input in inputs {
         let ElectorInput::Message { from, message } = input else { continue };
         if matches!(message, ControlMessage::Report { .. } | ControlMessage::LeaseRequest { .. }) {
-            said.by = Some(*from);
+            summary.full_report_from = Some(*from);
         }
         match message {
-            ControlMessage::Closed { replica, .. } => said.replicas.push(replica.clone()),
+            ControlMessage::Closed { replica, .. } => summary.replicas.push(replica.clone()),
             ControlMessage::LeaseRequest { held, .. } => {
-                said.replicas.extend(held.iter().map(|held| held.replica.clone()));
+                summary.replicas.extend(held.iter().map(|held| held.replica.clone()));
             }
             ControlMessage::Report { held, .. } => {
-                said.replicas.extend(held.iter().map(|held| held.brief.replica.clone()));
+                summary.replicas.extend(held.iter().map(|held| held.brief.replica.clone()));
             }
             _ => {}
         }
     }
-    said
+    summary
 }

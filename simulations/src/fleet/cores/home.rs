@@ -12,128 +12,134 @@ use super::StepExtent;
 use crate::engine::invariant::Violation;
 
 impl World {
-    pub(crate) fn feed_home(&mut self, at: usize, input: HomeInput) -> Result<(), Violation> {
-        self.feed_home_all(at, vec![input])
+    pub(crate) fn feed_home(&mut self, host: usize, input: HomeInput) -> Result<(), Violation> {
+        self.feed_home_all(host, vec![input])
     }
 
     /// Feeds inputs that arrived together.
-    pub(crate) fn feed_home_all(&mut self, at: usize, inputs: Vec<HomeInput>) -> Result<(), Violation> {
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
-        let heard = |input| process.syncing.home.pass_or_queue(input);
-        let inputs: Vec<HomeInput> = inputs.into_iter().filter_map(heard).collect();
-        let Some(one) = self.pick_random(&inputs) else { return Ok(()) };
-        let now = self.read_clock(at);
-        let message = matches!(one, HomeInput::Message { .. } | HomeInput::Backup { .. });
-        let replayed = (message && self.should_replay()).then(|| one.clone());
-        let Some(process) = &mut self.machines[at].process else { return Ok(()) };
+    pub(crate) fn feed_home_all(&mut self, host: usize, inputs: Vec<HomeInput>) -> Result<(), Violation> {
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        let pass_or_queue = |input| process.syncing.home.pass_or_queue(input);
+        let inputs: Vec<HomeInput> = inputs.into_iter().filter_map(pass_or_queue).collect();
+        // One input of the batch may be delivered again afterwards, to check that a repeat changes nothing.
+        let Some(sample) = self.pick_random(&inputs) else { return Ok(()) };
+        let now = self.read_clock(host);
+        let is_message = matches!(sample, HomeInput::Message { .. } | HomeInput::Backup { .. });
+        let replayed = (is_message && self.should_replay()).then(|| sample.clone());
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let Some(home) = &mut process.home else { return Ok(()) };
         let mut out = Vec::new();
         home.handle_all(now, inputs, &mut out);
         if let Some(input) = replayed {
             self.counts.replays += 1;
-            let timely = out.iter().any(|o| matches!(o, HomeOutput::Journal(HomeRecord::Lost { .. })));
-            crate::engine::replay::home(home, now, &input, timely)?;
+            let timed_out = out.iter().any(|o| matches!(o, HomeOutput::Journal(HomeRecord::Lost { .. })));
+            crate::engine::replay::home(home, now, &input, timed_out)?;
         }
-        self.execute_home_outputs(at, out)
+        self.execute_home_outputs(host, out)
     }
 
-    pub(crate) fn execute_home_outputs(&mut self, at: usize, out: Vec<HomeOutput>) -> Result<(), Violation> {
-        let sort = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
+    pub(crate) fn execute_home_outputs(
+        &mut self,
+        host: usize,
+        out: Vec<HomeOutput>,
+    ) -> Result<(), Violation> {
+        let classify = |output, records: &mut Vec<_>, others: &mut Vec<_>| match output {
             HomeOutput::Journal(record) => records.push(record),
             other => others.push(other),
         };
-        let Some((records, others, step)) = self.split_outputs(at, Core::Home, out, sort) else {
+        let Some((records, others, step)) = self.split_outputs(host, Core::Home, out, classify) else {
             return Ok(());
         };
         let wrote = !records.is_empty();
         for record in records {
-            self.on_home_record(at, &record)?;
-            self.machines[at].disk.home.records.push(record);
+            self.on_home_record(host, &record)?;
+            self.machines[host].disk.home.records.push(record);
         }
-        match self.sync(at, Core::Home, step, wrote) {
-            SyncOutcome::Synced => self.finish_home_step(at, others, step),
+        match self.sync(host, Core::Home, step, wrote) {
+            SyncOutcome::Synced => self.finish_home_step(host, others, step),
             SyncOutcome::Pending => {
-                if let Some(process) = &mut self.machines[at].process {
+                if let Some(process) = &mut self.machines[host].process {
                     process.syncing.home.defer_outputs(others);
                 }
                 Ok(())
             }
-            SyncOutcome::Torn => self.crash(at),
+            SyncOutcome::Torn => self.crash(host),
         }
     }
 
     /// Executes the remaining outputs of a home once its records are synced.
     pub(crate) fn finish_home_step(
         &mut self,
-        at: usize,
+        host: usize,
         mut others: Vec<HomeOutput>,
         step: StepExtent,
     ) -> Result<(), Violation> {
-        if let StepExtent::CrashWhileSending(some) = step {
-            others.truncate(some);
+        if let StepExtent::CrashWhileSending(count) = step {
+            others.truncate(count);
         }
         if step == StepExtent::Whole {
-            self.compact_home(at);
-            self.publish_home(at);
+            self.compact_home(host);
+            self.publish_home(host);
         }
-        let mut letters = Vec::new();
+        let mut messages = Vec::new();
         for output in others {
             match output {
                 HomeOutput::Send { to, message } => {
                     if let ControlMessage::Offer { replica, mandate, term, .. } = &message {
-                        let offered = &mut self.machines[at].offered;
-                        let known = offered.entry((replica.clone(), *mandate)).or_insert(*term);
-                        *known = (*known).max(*term);
+                        let offered = &mut self.machines[host].offered;
+                        let highest_term = offered.entry((replica.clone(), *mandate)).or_insert(*term);
+                        *highest_term = (*highest_term).max(*term);
                     }
-                    letters.extend(self.machine(to).map(|to| (to, message)));
+                    messages.extend(self.machine(to).map(|to| (to, message)));
                 }
                 HomeOutput::Note(note) => {
                     self.on_home_note(&note);
                     if !matches!(note, HomeNote::Unplaceable(..) | HomeNote::CannotMigrate(..)) {
-                        self.note(at, format_args!("home notes {note:?}"));
+                        self.note(host, format_args!("home notes {note:?}"));
                     }
                 }
                 HomeOutput::Decided(_) | HomeOutput::Journal(_) => {}
             }
         }
-        self.send_control(at, letters);
+        self.send_control(host, messages);
         if step != StepExtent::Whole {
-            return self.crash(at);
+            return self.crash(host);
         }
-        self.schedule_home_tick(at);
+        self.schedule_home_tick(host);
         Ok(())
     }
 
-    fn schedule_home_tick(&mut self, at: usize) {
-        let now = self.read_clock(at);
+    fn schedule_home_tick(&mut self, host: usize) {
+        let now = self.read_clock(host);
         // A home without applications or backups needs no ticks.
-        let Some(process) = self.machines[at].process.as_ref().filter(|process| process.is_home()) else {
+        let Some(process) = self.machines[host].process.as_ref().filter(|process| process.is_home()) else {
             return;
         };
         if let Some(next) = process.home.as_ref().map(|home| home.next_tick(now)) {
-            self.schedule_tick(at, next, |ticks| &mut ticks.home, |life| Event::Home { at, life });
+            self.schedule_tick(host, next, |ticks| &mut ticks.home, |life| Event::Home { host, life });
         }
     }
 
-    fn compact_home(&mut self, at: usize) {
-        let Machine { process, disk, .. } = &mut self.machines[at];
+    fn compact_home(&mut self, host: usize) {
+        let Machine { process, disk, .. } = &mut self.machines[host];
         let home = process.as_ref().and_then(|process| process.home.as_ref());
         self.counts.compactions += u64::from(disk.home.compact(home.map(|core| || core.snapshot())));
     }
 
-    fn publish_home(&mut self, at: usize) {
-        let now = self.read_clock(at);
-        let Some(process) = &mut self.machines[at].process else { return };
+    /// Publishes the facts of applications that changed, and withdraws those of applications that are gone.
+    fn publish_home(&mut self, host: usize) {
+        let now = self.read_clock(host);
+        let Some(process) = &mut self.machines[host].process else { return };
         let Some(home) = &process.home else { return };
         let apps = app_digests(home);
         if apps == process.apps {
             return;
         }
-        let told = std::mem::replace(&mut process.apps, apps);
+        let previous = std::mem::replace(&mut process.apps, apps);
         let apps = &process.apps;
-        let facts = app_facts(home, |uid| told.get(uid) != apps.get(uid));
+        let facts = app_facts(home, |uid| previous.get(uid) != apps.get(uid));
         process.knowledge.publish(now, |state| {
-            for uid in told.keys().filter(|uid| !apps.contains_key(uid)) {
+            for uid in previous.keys().filter(|uid| !apps.contains_key(uid)) {
                 state.remove(&FactKey::App(*uid));
             }
             for fact in facts {
@@ -141,10 +147,10 @@ impl World {
             }
         });
         if process.knowledge.try_flush_urgently(now) {
-            self.wake_gossip(at);
+            self.wake_gossip(host);
         }
-        self.schedule_flush(at);
-        self.schedule_reconcile(at, self.now + 1_000);
+        self.schedule_flush(host);
+        self.schedule_reconcile(host, self.now + 1_000);
     }
 
     fn on_home_note(&mut self, note: &HomeNote) {

@@ -17,7 +17,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 #[derive(Debug, Default)]
 pub(crate) struct NodeReportSummary {
     pub(crate) replicas: Vec<ReplicaId>,
-    pub(crate) by: Option<MemberId>,
+    pub(crate) full_report_from: Option<MemberId>,
 }
 
 /// The replicas whose nodes are lost, captured before a lead takes a step.
@@ -35,7 +35,7 @@ pub(crate) struct BrakeOracle {
     /// replaced.
     moved: BTreeMap<(usize, Term), VecDeque<BootTime>>,
     /// Most moves within a second in any cluster.
-    pub(crate) most: u64,
+    pub(crate) peak_moves_per_second: u64,
     /// The node that each replica was last ordered to run on. The order may never have arrived.
     pub(crate) ordered: BTreeMap<ReplicaId, MemberId>,
 }
@@ -47,39 +47,40 @@ impl BrakeOracle {
         if replicas.is_empty() {
             return StrandedReplicas::default();
         }
-        let missing = missing(lead);
+        let missing = missing_nodes(lead);
         let braked = missing.silent > 0 && (missing.is_majority() || lead.brake().is_some());
         StrandedReplicas { replicas, braked }
     }
 
-    /// Checks after a step that the lead's moves are within the rate limit. Uses the lead's own clock, as the
-    /// lead does.
+    /// Checks after a step that the lead's moves per second do not exceed `limit`. Uses the lead's own clock,
+    /// as the lead does.
     fn count_moves(
         &mut self,
-        (now, cluster, most): (BootTime, usize, u64),
+        (now, cluster, limit): (BootTime, usize, u64),
         lead: &Lead,
         waiting: &[ReplicaId],
     ) -> Result<(), Violation> {
         let times = self.moved.entry((cluster, lead.term())).or_default();
-        let moved = |(replica, mandate): &(&ReplicaId, &Mandate)| {
+        let is_moving = |(replica, mandate): &(&ReplicaId, &Mandate)| {
             matches!(mandate.stage, Stage::Reserving(_)) && waiting.contains(replica)
         };
-        times.extend(lead.mandates().filter(moved).map(|_| now));
-        while times.front().is_some_and(|at| now.since(*at) >= Micros::from_secs(1)) {
+        times.extend(lead.mandates().filter(is_moving).map(|_| now));
+        while times.front().is_some_and(|time| now.since(*time) >= Micros::from_secs(1)) {
             times.pop_front();
         }
-        let many = times.len() as u64;
-        self.most = self.most.max(many);
-        check(many <= most, Invariant::Brakes, || {
-            format!("{many} copies of lost nodes are placed anew within a second, and {most} may be")
+        let count = times.len() as u64;
+        self.peak_moves_per_second = self.peak_moves_per_second.max(count);
+        check(count <= limit, Invariant::Brakes, || {
+            format!("{count} copies of lost nodes are placed anew within a second, and {limit} may be")
         })
     }
 
     /// Checks after a step that, while the brake holds, no replica is being moved, except replicas that a
-    /// node reported on in this step.
+    /// node reported on in this step. `pace` holds the lead's time, its cluster and the limit of moves per
+    /// second.
     pub(crate) fn check_step(
         &mut self,
-        now: (BootTime, usize, u64),
+        pace: (BootTime, usize, u64),
         lead: &Lead,
         waiting: &StrandedReplicas,
         places: &LastPlacements,
@@ -87,22 +88,27 @@ impl BrakeOracle {
     ) -> Result<(), Violation> {
         let StrandedReplicas { replicas: waiting, braked } = waiting;
         if !waiting.is_empty() {
-            self.count_moves(now, lead, waiting)?;
+            self.count_moves(pace, lead, waiting)?;
         }
-        let missing = missing(lead);
+        let missing = missing_nodes(lead);
+        // The rule applies only if the brake held before the step and still holds after it.
         if !braked || (lead.brake().is_none() && !missing.is_majority()) {
             return Ok(());
         }
         for (replica, mandate) in lead.mandates().filter(|(replica, _)| waiting.contains(replica)) {
             // A replica whose node came back without it need not wait any longer.
-            let missed = |name: &NodeName| {
-                lead.members().any(|(node, m)| m.lost && m.name == *name && Some(node) != report.by)
+            let is_still_lost = |name: &NodeName| {
+                lead.members()
+                    .any(|(node, m)| m.lost && m.name == *name && Some(node) != report.full_report_from)
             };
-            let is_back = report.by.is_some() && self.ordered.get(replica) == report.by.as_ref();
-            let from = !is_back && places.last(replica).is_some_and(|(_, name, _)| missed(name));
-            let moves =
-                from && !report.replicas.contains(replica) && matches!(mandate.stage, Stage::Reserving(_));
-            check(!moves, Invariant::Brakes, || {
+            let node_is_back = report.full_report_from.is_some()
+                && self.ordered.get(replica) == report.full_report_from.as_ref();
+            let was_on_lost_node =
+                !node_is_back && places.last(replica).is_some_and(|(_, name, _)| is_still_lost(name));
+            let is_moved = was_on_lost_node
+                && !report.replicas.contains(replica)
+                && matches!(mandate.stage, Stage::Reserving(_));
+            check(!is_moved, Invariant::Brakes, || {
                 format!("{replica} is placed anew while {missing:?} and its brake is {:?}", lead.brake())
             })?;
         }
@@ -110,7 +116,7 @@ impl BrakeOracle {
     }
 }
 
-fn missing(lead: &Lead) -> Missing {
+fn missing_nodes(lead: &Lead) -> Missing {
     let lost = lead.members().filter(|(_, member)| member.lost).count();
     Missing { silent: lost, total: lead.members().count() }
 }

@@ -19,7 +19,7 @@ struct ClosedAttempt {
     reported: bool,
 }
 
-/// Tracks the closed attempts of all nodes.
+/// Tracks the closed attempts of all nodes, by machine, replica and token.
 #[derive(Debug, Default)]
 pub(crate) struct ClosedOracle(BTreeMap<(usize, ReplicaId, Token), ClosedAttempt>);
 
@@ -34,7 +34,7 @@ impl ClosedOracle {
 
     /// Returns the time at which a node closed an attempt.
     pub(crate) fn closed_at(&self, node: usize, replica: &ReplicaId, token: Token) -> Option<u64> {
-        self.0.get(&(node, replica.clone(), token)).map(|end| end.at)
+        self.0.get(&(node, replica.clone(), token)).map(|closed| closed.at)
     }
 
     /// Records and checks a node's answer to its lead.
@@ -51,9 +51,9 @@ impl ClosedOracle {
                 Ok(())
             }
             ControlMessage::Reserved { replica, token } | ControlMessage::Committed { replica, token } => {
-                let end = self.0.get(&(node, replica.clone(), *token)).filter(|end| end.reported);
-                check(end.is_none(), Invariant::Closed, || {
-                    format!("{answer:?}, which it closed at {end:?}; it is {now} now")
+                let closed = self.0.get(&(node, replica.clone(), *token)).filter(|closed| closed.reported);
+                check(closed.is_none(), Invariant::Closed, || {
+                    format!("{answer:?}, which it closed at {closed:?}; it is {now} now")
                 })
             }
             _ => Ok(()),

@@ -14,8 +14,8 @@ pub(crate) fn check_promises(
     foreign: &Resources,
 ) -> Result<(), Violation> {
     let after = ledger.allocated();
-    let left = capacity.minus(foreign);
-    check(after.fits_in(before) || after.fits_in(&left), Invariant::Promises, || {
+    let available = capacity.minus(foreign);
+    check(after.fits_in(before) || after.fits_in(&available), Invariant::Promises, || {
         format!("promised {before}, then {after}, of {capacity} less {foreign}; {ledger:?}")
     })
 }

@@ -22,9 +22,9 @@ pub(crate) struct SingleCopyOracle {
 }
 
 impl SingleCopyOracle {
-    pub(crate) fn stopped(&mut self, at: usize, replica: &ReplicaId, token: Token) {
+    pub(crate) fn stopped(&mut self, host: usize, replica: &ReplicaId, token: Token) {
         if let Some(copies) = self.running.get_mut(replica) {
-            copies.remove(&(at, token));
+            copies.remove(&(host, token));
             if copies.is_empty() {
                 self.running.remove(replica);
             }
@@ -34,17 +34,17 @@ impl SingleCopyOracle {
     /// Checks that no copy runs under a mandate that a home has journalled as handed back.
     pub(crate) fn on_home_record(&mut self, record: &HomeRecord) -> Result<(), Violation> {
         let HomeRecord::HandedBack { replica, mandate } = record else { return Ok(()) };
-        let known = self.returned.entry(replica.clone()).or_insert(*mandate);
-        *known = (*known).max(*mandate);
+        let highest = self.returned.entry(replica.clone()).or_insert(*mandate);
+        *highest = (*highest).max(*mandate);
         let copies = self.running.get(replica);
         let running = copies.into_iter().flatten().find(|(_, token)| token.mandate <= *mandate);
         check(running.is_none() || self.excused.contains(replica), Invariant::Returned, || {
-            format!("{replica} mandate {} is back, and runs: {running:?}", mandate.0)
+            format!("{replica} mandate {} was handed back but still runs: {running:?}", mandate.0)
         })
     }
 
     pub(crate) fn is_returned(&self, replica: &ReplicaId, mandate: MandateId) -> bool {
-        self.returned.get(replica).is_some_and(|back| *back >= mandate)
+        self.returned.get(replica).is_some_and(|highest| *highest >= mandate)
     }
 }
 
@@ -52,61 +52,62 @@ impl World {
     /// Checks a copy that has just started.
     pub(crate) fn check_started(
         &mut self,
-        at: usize,
+        host: usize,
         replica: &ReplicaId,
         token: Token,
-        fenced: bool,
+        needs_lease: bool,
     ) -> Result<(), Violation> {
         // A copy that needs no lease may start wherever it was committed, until its node learns that it is no
         // longer wanted.
-        if !fenced {
+        if !needs_lease {
             return Ok(());
         }
-        self.oracles.deleted.started(&self.machines[at].name, replica, token)?;
+        self.oracles.deleted.started(&self.machines[host].name, replica, token)?;
         let single = &mut self.oracles.single;
         let copies = single.running.entry(replica.clone()).or_default();
-        copies.insert((at, token));
+        copies.insert((host, token));
         let excused = single.excused.contains(replica);
         check(copies.len() == 1 || excused, Invariant::Single, || {
-            let copies: Vec<_> = copies.iter().map(|(at, token)| (&self.machines[*at].name, token)).collect();
+            let copies: Vec<_> =
+                copies.iter().map(|(host, token)| (&self.machines[*host].name, token)).collect();
             format!("{replica} runs at {copies:?}")
         })?;
         let returned = self.oracles.single.is_returned(replica, token.mandate);
         check(!returned || excused, Invariant::Returned, || {
-            format!("{replica} {token} starts on {}", self.machines[at].name)
+            format!("{replica} {token} starts on {}", self.machines[host].name)
         })
     }
 
     /// Checks that at most one lead of a cluster acts at a time.
-    pub(crate) fn check_one_lead(&self, at: usize) -> Result<(), Violation> {
-        let Some(cluster) = self.machines[at].cluster() else { return Ok(()) };
+    pub(crate) fn check_one_lead(&self, host: usize) -> Result<(), Violation> {
+        let Some(cluster) = self.machines[host].cluster() else { return Ok(()) };
         let acting: Vec<_> = self
             .nodes_of(cluster)
-            .filter_map(|at| {
-                let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
+            .filter_map(|host| {
+                let elector = self.machines[host].process.as_ref()?.elector.as_ref()?;
                 elector
-                    .is_leading(self.read_clock(at))
-                    .then(|| (&self.machines[at].name, elector.lead().term()))
+                    .is_leading(self.read_clock(host))
+                    .then(|| (&self.machines[host].name, elector.lead().term()))
             })
             .collect();
         check(acting.len() <= 1, Invariant::OneLead, || format!("{acting:?}"))
     }
 
     /// Checks that a new lead knows every mandate that earlier leads of its cluster accepted.
-    pub(crate) fn check_succession(&mut self, at: usize) -> Result<(), Violation> {
-        let Some(cluster) = self.machines[at].cluster() else { return Ok(()) };
-        let Some(elector) = self.machines[at].process.as_ref().and_then(|p| p.elector.as_ref()) else {
+    pub(crate) fn check_succession(&mut self, host: usize) -> Result<(), Violation> {
+        let Some(cluster) = self.machines[host].cluster() else { return Ok(()) };
+        let Some(elector) = self.machines[host].process.as_ref().and_then(|p| p.elector.as_ref()) else {
             return Ok(());
         };
         let lead = elector.lead();
         for (replica, mandate) in self.oracles.stops.accepted(cluster) {
-            let there = lead.mandates().any(|(id, m)| id == replica && m.mandate >= *mandate);
-            check(there, Invariant::Durable, || {
+            let is_known = lead.mandates().any(|(id, m)| id == replica && m.mandate >= *mandate);
+            check(is_known, Invariant::Durable, || {
                 format!("a lead said Accepted of {replica} mandate {}; the next one: {lead:?}", mandate.0)
             })?;
         }
-        let own = self.machines[at].id();
-        let changed = self.oracles.stops.record_lead(cluster, own);
+        let lead_id = self.machines[host].id();
+        let changed = self.oracles.stops.record_lead(cluster, lead_id);
         self.counts.successions += u64::from(changed);
         Ok(())
     }

@@ -14,17 +14,20 @@ use crate::engine::invariant::{Invariant, Violation, check};
 pub(crate) struct ReportedNodes(BTreeSet<(usize, Incarnation)>);
 
 impl ReportedNodes {
-    pub(crate) fn record_report(&mut self, at: usize, incarnation: Incarnation) {
-        self.0.insert((at, incarnation));
+    pub(crate) fn record_report(&mut self, host: usize, incarnation: Incarnation) {
+        self.0.insert((host, incarnation));
     }
 }
 
 impl World {
     /// Checks that a lead sends `Reserve` only to a node that has reported its resources.
-    pub(crate) fn check_known(&self, at: usize, message: &ControlMessage) -> Result<(), Violation> {
+    pub(crate) fn check_known(&self, host: usize, message: &ControlMessage) -> Result<(), Violation> {
         let ControlMessage::Reserve { replica, incarnation, .. } = message else { return Ok(()) };
-        check(self.oracles.known.0.contains(&(at, *incarnation)), Invariant::Unknown, || {
-            format!("{} reserves {replica} at a node that has not said what it has", self.machines[at].name)
+        check(self.oracles.reported.0.contains(&(host, *incarnation)), Invariant::Unknown, || {
+            format!(
+                "{} reserves {replica} at a node that has not reported its resources",
+                self.machines[host].name
+            )
         })
     }
 }

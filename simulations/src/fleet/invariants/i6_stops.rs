@@ -1,5 +1,5 @@
-//! I6: reconnecting deletes nothing without a newer epoch of the owner. A running copy is stopped only by a
-//! newer decision of its home, or because its lead has replaced it.
+//! I6: a reconnect by itself stops nothing. A running copy is stopped only by a newer decision of its home,
+//! or because its lead has replaced it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,9 @@ pub(crate) struct StopOracle {
     recalled: BTreeSet<(ReplicaId, MandateId)>,
     /// The mandates chosen to stay when a replica had two copies. All other copies must stop.
     kept: BTreeMap<ReplicaId, BTreeSet<MandateId>>,
-    given_up: BTreeMap<ReplicaId, MandateId>,
+    // The highest mandate of each replica that a lead has handed back.
+    handed_back: BTreeMap<ReplicaId, MandateId>,
+    // The newest generation applied for each service.
     generations: BTreeMap<(AppUid, ServiceName), u64>,
     deleting: BTreeSet<AppUid>,
     /// The generation of every commit ever journalled.
@@ -36,7 +38,7 @@ pub(crate) struct StopOracle {
     /// For each cluster, the mandates that its leads have accepted and not handed back.
     accepted: BTreeMap<usize, BTreeSet<(ReplicaId, MandateId)>>,
     last_lead: BTreeMap<usize, MemberId>,
-    /// The last time at which each lead found each home silent for too long.
+    /// The last time at which each lead (by machine) found each home silent for too long.
     silent: BTreeMap<(usize, MemberId), u64>,
 }
 
@@ -70,20 +72,25 @@ impl StopOracle {
 
     /// Records the homes that have been silent for so long that the lead must stop their `fence` copies.
     /// Silence counts from when the last answered request was sent. A new lead has no answered request yet.
-    pub(crate) fn note_silence(&mut self, now: u64, clock: BootTime, at: usize, lead: &Lead) {
-        for (_, m) in lead.mandates() {
-            let Some(limit) = m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence) else {
+    pub(crate) fn note_silence(&mut self, now: u64, clock: BootTime, host: usize, lead: &Lead) {
+        for (_, mandate) in lead.mandates() {
+            let Some(limit) =
+                mandate.spec.lost_after.filter(|_| mandate.spec.partition == PartitionPolicy::Fence)
+            else {
                 continue;
             };
-            if lead.last_home_contact(m.home.owner).is_none_or(|asked| clock >= asked + limit) {
-                self.silent.insert((at, m.home.owner), now);
+            if lead
+                .last_home_contact(mandate.home.owner)
+                .is_none_or(|last_contact| clock >= last_contact + limit)
+            {
+                self.silent.insert((host, mandate.home.owner), now);
             }
         }
     }
 
     /// Returns `true` if the lead recently found this home silent.
-    fn was_silent(&self, now: u64, at: usize, home: MemberId) -> bool {
-        self.silent.get(&(at, home)).is_some_and(|when| now < when + ORDER_DELAY_MAX)
+    fn was_silent(&self, now: u64, host: usize, home: MemberId) -> bool {
+        self.silent.get(&(host, home)).is_some_and(|when| now < when + ORDER_DELAY_MAX)
     }
 
     pub(crate) fn accepted(&self, cluster: usize) -> impl Iterator<Item = &(ReplicaId, MandateId)> {
@@ -95,6 +102,8 @@ impl StopOracle {
         self.last_lead.insert(cluster, lead).is_some_and(|before| before != lead)
     }
 
+    /// Returns `true` if a decision justifies stopping this copy: its mandate was handed back, recalled or
+    /// lost to another copy, its application is being deleted, or its generation is outdated.
     fn has_newer_decision(&self, replica: &ReplicaId, token: Token, returned: bool) -> bool {
         let Some(generation) = self.promised.get(&(replica.clone(), token)) else {
             // The copy was never committed, so there is nothing to stop.
@@ -105,12 +114,12 @@ impl StopOracle {
             || self.kept.get(replica).into_iter().flatten().any(|keep| *keep != token.mandate)
             || self.deleting.contains(&replica.app)
             || self.recalled.contains(&(replica.clone(), token.mandate))
-            || self.given_up.get(replica).is_some_and(|back| *back >= token.mandate)
+            || self.handed_back.get(replica).is_some_and(|highest| *highest >= token.mandate)
             || newest.is_none_or(|newest| newest > generation)
     }
 }
 
-/// The last placement of each replica.
+/// The last placement of each replica: cluster, node and mandate.
 #[derive(Debug, Default)]
 pub(crate) struct LastPlacements(BTreeMap<ReplicaId, (usize, NodeName, MandateId)>);
 
@@ -135,38 +144,38 @@ impl LastPlacements {
 
 impl World {
     /// Observes an elector's record. A mandate that the lead hands back no longer counts as accepted.
-    pub(crate) fn on_election_record(&mut self, at: usize, record: &ElectionRecord) {
-        let Some(cluster) = self.machines[at].cluster() else { return };
-        let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
-        let leads = elector.is_some_and(|elector| elector.elected_lead().is_some());
+    pub(crate) fn on_election_record(&mut self, host: usize, record: &ElectionRecord) {
+        let Some(cluster) = self.machines[host].cluster() else { return };
+        let elector = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
+        let is_lead = elector.is_some_and(|elector| elector.elected_lead().is_some());
         let ElectionRecord::Appended { entry: Entry::Lead(record), .. } = record else { return };
-        if let (LeadRecord::HandedBack { replica, mandate, .. }, true) = (record, leads) {
+        if let (LeadRecord::HandedBack { replica, mandate, .. }, true) = (record, is_lead) {
             self.counts.handed_back += 1;
             let stops = &mut self.oracles.stops;
-            let known = stops.given_up.entry(replica.clone()).or_default();
-            *known = (*known).max(*mandate);
+            let highest = stops.handed_back.entry(replica.clone()).or_default();
+            *highest = (*highest).max(*mandate);
             stops.accepted.entry(cluster).or_default().remove(&(replica.clone(), *mandate));
         }
     }
 
-    pub(crate) fn on_home_record(&mut self, at: usize, record: &HomeRecord) -> Result<(), Violation> {
+    pub(crate) fn on_home_record(&mut self, host: usize, record: &HomeRecord) -> Result<(), Violation> {
         self.oracles.single.on_home_record(record)?;
         self.oracles.stops.on_home_record(record);
-        self.oracles.deleted.on_home_record(at, record);
+        self.oracles.deleted.on_home_record(host, record);
         match record {
             HomeRecord::HandedBack { replica, mandate } => {
                 self.counts.handed_back += 1;
-                self.machines[at].offered.remove(&(replica.clone(), *mandate));
+                self.machines[host].offered.remove(&(replica.clone(), *mandate));
             }
             HomeRecord::WrittenOff { replica, mandate, .. } => {
-                self.machines[at].offered.remove(&(replica.clone(), *mandate));
+                self.machines[host].offered.remove(&(replica.clone(), *mandate));
             }
             HomeRecord::Recalling { .. } => self.counts.recalls += 1,
             HomeRecord::Removed { .. } => self.counts.removed += 1,
             _ => {}
         }
         if !matches!(record, HomeRecord::Applied { .. }) {
-            let name = &self.machines[at].name;
+            let name = &self.machines[host].name;
             self.log.line(self.now, format_args!("{name} home journals {record:?}"));
         }
         Ok(())
@@ -174,18 +183,23 @@ impl World {
 
     /// Checks that a lead stops a running copy only because of a newer decision of the home, or its own newer
     /// placement.
-    pub(crate) fn check_lead_orders(&mut self, at: usize, message: &ControlMessage) -> Result<(), Violation> {
-        self.check_known(at, message)?;
-        let cluster = self.machines[at].cluster().unwrap_or(0);
+    pub(crate) fn check_lead_orders(
+        &mut self,
+        host: usize,
+        message: &ControlMessage,
+    ) -> Result<(), Violation> {
+        self.check_known(host, message)?;
+        let cluster = self.machines[host].cluster().unwrap_or(0);
         let orders: Vec<(ReplicaId, Token)> = match message {
             ControlMessage::Close { replica, token, .. } => vec![(replica.clone(), *token)],
             ControlMessage::LeaseGrant { revoke, .. } if revoke.is_empty() => return Ok(()),
             ControlMessage::LeaseGrant { revoke, .. } => revoke.clone(),
             ControlMessage::Accepted { replica, mandate, .. } => {
-                let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
+                let elector =
+                    self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
                 // The answer may be about a mandate that has been handed back since. It was true when the
                 // lead produced it.
-                if elector.is_some_and(|e| e.lead().mandates().any(|(known, _)| known == replica)) {
+                if elector.is_some_and(|e| e.lead().mandates().any(|(id, _)| id == replica)) {
                     let accepted = self.oracles.stops.accepted.entry(cluster).or_default();
                     accepted.insert((replica.clone(), *mandate));
                 }
@@ -194,17 +208,18 @@ impl World {
             _ => return Ok(()),
         };
         for (replica, token) in orders {
-            let elector = self.machines[at].process.as_ref().and_then(|process| process.elector.as_ref());
+            let elector = self.machines[host].process.as_ref().and_then(|process| process.elector.as_ref());
             let mandate = elector.and_then(|e| e.lead().mandates().find(|(id, _)| **id == replica));
             let placed = mandate.and_then(|(_, m)| m.stage.placement());
             let closing =
                 mandate.is_some_and(|(_, m)| matches!(m.stage, Stage::Closing(p) if p.token == token));
             // Of two copies, the one placed last stays. A `fence` copy is dead once its lease has been waited
             // out, so an older copy may be the only one left.
-            let fenced = mandate.is_some_and(|(_, m)| m.spec.partition == PartitionPolicy::Fence);
-            let replaced = placed.is_some_and(|p| p.token > token || (fenced && p.token != token));
-            let holds = |at: usize, drained_only: bool| {
-                self.machines[at].node.as_ref().is_some_and(|node| {
+            let is_fence = mandate.is_some_and(|(_, m)| m.spec.partition == PartitionPolicy::Fence);
+            let replaced = placed.is_some_and(|p| p.token > token || (is_fence && p.token != token));
+            // Tests whether a machine runs this copy, optionally only if its node was drained.
+            let runs_copy = |host: usize, drained_only: bool| {
+                self.machines[host].node.as_ref().is_some_and(|node| {
                     (!drained_only || node.drained)
                         && node
                             .runtime
@@ -212,38 +227,42 @@ impl World {
                             .any(|p| p.runs() && p.workload.replica == replica && p.workload.token == token)
                 })
             };
-            let runs = self.nodes_of(cluster).any(|at| holds(at, false));
-            let drained = self.nodes_of(cluster).any(|at| holds(at, true));
+            let runs = self.nodes_of(cluster).any(|host| runs_copy(host, false));
+            let drained = self.nodes_of(cluster).any(|host| runs_copy(host, true));
             let limit = mandate
                 .and_then(|(_, m)| m.spec.lost_after.filter(|_| m.spec.partition == PartitionPolicy::Fence));
             // A `fence` copy must stop when its home is silent. The lead sends that order only after its
             // records are stored.
             let home = mandate.map(|(_, m)| m.home.owner);
-            let silent = home.is_some_and(|home| self.oracles.stops.was_silent(self.now, at, home));
-            let silent = silent && limit.is_some();
+            let silent = home.is_some_and(|home| self.oracles.stops.was_silent(self.now, host, home));
+            let stops_for_silence = silent && limit.is_some();
             let stops = &self.oracles.stops;
-            let again = stops.ordered.contains(&(replica.clone(), token));
+            let already_ordered = stops.ordered.contains(&(replica.clone(), token));
             let returned = self.oracles.single.is_returned(&replica, token.mandate);
             let newer = stops.has_newer_decision(&replica, token, returned);
-            check(!runs || again || replaced || drained || newer || silent, Invariant::Stops, || {
-                format!(
-                    "{} stops {replica} {token}; its own placement is {placed:?}, closing: {closing}",
-                    self.machines[at].name
-                )
-            })?;
+            check(
+                !runs || already_ordered || replaced || drained || newer || stops_for_silence,
+                Invariant::Stops,
+                || {
+                    format!(
+                        "{} stops {replica} {token}; its own placement is {placed:?}, closing: {closing}",
+                        self.machines[host].name
+                    )
+                },
+            )?;
             self.oracles.stops.ordered.insert((replica, token));
         }
         Ok(())
     }
 
     /// Checks that a node stops a running copy only on a lead's order, or if its journal forbids the copy.
-    pub(crate) fn check_stop(&self, at: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
-        let Some(node) = &self.machines[at].node else { return Ok(()) };
+    pub(crate) fn check_stop(&self, host: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
+        let Some(node) = &self.machines[host].node else { return Ok(()) };
         let runs =
             node.runtime.processes().any(|p| p.workload.replica == *replica && p.workload.token == token);
         let ordered = self.oracles.stops.ordered.contains(&(replica.clone(), token));
         check(!runs || ordered, Invariant::Stops, || {
-            format!("{} stops {replica} {token}, which nobody ordered", self.machines[at].name)
+            format!("{} stops {replica} {token}, which no lead ordered", self.machines[host].name)
         })
     }
 }

@@ -1,4 +1,5 @@
-//! I7: ASSURED reservations never exceed the capacity of a link or shared medium.
+//! I7: the reservations of guaranteed-bandwidth (`ASSURED`) channels never exceed the capacity of a link or
+//! shared medium.
 
 use codeco_placement::lead::Lead;
 
@@ -10,6 +11,6 @@ pub(crate) fn check_links(lead: &Lead) -> Result<(), Violation> {
     if lead.mandates().all(|(_, mandate)| mandate.context.channels.is_empty()) {
         return Ok(());
     }
-    let over = lead.overbooked_links();
-    check(over.is_empty(), Invariant::Links, || over.join("; "))
+    let overbooked = lead.overbooked_links();
+    check(overbooked.is_empty(), Invariant::Links, || overbooked.join("; "))
 }

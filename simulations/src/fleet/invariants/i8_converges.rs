@@ -1,5 +1,5 @@
-//! I8: once faults stop, and no brake or question to an operator is pending, every feasible replica runs
-//! exactly once within the published time budget.
+//! I8: once faults stop, every feasible replica runs exactly once within the published time budget, unless a
+//! brake holds or an operator's decision is pending.
 
 use std::collections::BTreeMap;
 
@@ -31,19 +31,19 @@ impl World {
         if let Some(machine) = down {
             return Some(format!("a core of {} is down", machine.name));
         }
-        for (at, cluster) in self.clusters.iter().enumerate() {
-            match self.lead_of(at) {
+        for (index, cluster) in self.clusters.iter().enumerate() {
+            match self.lead_of(index) {
                 None => return Some(format!("nobody leads {cluster}")),
                 Some((_, lead)) if !lead.is_ready() => {
                     return Some(format!("the lead of {cluster} is not ready"));
                 }
                 Some(_) => {}
             }
-            if let Some(what) = self.unconverged_electorate(at) {
-                return Some(what);
+            if let Some(problem) = self.unconverged_electorate(index) {
+                return Some(problem);
             }
         }
-        let mut running = self.running();
+        let mut running = self.running_copies();
         for (uid, (home, app)) in self.apps() {
             if app.deleting {
                 return Some(format!("{uid:?} is still being deleted: {:?}", app.replicas));
@@ -52,18 +52,18 @@ impl World {
                 for index in 0..service.replicas {
                     let replica = ReplicaId { app: uid, service: service.name.clone(), index };
                     let copies = running.remove(&replica).unwrap_or_default();
-                    if let Some(what) = self.unconverged_replica(app, service, &replica, &copies)
+                    if let Some(problem) = self.unconverged_replica(app, service, &replica, &copies)
                         && !self.waits_for_room(app, service, &replica, &copies)
                     {
-                        return Some(format!("{replica} of {}: {what}", self.machines[home].name));
+                        return Some(format!("{replica} of {}: {problem}", self.machines[home].name));
                     }
                 }
             }
         }
         // Copies of a permanently failed home keep running, because no other member may stop them.
-        let homeless =
-            |token: &Token| self.machine(token.epoch.owner).is_some_and(|at| self.machines[at].is_gone());
-        running.retain(|_, copies| !copies.iter().all(|(_, token, ..)| homeless(token)));
+        let is_orphaned =
+            |token: &Token| self.machine(token.epoch.owner).is_some_and(|host| self.machines[host].is_gone());
+        running.retain(|_, copies| !copies.iter().all(|(_, token, ..)| is_orphaned(token)));
         if let Some((replica, copies)) = running.first_key_value() {
             return Some(format!("{replica} is not wanted and runs: {copies:?}"));
         }
@@ -73,13 +73,13 @@ impl World {
     /// Returns each application as held by the home with the highest epoch.
     pub(crate) fn apps(&self) -> BTreeMap<AppUid, (usize, &App)> {
         let mut apps: BTreeMap<AppUid, (usize, &App)> = BTreeMap::new();
-        for (at, machine) in self.machines.iter().enumerate() {
+        for (host, machine) in self.machines.iter().enumerate() {
             let Some(home) = machine.process.as_ref().and_then(|process| process.home.as_ref()) else {
                 continue;
             };
             for (uid, app) in home.apps().filter(|(_, app)| !app.retired) {
-                if apps.get(&uid).is_none_or(|(_, known)| known.epoch < app.epoch) {
-                    apps.insert(uid, (at, app));
+                if apps.get(&uid).is_none_or(|(_, newest)| newest.epoch < app.epoch) {
+                    apps.insert(uid, (host, app));
                 }
             }
         }
@@ -88,20 +88,21 @@ impl World {
 
     /// Returns the machine that currently leads a cluster, and its lead.
     pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
-        let leading = self.nodes_of(cluster).filter_map(|at| {
-            let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
-            let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(at)))?;
-            Some((at, lead))
+        let leading = self.nodes_of(cluster).filter_map(|host| {
+            let elector = self.machines[host].process.as_ref()?.elector.as_ref()?;
+            let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(host)))?;
+            Some((host, lead))
         });
         leading.max_by_key(|(_, lead)| lead.term())
     }
 
-    fn running(&self) -> BTreeMap<ReplicaId, Vec<RunningCopy>> {
+    /// Returns all copies on all nodes, by replica.
+    fn running_copies(&self) -> BTreeMap<ReplicaId, Vec<RunningCopy>> {
         let mut running: BTreeMap<ReplicaId, Vec<RunningCopy>> = BTreeMap::new();
-        for (at, _, node) in self.nodes() {
+        for (host, _, node) in self.nodes() {
             for process in node.runtime.processes() {
                 let workload = &process.workload;
-                let copy = (at, workload.token, workload.spec.generation, process.state);
+                let copy = (host, workload.token, workload.spec.generation, process.state);
                 running.entry(workload.replica.clone()).or_default().push(copy);
             }
         }
@@ -120,21 +121,23 @@ impl World {
         match copies {
             [] => !self.fits_somewhere(app, service, None),
             [(.., generation, State::Ready)] if *generation < service.spec.generation => {
-                let running = self.running();
-                let stuck = |index: u32| {
+                let running = self.running_copies();
+                // A replica is stuck if it is missing or outdated and a new copy fits nowhere.
+                let is_stuck = |index: u32| {
                     let id = ReplicaId { index, ..replica.clone() };
                     match running.get(&id).map_or(&[][..], Vec::as_slice) {
                         [] => !self.fits_somewhere(app, service, None),
-                        [(at, token, generation, _)] => {
+                        [(host, token, generation, _)] => {
                             *generation < service.spec.generation
-                                && !self.fits_somewhere(app, service, Some((*at, *token)))
+                                && !self.fits_somewhere(app, service, Some((*host, *token)))
                         }
                         _ => false,
                     }
                 };
-                let blocked = (0..service.replicas).filter(|index| stuck(*index)).count();
-                // A blocked replica holds up those that come later in the rollout.
-                blocked > 0 && (stuck(replica.index) || blocked >= service.max_unavailable as usize)
+                let blocked = (0..service.replicas).filter(|index| is_stuck(*index)).count();
+                // This replica waits if it is stuck itself, if stuck replicas use up the rollout's budget, or
+                // if another service has a newer generation.
+                blocked > 0 && (is_stuck(replica.index) || blocked >= service.max_unavailable as usize)
                     || app.spec.services.iter().any(|other| other.spec.generation > service.spec.generation)
             }
             _ => false,
@@ -142,43 +145,47 @@ impl World {
     }
 
     /// Returns `true` if some node has room for a copy of the service, counting the resources of the copy
-    /// `instead` as free.
-    fn fits_somewhere(&self, app: &App, service: &ServiceSpec, instead: Option<(usize, Token)>) -> bool {
-        self.nodes().any(|(at, machine, node)| {
+    /// `replaced` (its machine and token) as free.
+    fn fits_somewhere(&self, app: &App, service: &ServiceSpec, replaced: Option<(usize, Token)>) -> bool {
+        self.nodes().any(|(host, machine, node)| {
             let ledger = machine.process.as_ref().and_then(|process| process.ledger.as_ref());
             let mut free = ledger.map(codeco_placement::ledger::Ledger::free).unwrap_or_default();
-            if let Some((_, token)) = instead.filter(|(from, _)| *from == at) {
-                let own = node.runtime.processes().find(|p| p.workload.token == token);
-                free = free.plus(&own.map(|p| p.workload.spec.resources.clone()).unwrap_or_default());
+            if let Some((_, token)) = replaced.filter(|(from, _)| *from == host) {
+                let old_copy = node.runtime.processes().find(|p| p.workload.token == token);
+                free = free.plus(&old_copy.map(|p| p.workload.spec.resources.clone()).unwrap_or_default());
             }
             service.spec.resources.fits_in(&free)
                 && service.node_selector.iter().all(|wanted| node.ledger.labels.contains(wanted))
-                && self.has_links_for(app, service, at)
+                && self.has_links_for(app, service, host)
         })
     }
 
     /// Returns `true` if link capacities are declared from this node to all other ends of the service's
     /// ASSURED channels.
-    fn has_links_for(&self, app: &App, service: &ServiceSpec, at: usize) -> bool {
+    fn has_links_for(&self, app: &App, service: &ServiceSpec, host: usize) -> bool {
         let context = &app.spec.context;
         let reserved = context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some());
-        let others: Vec<_> = reserved.filter_map(|channel| channel.other_end(&service.name)).collect();
-        let is_other = |replica: &ReplicaId| replica.app == context.uid && others.contains(&&replica.service);
-        let declares = |at: usize, uplink: bool| {
-            let node = self.machines[at].node.as_ref();
+        let peer_services: Vec<_> = reserved.filter_map(|channel| channel.other_end(&service.name)).collect();
+        let is_peer =
+            |replica: &ReplicaId| replica.app == context.uid && peer_services.contains(&&replica.service);
+        let declares_capacity = |host: usize, needs_uplink: bool| {
+            let node = self.machines[host].node.as_ref();
             node.is_some_and(|node| {
-                node.ledger.traits.link.is_some() && (!uplink || node.elector.lead.uplink.is_some())
+                node.ledger.traits.link.is_some() && (!needs_uplink || node.elector.lead.uplink.is_some())
             })
         };
         let mut ends = self
             .nodes()
-            .filter(|(_, _, node)| node.runtime.processes().any(|p| is_other(&p.workload.replica)));
+            .filter(|(_, _, node)| node.runtime.processes().any(|p| is_peer(&p.workload.replica)));
         ends.all(|(end, machine, _)| {
-            let uplink = machine.cluster() != self.machines[at].cluster();
-            end == at || (declares(at, uplink) && declares(end, uplink))
+            let crosses_clusters = machine.cluster() != self.machines[host].cluster();
+            end == host
+                || (declares_capacity(host, crosses_clusters) && declares_capacity(end, crosses_clusters))
         })
     }
 
+    /// Describes why a replica has not converged, if so. It needs exactly one ready copy at the newest
+    /// generation, on which ledger, lead and home agree.
     fn unconverged_replica(
         &self,
         app: &App,
@@ -186,14 +193,14 @@ impl World {
         replica: &ReplicaId,
         copies: &[RunningCopy],
     ) -> Option<String> {
-        let (at, token) = match copies {
+        let (host, token) = match copies {
             [] => return Some("runs nowhere".into()),
-            [(at, token, generation, State::Ready)] if *generation == service.spec.generation => {
-                (*at, *token)
+            [(host, token, generation, State::Ready)] if *generation == service.spec.generation => {
+                (*host, *token)
             }
             other => return Some(format!("generation {} wanted, runs {other:?}", service.spec.generation)),
         };
-        let machine = &self.machines[at];
+        let machine = &self.machines[host];
         let ledger = machine.process.as_ref()?.ledger.as_ref()?;
         let held = ledger.entries().find(|(id, _)| *id == replica).and_then(|(_, e)| e.slot.held);
         if held != Some((token, HeldPhase::Committed)) {
@@ -207,9 +214,10 @@ impl World {
         }
         let entry = app.replicas.get(&(replica.service.clone(), replica.index))?;
         let mandate = entry.mandate.as_ref();
-        let told = mandate.and_then(|m| m.accepted.as_ref());
+        let accepted = mandate.and_then(|m| m.accepted.as_ref());
         let agrees = mandate.is_some_and(|m| m.cluster == self.clusters[cluster] && m.id == token.mandate)
-            && told.is_some_and(|(generation, _, t)| *generation == service.spec.generation && *t == token)
+            && accepted
+                .is_some_and(|(generation, _, t)| *generation == service.spec.generation && *t == token)
             && entry.lost.is_empty();
         (!agrees).then(|| format!("runs under {token}, its home has {mandate:?}, lost {:?}", entry.lost))
     }
@@ -217,24 +225,24 @@ impl World {
     /// Describes a problem with the electorate, if any. It must have enough voters for the cluster's size,
     /// each in its current incarnation and with every record stored.
     fn unconverged_electorate(&self, cluster: usize) -> Option<String> {
-        let (at, _) = self.lead_of(cluster)?;
-        let elector = self.machines[at].process.as_ref()?.elector.as_ref()?;
+        let (host, _) = self.lead_of(cluster)?;
+        let elector = self.machines[host].process.as_ref()?.elector.as_ref()?;
         let nodes = self.scenario.fleet.nodes;
         let voters: Vec<_> = elector.replication_progress().collect();
         if voters.len() < if nodes >= 3 { 3 } else { 1 } {
             return Some(format!("{nodes} nodes, and {voters:?} vote"));
         }
         for (voter, _, stored) in &voters {
-            let at = self.machine(voter.member)?;
-            let life = self.machines[at]
+            let host = self.machine(voter.member)?;
+            let incarnation = self.machines[host]
                 .process
                 .as_ref()?
                 .elector
                 .as_ref()
                 .map(codeco_placement::election::elector::Elector::incarnation);
-            if life != Some(voter.incarnation) || *stored != Some(elector.last().sequence) {
+            if incarnation != Some(voter.incarnation) || *stored != Some(elector.last().sequence) {
                 return Some(format!(
-                    "{voter:?} has life {life:?} and stored {stored:?} of {:?}",
+                    "{voter:?} has life {incarnation:?} and stored {stored:?} of {:?}",
                     elector.last()
                 ));
             }
@@ -260,17 +268,18 @@ impl World {
             }
         }
         let apps = self.apps();
-        for (at, cluster) in self.clusters.iter().enumerate() {
-            for (replica, mandate) in self.lead_of(at)?.1.mandates() {
-                let known = apps.get(&replica.app).and_then(|(_, app)| {
+        for (index, cluster) in self.clusters.iter().enumerate() {
+            for (replica, mandate) in self.lead_of(index)?.1.mandates() {
+                let at_home = apps.get(&replica.app).and_then(|(_, app)| {
                     app.replicas.get(&(replica.service.clone(), replica.index))?.mandate.as_ref()
                 });
-                let right = known.is_some_and(|m| m.id == mandate.mandate && m.cluster == *cluster);
-                let gone = self.machine(mandate.home.owner).is_some_and(|at| self.machines[at].is_gone());
-                if !right && !gone {
+                let agrees = at_home.is_some_and(|m| m.id == mandate.mandate && m.cluster == *cluster);
+                let home_is_gone =
+                    self.machine(mandate.home.owner).is_some_and(|host| self.machines[host].is_gone());
+                if !agrees && !home_is_gone {
                     let number = mandate.mandate.0;
                     return Some(format!(
-                        "the lead of {cluster} has mandate {number} of {replica}, its home {known:?}"
+                        "the lead of {cluster} has mandate {number} of {replica}, its home {at_home:?}"
                     ));
                 }
             }

@@ -24,7 +24,7 @@ pub(crate) use i7_links::check_links;
 #[derive(Debug, Default)]
 pub(crate) struct Oracles {
     pub(crate) single: i2_single::SingleCopyOracle,
-    pub(crate) known: i5_unknown::ReportedNodes,
+    pub(crate) reported: i5_unknown::ReportedNodes,
     pub(crate) stops: i6_stops::StopOracle,
     pub(crate) deleted: tombstones::TombstoneOracle,
     pub(crate) closed: closed::ClosedOracle,

@@ -10,8 +10,8 @@ const EVENTS_PER_MACHINE: usize = 4_000;
 
 impl World {
     pub(crate) fn check_queues(&self) -> Result<(), Violation> {
-        let most = EVENTS_PER_MACHINE * self.machines.len();
-        check(self.queue.len() <= most, Invariant::Bounded, || {
+        let limit = EVENTS_PER_MACHINE * self.machines.len();
+        check(self.queue.len() <= limit, Invariant::Bounded, || {
             format!("{} events wait for {} machines", self.queue.len(), self.machines.len())
         })?;
         for machine in &self.machines {

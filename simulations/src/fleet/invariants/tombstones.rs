@@ -25,15 +25,15 @@ pub(crate) struct TombstoneOracle {
 impl TombstoneOracle {
     /// Observes a home's record. A home that gave an application up to another home also removes it, but that
     /// is no deletion.
-    pub(crate) fn on_home_record(&mut self, at: usize, record: &HomeRecord) {
+    pub(crate) fn on_home_record(&mut self, host: usize, record: &HomeRecord) {
         match record {
             HomeRecord::Deleting { app } => {
-                self.deleting.insert((at, *app));
+                self.deleting.insert((host, *app));
             }
             HomeRecord::Retired { app, .. } => {
-                self.deleting.remove(&(at, *app));
+                self.deleting.remove(&(host, *app));
             }
-            HomeRecord::Removed { app } if self.deleting.contains(&(at, *app)) => {
+            HomeRecord::Removed { app } if self.deleting.contains(&(host, *app)) => {
                 self.removed.insert(*app);
             }
             HomeRecord::WrittenOff { replica, mandate, .. } => {
@@ -46,7 +46,9 @@ impl TombstoneOracle {
         }
     }
 
-    fn has_ended(&self, replica: &ReplicaId, token: Token) -> bool {
+    /// Returns `true` if the application was removed, so that the copy must not start. Written-off mandates
+    /// are exempt.
+    fn is_forbidden(&self, replica: &ReplicaId, token: Token) -> bool {
         self.removed.contains(&replica.app) && !self.written_off.contains(&(replica.clone(), token.mandate))
     }
 
@@ -54,13 +56,13 @@ impl TombstoneOracle {
         let LedgerRecord::Committed { replica, token, .. } = record else { return Ok(()) };
         // A node that lost its journal records its running copies again. Only new commits count.
         let is_new = self.promised.insert((replica.clone(), *token));
-        check(!is_new || !self.has_ended(replica, *token), Invariant::Deleted, || {
+        check(!is_new || !self.is_forbidden(replica, *token), Invariant::Deleted, || {
             format!("{node} promises {replica} {token}")
         })
     }
 
     pub(crate) fn started(&self, node: &str, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
-        check(!self.has_ended(replica, token), Invariant::Deleted, || {
+        check(!self.is_forbidden(replica, token), Invariant::Deleted, || {
             format!("{replica} {token} starts on {node}")
         })
     }

@@ -20,33 +20,42 @@ impl World {
     /// current life.
     pub(crate) fn check_received_facts(
         &self,
-        at: usize,
+        host: usize,
         owner: MemberId,
         before: MapVersion,
         life: Option<u64>,
     ) -> Result<(), Violation> {
-        let Some(process) = &self.machines[at].process else { return Ok(()) };
+        let Some(process) = &self.machines[host].process else { return Ok(()) };
         let known = process.knowledge.mark(owner).unwrap_or_default();
-        let speaks = life.is_none_or(|life| known.incarnation >= life);
-        check(known >= before && speaks, Invariant::Views, || {
-            let (observer, about) = (&self.machines[at].name, &self.machines[machine_of(owner)].name);
-            format!("{observer} knew {before:?} of {about}, heard its life {life:?}, and now knows {known:?}")
+        let knows_sender_life = life.is_none_or(|life| known.incarnation >= life);
+        check(known >= before && knows_sender_life, Invariant::Views, || {
+            let (observer, about) = (&self.machines[host].name, &self.machines[machine_of(owner)].name);
+            format!(
+                "{observer} knew {before:?} of {about}, received its life {life:?}, and now knows {known:?}"
+            )
         })
     }
 
     /// Final check: a view at the owner's current version has exactly the owner's facts.
     pub(crate) fn compare_views(&self) -> Result<(), Violation> {
-        for (observer, here) in self.machines.iter().enumerate() {
-            let Some(process) = &here.process else { continue };
+        for (observer, machine) in self.machines.iter().enumerate() {
+            let Some(process) = &machine.process else { continue };
             for view in process.knowledge.views.iter() {
-                let about = &self.machines[machine_of(view.identity.id)];
-                let Some(own) = about.process.as_ref().map(|p| p.knowledge.own_view(view.fresh_at)) else {
+                let owner = &self.machines[machine_of(view.identity.id)];
+                let Some(own) = owner.process.as_ref().map(|p| p.knowledge.own_view(view.fresh_at)) else {
                     continue;
                 };
-                check(own.mark() != view.mark() || own.facts().eq(view.facts()), Invariant::Views, || {
-                    let observer = &self.machines[observer].name;
-                    format!("{observer} believes {view:?}\n  of {}, which says {own:?}", about.name)
-                })?;
+                check(
+                    own.map_version() != view.map_version() || own.facts().eq(view.facts()),
+                    Invariant::Views,
+                    || {
+                        let observer = &self.machines[observer].name;
+                        format!(
+                            "{observer} has the view {view:?}\n  of {}, whose own facts are {own:?}",
+                            owner.name
+                        )
+                    },
+                )?;
             }
         }
         Ok(())
@@ -57,13 +66,13 @@ impl World {
         for cluster in 0..self.clusters.len() {
             for observer in self.nodes_of(cluster) {
                 let Some(process) = &self.machines[observer].process else { continue };
-                for about in self.nodes_of(cluster).filter(|about| *about != observer) {
-                    let believed = process.ring.liveness(self.machines[about].id());
-                    let wanted =
-                        if self.machines[about].is_gone() { Liveness::Dead } else { Liveness::Alive };
-                    if believed != Some(wanted) {
-                        let (a, b) = (&self.machines[observer].name, &self.machines[about].name);
-                        return Some(format!("{a} believes of {b}: {believed:?}"));
+                for subject in self.nodes_of(cluster).filter(|subject| *subject != observer) {
+                    let seen = process.ring.liveness(self.machines[subject].id());
+                    let expected =
+                        if self.machines[subject].is_gone() { Liveness::Dead } else { Liveness::Alive };
+                    if seen != Some(expected) {
+                        let (a, b) = (&self.machines[observer].name, &self.machines[subject].name);
+                        return Some(format!("{a} believes of {b}: {seen:?}"));
                     }
                 }
             }
@@ -71,30 +80,31 @@ impl World {
         None
     }
 
+    /// Describes the first member or hub that lacks published facts, if there is one.
     fn facts_differ(&self) -> Option<String> {
         for cluster in 0..self.clusters.len() {
             for observer in self.nodes_of(cluster) {
-                for about in self.nodes_of(cluster).filter(|about| *about != observer) {
-                    if self.lags_behind(observer, about) {
-                        let (a, b) = (&self.machines[observer].name, &self.machines[about].name);
+                for owner in self.nodes_of(cluster).filter(|owner| *owner != observer) {
+                    if self.lags_behind(observer, owner) {
+                        let (a, b) = (&self.machines[observer].name, &self.machines[owner].name);
                         return Some(format!("{a} does not know all that {b} has told"));
                     }
                 }
             }
         }
         for hub in 0..self.scenario.fleet.hubs {
-            for (about, machine, _) in self.nodes() {
-                if self.lags_behind(hub, about) {
-                    let told = machine
+            for (owner, machine, _) in self.nodes() {
+                if self.lags_behind(hub, owner) {
+                    let published = machine
                         .process
                         .as_ref()
                         .map(|p| (p.knowledge.own_mark(), p.links.contains_key(&hub)));
                     let process = self.machines[hub].process.as_ref();
                     let known =
-                        process.map(|p| (p.knowledge.mark(machine.id()), p.links.contains_key(&about)));
+                        process.map(|p| (p.knowledge.mark(machine.id()), p.links.contains_key(&owner)));
                     let hub = &self.machines[hub].name;
                     return Some(format!(
-                        "{hub} knows {known:?} of {}, which has told {told:?}",
+                        "{hub} knows {known:?} of {}, which has told {published:?}",
                         machine.name
                     ));
                 }

@@ -10,7 +10,7 @@ use super::super::acts::micros;
 use super::{Act, Scenario, TimedAct};
 
 /// Maximum number of instances of one application.
-const COPIES_MAX: usize = 1_000;
+const INSTANCES_MAX: usize = 1_000;
 
 /// An application from a manifest.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -60,21 +60,21 @@ pub struct Stop {
 }
 
 impl AppShape {
-    /// Returns the manifest of the instance `copy` with its user at `stop`.
+    /// Returns the manifest of one instance with its user at `stop`.
     ///
     /// # Errors
     /// Returns the manifest's errors, each with its line.
-    pub(crate) fn manifest(&self, copy: usize, stop: usize) -> Result<CodecoApp, String> {
-        let errors = |list: Vec<codeco_protocol::api::ManifestError>| {
+    pub(crate) fn manifest(&self, instance: usize, stop: usize) -> Result<CodecoApp, String> {
+        let join_errors = |list: Vec<codeco_protocol::api::ManifestError>| {
             list.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
         };
-        let mut apps = load_manifests(&self.manifest, &self.text).map_err(errors)?;
+        let mut apps = load_manifests(&self.manifest, &self.text).map_err(join_errors)?;
         if apps.len() != 1 {
             return Err(format!("{}: found {} applications, expected one", self.manifest, apps.len()));
         }
         let mut app = apps.remove(0);
         if self.copies > 1 {
-            app.metadata.name = format!("{}-{}", app.metadata.name, copy + 1);
+            app.metadata.name = format!("{}-{}", app.metadata.name, instance + 1);
             // Channels refer to the application by this name, so clear it in both places.
             app.spec.app_name = None;
             let channels = app.spec.services.iter_mut().flat_map(|service| &mut service.service_channels);
@@ -97,19 +97,19 @@ impl AppShape {
             rules.cluster_selector = Some(stop.cluster.clone());
             rules.node_selector = Some(stop.node.clone());
         }
-        app.resolve(1).map_err(errors)?;
+        app.resolve(1).map_err(join_errors)?;
         Ok(app)
     }
 
-    /// Returns the initial stop of an instance's user.
-    pub(crate) fn first_stop(&self, copy: usize) -> usize {
+    /// Returns the initial stop of an instance's user. Instances are spread evenly along the route.
+    pub(crate) fn first_stop(&self, instance: usize) -> usize {
         let stops = self.route.as_ref().map_or(1, |route| route.stops.len());
-        copy * stops / self.copies.max(1)
+        instance * stops / self.copies.max(1)
     }
 
     pub(super) fn check(&self, clusters: usize) -> Result<(), String> {
-        if !(1..=COPIES_MAX).contains(&self.copies) {
-            return Err(format!("apps.copies: found {}, expected 1 to {COPIES_MAX}", self.copies));
+        if !(1..=INSTANCES_MAX).contains(&self.copies) {
+            return Err(format!("apps.copies: found {}, expected 1 to {INSTANCES_MAX}", self.copies));
         }
         if let Some(home) = self.home.filter(|home| !(1..=clusters).contains(home)) {
             return Err(format!(
@@ -123,7 +123,7 @@ impl AppShape {
             }
             if !(0.1..=1e6).contains(&least) || !(least..=1e6).contains(&most) {
                 return Err(format!(
-                    "apps.route.every_s: [{least}, {most}] is no range of times: expected 0.1 or more, the least first"
+                    "apps.route.every_s: [{least}, {most}] is not a valid range: expected 0.1 or more, the smaller first"
                 ));
             }
         }
@@ -136,20 +136,21 @@ impl Scenario {
     pub(crate) fn journeys(&self, seed: u64, end_s: f64) -> Vec<TimedAct> {
         let mut acts = Vec::new();
         for (app, shape) in self.apps.iter().enumerate() {
-            for copy in 0..shape.copies {
+            for instance in 0..shape.copies {
                 // Each instance has its own rng, so that removing one changes no other.
-                let own = (app as u64) << 32 | copy as u64;
-                let mut rng = fastrand::Rng::with_seed(seed ^ own.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+                let instance_key = (app as u64) << 32 | instance as u64;
+                let mut rng =
+                    fastrand::Rng::with_seed(seed ^ instance_key.wrapping_mul(0x9E37_79B9_7F4A_7C15));
                 let begin = self.faults.begin_s;
                 let mut at_s = begin * (0.25 + 0.25 * rng.f64());
-                acts.push(TimedAct { at_s, act: Act::Apply { app, copy } });
+                acts.push(TimedAct { at_s, act: Act::Apply { app, copy: instance } });
                 let Some(route) = &shape.route else { continue };
                 let (least, most) = route.every_s;
-                let mut stop = shape.first_stop(copy);
+                let mut stop = shape.first_stop(instance);
                 at_s = begin + most * rng.f64();
                 while at_s < end_s {
                     stop = (stop + 1) % route.stops.len();
-                    acts.push(TimedAct { at_s, act: Act::Move { app, copy, stop } });
+                    acts.push(TimedAct { at_s, act: Act::Move { app, copy: instance, stop } });
                     at_s += least + (most - least) * rng.f64();
                 }
             }

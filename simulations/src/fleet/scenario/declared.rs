@@ -70,35 +70,35 @@ impl ClusterShape {
     ///
     /// # Errors
     /// Names the invalid field, its value and the expected value.
-    pub(crate) fn of_node(&self, cluster: usize, node: usize) -> Result<DeclaredNodeOptions, String> {
-        let labels = |labels: &BTreeMap<String, String>| {
-            let named = |text: &String| {
+    pub(crate) fn node_options(&self, cluster: usize, node: usize) -> Result<DeclaredNodeOptions, String> {
+        let expand_labels = |labels: &BTreeMap<String, String>| {
+            let expand = |text: &String| {
                 text.replace("{cluster}", &cluster.to_string()).replace("{node}", &node.to_string())
             };
-            labels.iter().map(|(key, value)| (key.clone(), named(value))).collect()
+            labels.iter().map(|(key, value)| (key.clone(), expand(value))).collect()
         };
-        let rate = |field: &str, text: &Option<String>| {
-            let read = text.as_deref().map(BitsPerSecond::parse_quantity).transpose();
-            read.map_err(|error| format!("clusters.{field}: {error}"))
+        let parse_rate = |field: &str, text: &Option<String>| {
+            let parsed = text.as_deref().map(BitsPerSecond::parse_quantity).transpose();
+            parsed.map_err(|error| format!("clusters.{field}: {error}"))
         };
-        let level = |field: &str, text: &str| {
-            let words: Vec<&str> = Level::ALL.iter().map(|level| level.as_str()).collect();
+        let parse_level = |field: &str, text: &str| {
+            let names: Vec<&str> = Level::ALL.iter().map(|level| level.as_str()).collect();
             let error =
-                |()| format!("clusters.{field}: found {text:?}, expected one of {}", words.join(", "));
+                |()| format!("clusters.{field}: found {text:?}, expected one of {}", names.join(", "));
             text.parse::<Level>().map(Some).map_err(error)
         };
         if !(0.0..=10_000.0).contains(&self.access_ms) {
             return Err(format!("clusters.access_ms: found {}, expected 0 to 10,000", self.access_ms));
         }
         Ok(DeclaredNodeOptions {
-            cluster_labels: labels(&self.labels),
-            labels: labels(&self.node_labels),
-            uplink: rate("uplink", &self.uplink)?,
+            cluster_labels: expand_labels(&self.labels),
+            labels: expand_labels(&self.node_labels),
+            uplink: parse_rate("uplink", &self.uplink)?,
             memory: Bytes::parse_quantity(&self.memory).map_err(|e| format!("clusters.memory: {e}"))?,
             traits: NodeTraits {
-                security: level("security", &self.security)?,
-                compliance: level("compliance", &self.compliance)?,
-                link: rate("link", &self.link)?,
+                security: parse_level("security", &self.security)?,
+                compliance: parse_level("compliance", &self.compliance)?,
+                link: parse_rate("link", &self.link)?,
                 ..NodeTraits::default()
             },
         })

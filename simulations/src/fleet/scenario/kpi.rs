@@ -98,8 +98,8 @@ impl Measure {
 impl KpiShape {
     /// Returns `true` if a value is within the bounds.
     #[must_use]
-    pub fn holds(&self, figure: f64) -> bool {
-        self.at_most.is_none_or(|most| figure <= most) && self.at_least.is_none_or(|least| figure >= least)
+    pub fn holds(&self, value: f64) -> bool {
+        self.at_most.is_none_or(|most| value <= most) && self.at_least.is_none_or(|least| value >= least)
     }
 
     /// Returns the bounds as text.
@@ -112,41 +112,41 @@ impl KpiShape {
     }
 
     pub(super) fn check(&self, scenario: &Scenario) -> Result<(), String> {
-        let wrong = |what: String| Err(format!("kpis: {:?}: {what}", self.about));
+        let invalid = |problem: String| Err(format!("kpis: {:?}: {problem}", self.about));
         let Some(shape) = self.app.checked_sub(1).and_then(|app| scenario.apps.get(app)) else {
             let apps = scenario.apps.len();
-            return wrong(format!("app: found {}, expected the number of one of {apps} apps", self.app));
+            return invalid(format!("app: found {}, expected the number of one of {apps} apps", self.app));
         };
         if self.at_most.is_none() && self.at_least.is_none() {
-            return wrong("expected at_most or at_least".to_owned());
+            return invalid("expected at_most or at_least".to_owned());
         }
-        let app = shape.manifest(0, 0)?.resolve(1).map_err(|_| "the manifest is wrong".to_owned())?;
+        let app = shape.manifest(0, 0)?.resolve(1).map_err(|_| "the manifest is invalid".to_owned())?;
         let services = || app.services.iter().map(|service| service.name.to_string()).collect();
-        let among = |kind: &str, name: &str, known: Vec<String>| {
-            if known.iter().any(|known| known == name) {
+        let check_one_of = |kind: &str, name: &str, valid_names: Vec<String>| {
+            if valid_names.iter().any(|valid| valid == name) {
                 return Ok(());
             }
-            wrong(format!("{kind}: found {name}, expected one of {}", known.join(", ")))
+            invalid(format!("{kind}: found {name}, expected one of {}", valid_names.join(", ")))
         };
         match &self.measure {
             Measure::Serving { service, .. } | Measure::Interruption { service, .. } => {
-                among("service", service, services())
+                check_one_of("service", service, services())
             }
             Measure::Delay { channel, percent } => {
-                among("channel", channel, app.channels.iter().map(|c| c.name.clone()).collect())?;
-                share(*percent).or_else(wrong)
+                check_one_of("channel", channel, app.channels.iter().map(|c| c.name.clone()).collect())?;
+                check_percent(*percent).or_else(invalid)
             }
             Measure::Following { .. } if shape.route.is_none() => {
-                wrong("nobody moves: expected apps.route".to_owned())
+                invalid("no user moves: expected apps.route".to_owned())
             }
-            Measure::Following { percent } => share(*percent).or_else(wrong),
-            Measure::Outside { service: Some(service), .. } => among("service", service, services()),
+            Measure::Following { percent } => check_percent(*percent).or_else(invalid),
+            Measure::Outside { service: Some(service), .. } => check_one_of("service", service, services()),
             Measure::Outside { .. } | Measure::Power => Ok(()),
         }
     }
 }
 
-fn share(percent: f64) -> Result<(), String> {
+fn check_percent(percent: f64) -> Result<(), String> {
     if (0.0..=100.0).contains(&percent) {
         Ok(())
     } else {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
-    CERTIFICATE_LIFE, Ca, Credentials, ExpectedPeer, MemberKey, Registrar, TokenBook, TokenBookLimits,
+    CERTIFICATE_LIFETIME, Ca, Credentials, ExpectedPeer, MemberKey, Registrar, TokenBook, TokenBookLimits,
     TrustClock, TrustDomain, Validity,
 };
 use codeco_transport::{
@@ -21,10 +21,10 @@ use tokio::time::timeout;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Waits for something that must happen soon.
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) async fn soon<T>(description: &str, future: impl Future<Output = T>) -> T {
     match timeout(PATIENCE, future).await {
         Ok(value) => value,
-        Err(_) => panic!("waited in vain for {what}"),
+        Err(_) => panic!("waited in vain for {description}"),
     }
 }
 
@@ -58,8 +58,8 @@ impl ManualClock {
     }
 
     pub(crate) fn trust_clock(&self) -> TrustClock {
-        let hand = self.clone();
-        TrustClock::with_source(move || hand.now())
+        let clock = self.clone();
+        TrustClock::with_source(move || clock.now())
     }
 }
 
@@ -77,13 +77,13 @@ impl Fleet {
     }
 
     pub(crate) fn credentials(&self, role: Role) -> Credentials {
-        self.credentials_for(role, CERTIFICATE_LIFE)
+        self.credentials_for(role, CERTIFICATE_LIFETIME)
     }
 
-    pub(crate) fn credentials_for(&self, role: Role, life: Duration) -> Credentials {
+    pub(crate) fn credentials_for(&self, role: Role, lifetime: Duration) -> Credentials {
         let key = MemberKey::generate().unwrap();
         let identity = Identity { role, id: MemberId::random() };
-        let validity = Validity::starting(self.clock.now(), life);
+        let validity = Validity::starting(self.clock.now(), lifetime);
         let issued = self.ca.issue(&key.signing_request().unwrap(), &identity, validity).unwrap();
         Credentials::new(&key, &issued.der, self.ca.certificate()).unwrap()
     }
@@ -113,7 +113,7 @@ impl Fleet {
     /// A hub that admits members.
     pub(crate) fn hub_with_registrar(&self, folder: &std::path::Path) -> (Member, Registrar) {
         let book = TokenBook::open(&folder.join("tokens.json"), TokenBookLimits::default()).unwrap();
-        let registrar = Registrar::new(self.ca.clone(), book, self.clock.trust_clock(), CERTIFICATE_LIFE);
+        let registrar = Registrar::new(self.ca.clone(), book, self.clock.trust_clock(), CERTIFICATE_LIFETIME);
         let join = Arc::new(registrar.clone());
         let hub = self.member_with(&self.credentials(Role::Hub), |config| config.join = Some(join));
         (hub, registrar)
@@ -150,20 +150,20 @@ pub(crate) async fn connected(from: &Member, to: &Member) -> (PeerConnection, Pe
 
 /// Checks that a message sent over a new stream is echoed.
 pub(crate) async fn must_echo(near: &PeerConnection, far: &PeerConnection) {
-    let speak = async {
+    let client = async {
         let (mut send, mut receive) = near.open_bi(StreamKind::Gossip).await.unwrap();
         send.write_all(b"ping").await.unwrap();
         send.finish().unwrap();
         assert_eq!(receive.read_to_end(10).await.unwrap(), b"ping");
     };
-    let listen = async {
+    let server = async {
         let (kind, mut send, mut receive) = far.accept_bi().await.unwrap();
         assert_eq!(kind, StreamKind::Gossip);
-        let word = receive.read_to_end(10).await.unwrap();
-        send.write_all(&word).await.unwrap();
+        let message = receive.read_to_end(10).await.unwrap();
+        send.write_all(&message).await.unwrap();
         send.finish().unwrap();
     };
-    soon("an echo", async { tokio::join!(speak, listen) }).await;
+    soon("an echo", async { tokio::join!(client, server) }).await;
 }
 
 /// Checks that a legitimate member can still connect. Run after every refusal.
