@@ -67,7 +67,7 @@ tests:
     - exp_labels: {severity: warning, role: hub}
       exp_annotations:
         summary: No hub is scraped.
-        description: Clusters go on by themselves, and any agent answers codeco. Only joining needs a hub.
+        description: Clusters go on by themselves, and agents listed in a context answer codeco. Only joining needs a hub.
 # Replicas, readiness, disks, certificates, energy.
 - interval: 1m
   input_series:

@@ -80,7 +80,7 @@ groups:
     annotations:
       summary: No hub is scraped.
       description: >-
-        Clusters go on by themselves, and any agent answers codeco. Only joining needs a hub.
+        Clusters go on by themselves, and agents listed in a context answer codeco. Only joining needs a hub.
   - alert: CodecoDiskAlmostFull
     expr: codeco_state_disk_free_bytes / codeco_state_disk_size_bytes < 0.1
     for: 10m

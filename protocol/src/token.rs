@@ -144,6 +144,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn debug_text_of_a_token_never_changes_because_pod_names_are_its_hash() {
+        let owner = MemberId(0x15 << 96);
+        let (epoch, term) = (Epoch { number: 1, owner }, Term { number: 3, owner });
+        assert_eq!(
+            format!("{:?}", Token { epoch, mandate: MandateId(2), term, attempt: Attempt(4) }),
+            "Token { epoch: Epoch { number: 1, owner: 00000015 }, mandate: MandateId(2), \
+             term: Term { number: 3, owner: 00000015 }, attempt: Attempt(4) }"
+        );
+    }
+
+    #[test]
     fn token_compares_left_to_right_and_owners_break_ties() {
         let term = |number, owner| Term { number, owner: MemberId(owner) };
         let token = |mandate, term, attempt| Token {

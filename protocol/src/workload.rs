@@ -195,5 +195,3 @@ pub struct Workload {
     /// The specification to run.
     pub spec: WorkloadSpec,
 }
-
-impl Workload {}

@@ -14,6 +14,8 @@ pub mod history;
 mod journals;
 mod kepler;
 mod kubernetes;
+#[cfg(test)]
+mod layout;
 mod lease_length;
 mod manifest;
 mod needs;
@@ -24,6 +26,7 @@ mod process_table;
 mod real_node;
 #[cfg(test)]
 mod released;
+mod released_build;
 pub mod story;
 mod watch;
 
@@ -34,10 +37,11 @@ pub use kepler::FakeKepler;
 pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
-pub use needs::{CONTAINERS, FAKETIME, KUBERNETES, NETWORKS, PROMETHEUS};
+pub use needs::{CONTAINERS, FAKETIME, KUBERNETES, NETWORKS, PROMETHEUS, RELEASED_AGENT};
 pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};
 pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, processes_mentioning, workloads};
 pub use real_node::{Containers, IMAGE, RealNode};
+pub use released_build::released_agent;
 pub use story::{Story, host, never};
 pub use watch::{Watch, WatchReport};

@@ -6,6 +6,7 @@ use codeco_console::kubernetes::Tools;
 
 use crate::netlab::{faketime, missing};
 use crate::real_node::missing_for_containers;
+use crate::released_build;
 use crate::story::Need;
 
 /// Network namespaces with packet filters, queues and TUN devices.
@@ -35,6 +36,9 @@ pub static PROMETHEUS: Need = Need::without_preparation(|| {
     let are_installed = ["prometheus", "promtool"].into_iter().all(is_installed);
     (!are_installed).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
 });
+
+/// The agent of the released commit.
+pub static RELEASED_AGENT: Need = Need { missing: released_build::missing, prepare: released_build::build };
 
 /// Builds the Kubernetes binaries, unless they exist.
 fn build() -> Result<(), String> {

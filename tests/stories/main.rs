@@ -36,6 +36,7 @@ mod once;
 mod partition;
 mod rebalance;
 mod relay;
+mod released;
 mod restart;
 mod rollout;
 mod stage;
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
             supervision::STORIES,
             handover::STORIES,
             examples::STORIES,
+            released::STORIES,
             brake::STORIES,
             restart::STORIES,
             adoption::STORIES,

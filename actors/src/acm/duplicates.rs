@@ -17,7 +17,7 @@ use super::answers::{display_name, tracking_failure};
 use crate::clock::{boot_now, wall_now};
 use crate::evidence::NewEvent;
 use crate::fabric::SharedState;
-use crate::process::{Member, Metric, MetricKind};
+use crate::process::{Member, Metric, catalog};
 
 /// Interval between scans.
 const SCAN_INTERVAL: Micros = Micros::from_secs(1);
@@ -107,12 +107,7 @@ impl DuplicateReplicas {
             ];
             (labels, 1.0)
         });
-        Metric {
-            name: "replica_runs_twice",
-            help: "Replicas that may run once only and run twice, one sample for each.",
-            kind: MetricKind::Gauge,
-            samples: samples.collect(),
-        }
+        catalog::REPLICA_RUNS_TWICE.with(samples.collect())
     }
 }
 

@@ -13,10 +13,8 @@ use codeco_protocol::units::BootTime;
 
 use super::home::HomeRef;
 use crate::clock::boot_now;
-use crate::process::{Member, Metric, MetricKind};
+use crate::process::{Member, Metric, MetricSpec, catalog};
 use crate::swm::actor::ask;
-
-const LEAD_AGE_METRIC: &str = "cluster_heard_seconds";
 
 /// Returns the metrics of clusters.
 #[must_use]
@@ -28,7 +26,7 @@ pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
     }
     let mut metrics = of_clusters([&own], now);
     // The time since the lead's last report is meaningless on the lead itself.
-    metrics.retain(|metric| metric.name != LEAD_AGE_METRIC);
+    metrics.retain(|metric| metric.spec != catalog::CLUSTER_HEARD_SECONDS);
     metrics
 }
 
@@ -44,41 +42,27 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
             leads.insert(&fact.cluster, view);
         }
     }
-    let gauge = |name, help, read: fn(&View, BootTime) -> f64| Metric {
-        name,
-        help,
-        kind: MetricKind::Gauge,
-        samples: leads
-            .iter()
-            .map(|(cluster, view)| (vec![("cluster", cluster.to_string())], read(view, now)))
-            .collect(),
+    let gauge = |spec: MetricSpec, read: fn(&View, BootTime) -> f64| {
+        spec.with(
+            leads
+                .iter()
+                .map(|(cluster, view)| (vec![("cluster", cluster.to_string())], read(view, now)))
+                .collect(),
+        )
     };
     let mut metrics = vec![
-        gauge("cluster_nodes", "Nodes enrolled in a cluster.", |view, _| {
-            view.cluster().map_or(0.0, |fact| f64::from(fact.nodes))
-        }),
-        gauge("cluster_nodes_ready", "Nodes of a cluster that take work.", |view, _| {
+        gauge(catalog::CLUSTER_NODES, |view, _| view.cluster().map_or(0.0, |fact| f64::from(fact.nodes))),
+        gauge(catalog::CLUSTER_NODES_READY, |view, _| {
             view.cluster().map_or(0.0, |fact| f64::from(fact.nodes_ready))
         }),
-        gauge(LEAD_AGE_METRIC, "Time since a hub has last heard a cluster's lead.", |view, now| {
-            view.age(now).as_f64() / 1e6
-        }),
-        gauge(
-            "cluster_brake_engaged",
-            "Whether replicas of a cluster wait for nodes that went missing at once.",
-            |view, _| if view.brake().is_some() { 1.0 } else { 0.0 },
-        ),
+        gauge(catalog::CLUSTER_HEARD_SECONDS, |view, now| view.age(now).as_f64() / 1e6),
+        gauge(catalog::CLUSTER_BRAKE_ENGAGED, |view, _| if view.brake().is_some() { 1.0 } else { 0.0 }),
     ];
     let lost = leads.iter().flat_map(|(cluster, view)| {
         let lost = view.cluster().map_or(&[][..], |fact| fact.nodes_lost.as_slice());
         lost.iter().map(|node| (vec![("cluster", cluster.to_string()), ("lost_node", node.to_string())], 1.0))
     });
-    metrics.push(Metric {
-        name: "cluster_node_lost",
-        help: "Nodes of a cluster that do not answer, one sample for each.",
-        kind: MetricKind::Gauge,
-        samples: lost.collect(),
-    });
+    metrics.push(catalog::CLUSTER_NODE_LOST.with(lost.collect()));
     metrics
 }
 
@@ -88,21 +72,20 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
 pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metric> {
     // A restarting home does not answer for a moment: export no samples rather than zeros.
     let counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
-    let gauge = |name, help, read: fn(&(u32, u32)) -> u32| Metric {
-        name,
-        help,
-        kind: MetricKind::Gauge,
-        samples: counts
-            .iter()
-            .map(|((namespace, app), counts)| {
-                let labels = vec![("app_namespace", namespace.clone()), ("app", app.clone())];
-                (labels, f64::from(read(counts)))
-            })
-            .collect(),
+    let gauge = |spec: MetricSpec, read: fn(&(u32, u32)) -> u32| {
+        spec.with(
+            counts
+                .iter()
+                .map(|((namespace, app), counts)| {
+                    let labels = vec![("app_namespace", namespace.clone()), ("app", app.clone())];
+                    (labels, f64::from(read(counts)))
+                })
+                .collect(),
+        )
     };
     vec![
-        gauge("app_replicas", "Replicas wanted of an application.", |(wanted, _)| *wanted),
-        gauge("app_replicas_ready", "Replicas of an application that do their work.", |(_, ready)| *ready),
+        gauge(catalog::APP_REPLICAS, |(wanted, _)| *wanted),
+        gauge(catalog::APP_REPLICAS_READY, |(_, ready)| *ready),
     ]
 }
 

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use super::api::{ApiServer, ApiTokens, Limits, RefusalReport, Refusals, tls_config};
 use super::fleet::Fleet;
 use crate::evidence::NewEvent;
-use crate::process::{Member, Metric, MetricKind};
+use crate::process::{Member, Metric, catalog};
 
 /// Serves the API on `listener` until `stop` becomes true. Each refusal is counted and becomes an event.
 ///
@@ -45,12 +45,8 @@ pub fn serve_api(
 #[allow(clippy::cast_precision_loss)]
 pub fn refusals_metric(refusals: &Refusals) -> Metric {
     let counts = refusals.counts().into_iter();
-    Metric {
-        name: "api_refusals",
-        help: "API requests and connections refused.",
-        kind: MetricKind::Counter,
-        samples: counts.map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64)).collect(),
-    }
+    catalog::API_REFUSALS
+        .with(counts.map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64)).collect())
 }
 
 /// Emits an event for each new refusal. Repeats within a minute only increase the event's count.

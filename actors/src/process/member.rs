@@ -17,12 +17,13 @@ use codeco_transport::{BindError, CloseReason, Limits, Refusal, RefusalReason, T
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use super::metrics::{Metric, MetricKind};
+use super::metrics::Metric;
 use super::readiness::Readiness;
 use crate::evidence::{DecisionLog, EventLog, NewEvent};
 use crate::fabric::SharedState;
 use crate::mailbox::{ActorState, Introspection};
 use crate::netma::NetworkMonitor;
+use crate::process::catalog;
 use crate::supervision::{Event, EventKind};
 use crate::swm::router::ControlRouter;
 
@@ -291,7 +292,6 @@ impl Member {
     #[must_use]
     #[allow(clippy::cast_precision_loss)]
     pub fn metrics(&self) -> Vec<Metric> {
-        let metric = |name, help, kind, samples| Metric { name, help, kind, samples };
         let actors = self.actors.list();
         let per_actor = |read: fn(&crate::mailbox::CountersSnapshot) -> u64| {
             actors.iter().map(|a| (vec![("actor", a.name.clone())], read(&a.counters) as f64)).collect()
@@ -341,89 +341,24 @@ impl Member {
             ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ];
         vec![
-            metric("member_info", "Which member this is; always 1.", MetricKind::Gauge, vec![(info, 1.0)]),
-            metric(
-                "certificate_renewal_timestamp_seconds",
-                "When a fresh certificate is asked for, in seconds since 1970.",
-                MetricKind::Gauge,
-                seconds(certificate.renew_at()),
-            ),
-            metric(
-                "certificate_expiry_timestamp_seconds",
-                "When the certificate expires, in seconds since 1970.",
-                MetricKind::Gauge,
-                seconds(certificate.validity().not_after),
-            ),
-            metric(
-                "state_disk_size_bytes",
-                "Size of the file system with the state folder.",
-                MetricKind::Gauge,
-                disk(|stat| stat.f_blocks),
-            ),
-            metric(
-                "state_disk_free_bytes",
-                "What is free of it.",
-                MetricKind::Gauge,
-                disk(|stat| stat.f_bavail),
-            ),
-            metric("ready", "Whether the process is ready.", MetricKind::Gauge, vec![(vec![], ready)]),
-            metric(
-                "links",
-                "Connections to other members.",
-                MetricKind::Gauge,
-                vec![(vec![], self.shared_state.links().len() as f64)],
-            ),
-            metric(
-                "links_relayed",
-                "Connections to other members that go through a relay.",
-                MetricKind::Gauge,
-                vec![(vec![], relayed as f64)],
-            ),
-            metric(
-                "relay_packets",
-                "Relayed packets: passed on for others, given to a relay, come from one.",
-                MetricKind::Counter,
-                passed,
-            ),
-            metric(
-                "relay_forwarded_bytes",
-                "Bytes passed on for others, headers included.",
-                MetricKind::Counter,
-                vec![(vec![], relay.forwarded_bytes as f64)],
-            ),
-            metric("relay_packets_dropped", "Relayed packets not passed on.", MetricKind::Counter, drops),
-            metric("transport_refusals", "Connections and streams refused.", MetricKind::Counter, refusals),
-            metric(
-                "gossip_messages_sent",
-                "Gossip told to others, by what it was about.",
-                MetricKind::Counter,
-                spoken,
-            ),
-            metric("control_letters", "Batches of control messages sent.", MetricKind::Counter, batches),
-            metric(
-                "actor_mailbox_messages",
-                "Messages waiting for an actor.",
-                MetricKind::Gauge,
-                per_actor(|c| c.depth),
-            ),
-            metric(
-                "actor_messages_handled",
-                "Messages an actor has taken.",
-                MetricKind::Counter,
-                per_actor(|c| c.handled),
-            ),
-            metric(
-                "actor_messages_shed",
-                "Messages refused because a mailbox was full.",
-                MetricKind::Counter,
-                per_actor(|c| c.shed),
-            ),
-            metric(
-                "actor_restarts",
-                "Starts of an actor after a failure.",
-                MetricKind::Counter,
-                per_actor(|c| c.restarts),
-            ),
+            catalog::MEMBER_INFO.with(vec![(info, 1.0)]),
+            catalog::CERTIFICATE_RENEWAL_TIMESTAMP_SECONDS.with(seconds(certificate.renew_at())),
+            catalog::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS.with(seconds(certificate.validity().not_after)),
+            catalog::STATE_DISK_SIZE_BYTES.with(disk(|stat| stat.f_blocks)),
+            catalog::STATE_DISK_FREE_BYTES.with(disk(|stat| stat.f_bavail)),
+            catalog::READY.value(ready),
+            catalog::LINKS.value(self.shared_state.links().len() as f64),
+            catalog::LINKS_RELAYED.value(relayed as f64),
+            catalog::RELAY_PACKETS.with(passed),
+            catalog::RELAY_FORWARDED_BYTES.value(relay.forwarded_bytes as f64),
+            catalog::RELAY_PACKETS_DROPPED.with(drops),
+            catalog::TRANSPORT_REFUSALS.with(refusals),
+            catalog::GOSSIP_MESSAGES_SENT.with(spoken),
+            catalog::CONTROL_LETTERS.with(batches),
+            catalog::ACTOR_MAILBOX_MESSAGES.with(per_actor(|c| c.depth)),
+            catalog::ACTOR_MESSAGES_HANDLED.with(per_actor(|c| c.handled)),
+            catalog::ACTOR_MESSAGES_SHED.with(per_actor(|c| c.shed)),
+            catalog::ACTOR_RESTARTS.with(per_actor(|c| c.restarts)),
         ]
     }
 }

@@ -17,17 +17,50 @@ pub enum MetricKind {
     Counter,
 }
 
+/// Definition of a metric: one row of [`catalog`](super::catalog).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MetricSpec {
+    /// Name, without the prefix `codeco_`.
+    pub name: &'static str,
+    /// Gauge or counter.
+    pub kind: MetricKind,
+    /// Names of the labels of each sample.
+    pub labels: &'static [&'static str],
+    /// The members that export it.
+    pub exporters: &'static str,
+    /// Help text.
+    pub help: &'static str,
+}
+
+/// Labels and value of one sample.
+type Sample = (Vec<(&'static str, String)>, f64);
+
+impl MetricSpec {
+    /// The metric with these samples.
+    #[must_use]
+    pub fn with(self, samples: Vec<Sample>) -> Metric {
+        debug_assert!(
+            samples.iter().all(|(labels, _)| labels.iter().map(|(name, _)| name).eq(self.labels)),
+            "samples of {} have the labels that the catalog lists",
+            self.name
+        );
+        Metric { spec: self, samples }
+    }
+
+    /// The metric with one sample without labels.
+    #[must_use]
+    pub fn value(self, value: f64) -> Metric {
+        self.with(vec![(Vec::new(), value)])
+    }
+}
+
 /// One metric with its samples.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Metric {
-    /// Name, without the prefix `codeco_`.
-    pub name: &'static str,
-    /// Help text, including the unit.
-    pub help: &'static str,
-    /// The type of the metric.
-    pub kind: MetricKind,
-    /// Labels and value of each sample. A sample without labels must be the only one.
-    pub samples: Vec<(Vec<(&'static str, String)>, f64)>,
+    /// Its definition.
+    pub spec: MetricSpec,
+    /// A sample without labels is the only one.
+    samples: Vec<Sample>,
 }
 
 /// Collects the current metrics when called.
@@ -44,17 +77,17 @@ impl fmt::Debug for Source {
 impl Collector for Source {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         for metric in (self.0)() {
-            let kind = match metric.kind {
+            let kind = match metric.spec.kind {
                 MetricKind::Gauge => ConstGauge::new(0.0_f64).metric_type(),
                 MetricKind::Counter => ConstCounter::new(0.0_f64).metric_type(),
             };
-            let mut descriptor = encoder.encode_descriptor(metric.name, metric.help, None, kind)?;
+            let mut descriptor = encoder.encode_descriptor(metric.spec.name, metric.spec.help, None, kind)?;
             for (labels, value) in &metric.samples {
                 if labels.is_empty() {
-                    encode(metric.kind, *value, descriptor)?;
+                    encode(metric.spec.kind, *value, descriptor)?;
                     break;
                 }
-                encode(metric.kind, *value, descriptor.encode_family(labels)?)?;
+                encode(metric.spec.kind, *value, descriptor.encode_family(labels)?)?;
             }
         }
         Ok(())
@@ -99,31 +132,22 @@ pub(super) fn classic(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::catalog;
 
     #[test]
     fn metrics_are_rendered_with_type_labels_and_suffix() {
         let samples: Samples = std::sync::Arc::new(|| {
             vec![
-                Metric {
-                    name: "links",
-                    help: "Connections open",
-                    kind: MetricKind::Gauge,
-                    samples: vec![(vec![], 3.0)],
-                },
-                Metric {
-                    name: "refusals",
-                    help: "Connections refused",
-                    kind: MetricKind::Counter,
-                    samples: vec![(vec![("reason", "foreign-ca".into())], 2.0)],
-                },
+                catalog::LINKS.value(3.0),
+                catalog::TRANSPORT_REFUSALS.with(vec![(vec![("reason", "foreign-ca".into())], 2.0)]),
             ]
         });
         let text = render(&samples);
         assert!(text.contains("# TYPE codeco_links gauge"), "{text}");
         assert!(text.contains("codeco_links 3.0"), "{text}");
-        assert!(text.contains("codeco_refusals_total{reason=\"foreign-ca\"} 2.0"), "{text}");
+        assert!(text.contains("codeco_transport_refusals_total{reason=\"foreign-ca\"} 2.0"), "{text}");
         let classic = classic(&text);
-        assert!(classic.contains("# TYPE codeco_refusals_total counter\n"), "{classic}");
+        assert!(classic.contains("# TYPE codeco_transport_refusals_total counter\n"), "{classic}");
         assert!(classic.contains("# TYPE codeco_links gauge\n") && !classic.contains("EOF"), "{classic}");
     }
 }

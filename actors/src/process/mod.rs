@@ -1,6 +1,7 @@
 //! Code common to every process of the fleet: startup, configuration, health, metrics, faults and clean
 //! shutdown.
 
+pub mod catalog;
 mod config;
 mod daemon;
 mod doctor;
@@ -23,7 +24,7 @@ pub use faults::{Faults, Panic, panic_by};
 pub use health::serve_health;
 pub use identity::{IdentityState, TrustUpdater};
 pub use member::{Member, MemberConfig, MemberError, report_supervision};
-pub use metrics::{Metric, MetricKind, Samples, render};
+pub use metrics::{Metric, MetricKind, MetricSpec, Samples, render};
 pub use periodic::{IntervalBounds, PeriodicMessage, change_driven_child, periodic_child};
 pub use profile::MembershipProfile;
 pub use readiness::Readiness;

@@ -1,10 +1,12 @@
 //! Tests of the real client against the real server over TLS. Only the fleet behind the server is fake.
 
 mod commands;
+mod configuration_page;
 mod diagnostics;
 mod failures;
 mod fixture;
 pub(crate) mod fleet;
 mod hostile;
+mod released;
 mod roles;
 mod tables;

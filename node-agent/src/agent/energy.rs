@@ -12,7 +12,7 @@ use codeco_actors::energy::{
     read_kepler,
 };
 use codeco_actors::pdlc::sampler::Sampler;
-use codeco_actors::process::{ConfigError, Member, Metric, MetricKind, periodic_child};
+use codeco_actors::process::{ConfigError, Member, Metric, catalog, periodic_child};
 use codeco_actors::supervision::Policy;
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_placement::ledger::LedgerInput;
@@ -332,7 +332,6 @@ impl Energy {
     #[allow(clippy::cast_precision_loss)]
     pub(super) fn metrics(&self) -> Vec<Metric> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let metric = |name, help, kind, samples| Metric { name, help, kind, samples };
         let from = |source: EnergySource| ("source", source.as_str().to_owned());
         let power = self.origin.source().zip(state.power);
         let power = power.map(|(source, power)| (vec![from(source)], power.as_f64() / 1e3));
@@ -346,31 +345,11 @@ impl Energy {
             (labels, account.energy.joules())
         });
         vec![
-            metric(
-                "node_power_watts",
-                "Power of the node of late.",
-                MetricKind::Gauge,
-                power.into_iter().collect(),
-            ),
-            metric("node_energy_joules", "Energy the node has used.", MetricKind::Counter, node.collect()),
-            metric(
-                "app_energy_joules",
-                "Energy an application has used on this node.",
-                MetricKind::Counter,
-                apps.collect(),
-            ),
-            metric(
-                "energy_read_failures",
-                "Times that the source of energy could not be read.",
-                MetricKind::Counter,
-                vec![(vec![], state.failures as f64)],
-            ),
-            metric(
-                "energy_gaps",
-                "Times that energy was used which nobody could count.",
-                MetricKind::Counter,
-                vec![(vec![], state.meter.gaps() as f64)],
-            ),
+            catalog::NODE_POWER_WATTS.with(power.into_iter().collect()),
+            catalog::NODE_ENERGY_JOULES.with(node.collect()),
+            catalog::APP_ENERGY_JOULES.with(apps.collect()),
+            catalog::ENERGY_READ_FAILURES.value(state.failures as f64),
+            catalog::ENERGY_GAPS.value(state.meter.gaps() as f64),
         ]
     }
 }

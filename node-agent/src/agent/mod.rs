@@ -14,6 +14,7 @@ mod swm;
 mod watch;
 mod workloads;
 
+use codeco_actors::process::catalog;
 use codeco_protocol::gossip::FactKey;
 use std::ffi::OsString;
 use std::fs::File;
@@ -28,8 +29,8 @@ use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_chil
 use codeco_actors::mdm::{HostScanner, SCAN_SECONDS};
 use codeco_actors::netma::{NetworkUpdate, netma_child};
 use codeco_actors::process::{
-    Faults, Member, MemberConfig, MemberError, Metric, MetricKind, PeriodicMessage, Samples, panic_by,
-    periodic_child, report_supervision, serve_health,
+    Faults, Member, MemberConfig, MemberError, PeriodicMessage, Samples, panic_by, periodic_child,
+    report_supervision, serve_health,
 };
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::{CoreMessage, core_child};
@@ -542,17 +543,11 @@ fn samples(
         metrics.push(member.duplicates.metric());
         metrics.extend(refusals.as_deref().map(codeco_actors::acm::serve::refusals_metric));
         if let Some(facts) = member.fact().node {
-            let gauge = |name, help, value| Metric {
-                name,
-                help,
-                kind: MetricKind::Gauge,
-                samples: vec![(vec![], value)],
-            };
             metrics.extend([
-                gauge("node_cpu_cores", "Processor offered to replicas.", facts.capacity.cpu.as_f64() / 1e3),
-                gauge("node_cpu_free_cores", "Processor not promised.", facts.free.cpu.as_f64() / 1e3),
-                gauge("node_memory_bytes", "Memory offered to replicas.", facts.capacity.memory.as_f64()),
-                gauge("node_memory_free_bytes", "Memory not promised.", facts.free.memory.as_f64()),
+                catalog::NODE_CPU_CORES.value(facts.capacity.cpu.as_f64() / 1e3),
+                catalog::NODE_CPU_FREE_CORES.value(facts.free.cpu.as_f64() / 1e3),
+                catalog::NODE_MEMORY_BYTES.value(facts.capacity.memory.as_f64()),
+                catalog::NODE_MEMORY_FREE_BYTES.value(facts.free.memory.as_f64()),
             ]);
         }
         metrics

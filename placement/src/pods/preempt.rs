@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use codeco_protocol::api::Selector;
 
-use super::reason::Reason;
 use super::spec::PodSpec;
 use super::{Nomination, Scheduler};
 
@@ -130,5 +129,3 @@ impl Scheduler {
         broken
     }
 }
-
-impl Reason {}

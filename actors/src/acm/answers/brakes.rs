@@ -35,7 +35,7 @@ impl MemberFleet {
         }
         // The text of `Unreachable` completes the sentence "the lead of cluster X …" below.
         let answer = match self.lead_of(&cluster) {
-            Some(lead) => self.ask_member(lead, InspectRequest::ReleaseBrake).await,
+            Some(lead) => self.inspect_node(lead, InspectRequest::ReleaseBrake).await,
             None => Err(InspectError::Unreachable("is not known".into())),
         };
         match answer {

@@ -38,7 +38,7 @@ impl MemberFleet {
             ));
         }
         let lead = self.lead_of(&cluster).ok_or_else(|| unreachable("is not known".into()))?;
-        match self.ask_member(lead, InspectRequest::Rebalance { apply, moves }).await {
+        match self.inspect_node(lead, InspectRequest::Rebalance { apply, moves }).await {
             Ok(bytes) => serde_json::from_slice(&bytes)
                 .map_err(|e| unreachable(format!("sent an unreadable answer: {e}"))),
             Err(InspectError::Refused(why)) => {

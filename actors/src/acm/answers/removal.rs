@@ -6,7 +6,7 @@ use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Filter};
-use crate::fabric::{InspectError, InspectRequest, inspect};
+use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
     /// Asks a node to leave. The node checks that it has no copies left and announces its departure, so that
@@ -19,7 +19,7 @@ impl MemberFleet {
                         nothing was changed";
             return Err(error(409, codes::NODE_NOT_LEFT, object, format!("node {name}: {why}"), next));
         }
-        match self.ask_member(id, InspectRequest::Leave).await {
+        match self.inspect_node(id, InspectRequest::Leave).await {
             Ok(_) => Ok(()),
             Err(InspectError::Refused(why)) => {
                 let next = format!("codeco drain {name}; nothing was changed");
@@ -54,7 +54,7 @@ impl MemberFleet {
             let why = format!("no lead of cluster {cluster} is known");
             refused(why, "ask again when `codeco get clusters` shows a lead; nothing was changed")
         })?;
-        match self.ask_member(lead, InspectRequest::Unenrol { node: id, forced }).await {
+        match self.inspect_node(lead, InspectRequest::Unenrol { node: id, forced }).await {
             Ok(_) => {}
             Err(InspectError::Refused(why)) => {
                 let next = if forced {
@@ -75,7 +75,7 @@ impl MemberFleet {
         let filter = Filter { cluster: Some(cluster.clone()), ..Filter::default() };
         let others = self.nodes_now(&filter).into_iter().filter(|other| other.id != id);
         for other in others {
-            if let Err(why) = self.ask_member(other.id, InspectRequest::Forget(id)).await {
+            if let Err(why) = self.inspect_node(other.id, InspectRequest::Forget(id)).await {
                 let other_name = format!("{}/{}", other.cluster, other.name);
                 warnings.push(format!(
                     "node {other_name} {why}: it may gossip about {name} again; if so, repeat this command"
@@ -83,7 +83,8 @@ impl MemberFleet {
             }
         }
         // This member goes last, because names are resolved here.
-        if let Err(why) = self.ask_member(self.member.shared_state.own.id, InspectRequest::Forget(id)).await {
+        if let Err(why) = self.inspect_node(self.member.shared_state.own.id, InspectRequest::Forget(id)).await
+        {
             warnings.push(format!("this member itself {why}"));
         }
         Ok(warnings)
@@ -122,7 +123,7 @@ impl MemberFleet {
         let (gone, cluster) = (&gone, &cluster);
         let forget_at = |(member, member_name): (MemberId, String)| async move {
             for node in gone {
-                if let Err(why) = self.ask_member(member, InspectRequest::Forget(node.id)).await {
+                if let Err(why) = self.inspect_node(member, InspectRequest::Forget(node.id)).await {
                     return Some(format!("{member_name} {why}: it may go on listing cluster {cluster}"));
                 }
             }
@@ -166,24 +167,6 @@ impl MemberFleet {
         // This member may be the lead, and it stores no view of itself.
         let is_lead = own.cluster() == Some(cluster) && self.member.fact().lead == Some(own.id);
         if is_lead { Some(own.id) } else { newest_lead.map(|(_, lead)| lead) }
-    }
-
-    /// Queries a member, which may be this one.
-    pub(super) async fn ask_member(
-        &self,
-        member: MemberId,
-        request: InspectRequest,
-    ) -> Result<Vec<u8>, InspectError> {
-        let shared_state = &self.member.shared_state;
-        if member == shared_state.own.id {
-            let starting = || InspectError::Unreachable("is still starting".into());
-            let inspector = shared_state.inspector.get().ok_or_else(starting)?;
-            return inspector.answer(&shared_state.own, request).await.map_err(InspectError::Refused);
-        }
-        let link = shared_state
-            .link(member)
-            .ok_or_else(|| InspectError::Unreachable("it is not connected".into()))?;
-        inspect(&link, &request).await
     }
 }
 

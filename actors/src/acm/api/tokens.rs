@@ -46,7 +46,7 @@ pub enum ApiTokensError {
         detail: String,
     },
     /// A token of this name exists.
-    #[error("there is an API token {name:?} already: take another name, or replace it")]
+    #[error("there is an API token {name:?} already: take another name")]
     Exists {
         /// Its name.
         name: String,
@@ -67,7 +67,7 @@ pub enum ApiTokensError {
     #[error("API tokens are made and revoked at hubs; a node only admits those that it has heard of")]
     NotHere,
     /// The limit on the number of tokens is reached.
-    #[error("there are {TOKENS_MAX} API tokens already: revoke one")]
+    #[error("there are {TOKENS_MAX} API tokens already: use one of them")]
     TooMany,
     /// The system has no randomness.
     #[error("cannot make an API token: {detail}")]

@@ -2,6 +2,8 @@
 
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, SLOTS_MAX};
 use codeco_placement::rules::lease::LeaseConfig;
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 
 use crate::samples;
@@ -28,13 +30,12 @@ fn check(ledger: &Ledger) {
     let snapshot = ledger.snapshot();
     let (recovered, _) = Ledger::recover(config(), &snapshot, samples::INCARNATION);
     assert_eq!((recovered.term(), recovered.incarnation()), (ledger.term(), ledger.incarnation()));
-    assert_eq!(recovered.allocated(), ledger_promises(ledger), "no promise is lost by compaction");
+    assert_eq!(committed(&recovered), committed(ledger), "no promise is lost by compaction");
 }
 
-/// The promised resources that survive a restart, which ends all reservations.
-fn ledger_promises(ledger: &Ledger) -> codeco_protocol::resources::Resources {
-    let (restarted, _) = Ledger::recover(config(), &ledger.snapshot(), samples::INCARNATION);
-    restarted.allocated()
+/// The committed copies. Reservations are not journalled.
+fn committed(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
+    ledger.held().into_iter().map(|held| (held.brief.replica, held.brief.token)).collect()
 }
 
 /// Recovers a ledger from arbitrary records.

@@ -46,6 +46,7 @@ const ANNOTATION_MAX: usize = 256 * 1024;
 
 /// Returns the name of a run's pod. Each run of a replica has a different name.
 pub(crate) fn name_of(workload: &Workload) -> String {
+    // Pods of earlier versions are found by this name, so the `Debug` text of a token must not change.
     let token = format!("{:?}", workload.token);
     // FNV-1a suffices to distinguish runs: there is no incentive to collide with a pod of the same replica.
     let hash = token.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {

@@ -36,7 +36,10 @@ fn recognise(document: &Value) -> Option<(String, String)> {
         "Deployment" | "StatefulSet" | "ReplicaSet" | "DaemonSet" | "Job" => {
             goes_to_podspec("its spec.template.spec") + ", the number of copies to spec.placement.replicas"
         }
-        "CronJob" => goes_to_podspec("its spec.jobTemplate.spec.template.spec") + "; there are no schedules",
+        "CronJob" => {
+            goes_to_podspec("its spec.jobTemplate.spec.template.spec")
+                + "; its schedule goes to placement.schedule"
+        }
         "Pod" => goes_to_podspec("its spec"),
         "Application" | "ApplicationGroup" => goes_to_podspec("the template of each of its workloads"),
         "Service" => {

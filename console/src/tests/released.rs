@@ -1,0 +1,34 @@
+//! Every command, option and variable of a released version still exists.
+
+use std::collections::BTreeSet;
+
+use clap::{Command, CommandFactory as _};
+
+use crate::Cli;
+
+/// Adds the lines of `surface.txt` that `command` and its subcommands offer.
+fn collect(command: &Command, path: &str, surface: &mut BTreeSet<String>) {
+    surface.insert(path.to_owned());
+    for argument in command.get_arguments() {
+        let aliases = argument.get_all_aliases().unwrap_or_default();
+        surface.extend(argument.get_long().into_iter().chain(aliases).map(|long| format!("{path} --{long}")));
+        surface.extend(argument.get_env().map(|name| format!("env {}", name.display())));
+    }
+    for subcommand in command.get_subcommands() {
+        for name in std::iter::once(subcommand.get_name()).chain(subcommand.get_all_aliases()) {
+            collect(subcommand, &format!("{path} {name}"), surface);
+        }
+    }
+}
+
+#[test]
+fn commands_options_and_variables_of_9b392f5_still_exist() {
+    let mut command = Cli::command();
+    // Building copies the global options, `--help` among them, into the subcommands.
+    command.build();
+    let mut today = BTreeSet::new();
+    collect(&command, "codeco", &mut today);
+    let released = include_str!("../../../tests/released/9b392f5/surface.txt");
+    let missing: Vec<&str> = released.lines().filter(|line| !today.contains(*line)).collect();
+    assert_eq!(missing, [""; 0]);
+}

@@ -1,0 +1,147 @@
+//! Checks the rules of ARCHITECTURE.md that the compiler cannot: layers of crates, pure cores, comments,
+//! links.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A crate may depend only on crates of earlier layers.
+const LAYERS: [&[&str]; 7] = [
+    &["protocol", "solver"],
+    &["membership", "transport"],
+    &["placement", "session"],
+    &["actors", "simulations", "workloads"],
+    &["node-agent", "hub"],
+    &["console"],
+    &["bench", "tests", "fuzz"],
+];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
+}
+
+/// Names of the packages that `cargo tree` prints for these arguments.
+fn cargo_tree(arguments: &[&str]) -> BTreeSet<String> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["tree", "--frozen", "--edges", "normal", "--prefix", "none", "--format", "{p}"]);
+    let output = cargo.args(arguments).current_dir(root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let tree = String::from_utf8(output.stdout).unwrap();
+    tree.lines().filter_map(|line| line.split_whitespace().next()).map(str::to_owned).collect()
+}
+
+/// Files under `folder` with this extension, except build products and hidden folders.
+fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_string_lossy();
+        if path.is_dir() && name != "target" && !name.starts_with('.') {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|own| own == extension) {
+            found.push(path);
+        }
+    }
+    found
+}
+
+/// Lines of the Rust files under `folder` for which `is_wrong` holds, each with its file and number.
+fn lines_where(folder: &Path, is_wrong: impl Fn(&str) -> bool) -> Vec<String> {
+    let mut found = Vec::new();
+    for file in files(folder, "rs") {
+        let text = std::fs::read_to_string(&file).unwrap();
+        let wrong = text.lines().zip(1..).filter(|(line, _)| is_wrong(line.trim()));
+        found.extend(wrong.map(|(line, number)| format!("{}:{number}: {}", file.display(), line.trim())));
+    }
+    found
+}
+
+#[test]
+fn crates_depend_only_on_earlier_layers() {
+    let layer_of = |package: &str| {
+        let name = package.strip_prefix("codeco-")?;
+        Some(LAYERS.iter().position(|layer| layer.contains(&name)).expect("every crate has a layer"))
+    };
+    let packages = cargo_tree(&["--workspace", "--depth", "0"]);
+    assert_eq!(packages.len(), LAYERS.concat().len(), "{packages:?}");
+    for package in &packages {
+        for used in cargo_tree(&["--package", package, "--depth", "1"]) {
+            assert!(used == *package || layer_of(&used) < layer_of(package), "{package} uses {used}");
+        }
+    }
+}
+
+#[test]
+fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
+    let input_and_output =
+        ["tokio", "mio", "socket2", "quinn", "rustls", "hyper", "ractor", "rustix", "kube"];
+    let used_by = |package: &str| {
+        let tree = cargo_tree(&["--package", package]);
+        input_and_output.into_iter().filter(|name| tree.contains(*name)).collect::<Vec<_>>()
+    };
+    assert!(used_by("codeco-transport").contains(&"tokio"), "the check finds a runtime where there is one");
+    for package in ["codeco-placement", "codeco-membership", "codeco-simulations"] {
+        assert_eq!(used_by(package), [""; 0], "{package}");
+    }
+}
+
+#[test]
+fn cores_use_no_clock_socket_file_or_thread_of_the_standard_library() {
+    let forbidden = ["Instant", "SystemTime", "TcpStream", "TcpListener", "UdpSocket", "std::fs", "thread::"];
+    let uses_one = |line: &str| !line.starts_with("//") && forbidden.iter().any(|name| line.contains(name));
+    assert!(!lines_where(&root().join("transport"), uses_one).is_empty(), "the check finds them in a shell");
+    for folder in ["placement", "membership"] {
+        assert_eq!(lines_where(&root().join(folder), uses_one), [""; 0]);
+    }
+}
+
+#[test]
+fn comments_begin_with_their_subject_and_not_with_a_question_word() {
+    let question_words =
+        ["What", "Whether", "Who", "Whom", "Whose", "Whoever", "Where", "How", "Why", "Which"];
+    let begins_with_one = |line: &str| {
+        let comment = line.strip_prefix("//").map(|rest| rest.trim_start_matches(['/', '!', ' ']));
+        comment
+            .and_then(|text| text.split([' ', '.']).next())
+            .is_some_and(|word| question_words.contains(&word))
+    };
+    assert!(begins_with_one("/// What a node has.") && !begins_with_one("/// Capacity of a node."));
+    assert_eq!(lines_where(&root(), begins_with_one), [""; 0]);
+}
+
+/// The anchor that GitHub makes of a heading.
+fn anchor(heading: &str) -> String {
+    let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+    kept.collect::<String>().to_lowercase().replace(' ', "-")
+}
+
+/// Returns `true` if the target of a Markdown link on `page` exists, with its section if it names one.
+fn link_resolves(page: &Path, link: &str) -> bool {
+    let (file, section) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { page.to_owned() } else { page.parent().unwrap().join(file) };
+    let has_section = |text: String| {
+        let mut headings = text.lines().filter(|line| line.starts_with('#'));
+        headings.any(|heading| anchor(heading.trim_start_matches('#')) == section)
+    };
+    if section.is_empty() { target.exists() } else { std::fs::read_to_string(target).is_ok_and(has_section) }
+}
+
+/// Returns `true` if text in backticks is the path of a source file or folder, from the repository's root.
+fn is_source_path(text: &str) -> bool {
+    let in_a_crate =
+        text.split_once('/').is_some_and(|(first, _)| root().join(first).join("Cargo.toml").exists());
+    in_a_crate && (text.ends_with(".rs") || text.ends_with('/')) && !text.contains([' ', '{', '*'])
+}
+
+#[test]
+fn links_and_source_paths_in_the_docs_exist() {
+    let mut broken = Vec::new();
+    for page in files(&root(), "md") {
+        let text = std::fs::read_to_string(&page).unwrap();
+        let links = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
+        let dead_links = links.filter(|link| !link.contains("://") && !link_resolves(&page, link));
+        let dead_paths = text.split('`').filter(|text| is_source_path(text) && !root().join(text).exists());
+        broken.extend(dead_links.chain(dead_paths).map(|target| format!("{}: {target}", page.display())));
+    }
+    assert_eq!(broken, [""; 0]);
+}

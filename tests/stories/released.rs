@@ -1,0 +1,209 @@
+//! Promises to users of a released version: its stored state opens, its routes and metrics answer, and its
+//! agents form one cluster with today's. `tests/released/README.md` describes the files.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::Command;
+use std::sync::Arc;
+
+use codeco_console::local::{self, LocalFleet};
+use codeco_tests::{
+    Fleet, FleetShape, Lease, RELEASED_AGENT, Story, WAIT_TIMEOUT, Watch, app, host, never, released_agent,
+    story,
+};
+use codeco_transport::identity::{ExpectedPeer, KeyHash, TrustClock, pinned_client_config};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::Value;
+
+use crate::stage::workspace;
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one, 7).needs(&RELEASED_AGENT),
+    story!(fleet_stored_by_9b392f5_opens_whole, 7).in_first_tier(),
+    story!(routes_and_metrics_of_9b392f5_answer, 2).in_first_tier(),
+];
+
+const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Long };
+
+fn released(file: &str) -> String {
+    std::fs::read_to_string(workspace("tests/released/9b392f5").join(file)).unwrap()
+}
+
+/// The given fields of each item in the output of `codeco get KIND -o json`.
+fn fields(list: &str, names: &[&str]) -> BTreeSet<String> {
+    let list: Value = serde_json::from_str(list).unwrap();
+    let of_item =
+        |item: &Value| names.iter().map(|name| item[name].to_string()).collect::<Vec<_>>().join(" ");
+    list["items"].as_array().unwrap().iter().map(of_item).collect()
+}
+
+fn unpack_stored_fleet(local: &mut LocalFleet) {
+    // The story keeps the ports that it was given: other fleets run beside it.
+    let mut tar = Command::new("tar");
+    tar.args(["--strip-components=1", "--no-same-owner", "-xzf"]);
+    tar.arg(workspace("tests/released/9b392f5/state.tgz")).args(["s/hub", "s/agents"]);
+    assert!(tar.current_dir(local.hub_state().parent().unwrap()).status().unwrap().success());
+}
+
+fn fleet_stored_by_9b392f5_opens_whole() {
+    let mut stored_tokens = String::new();
+    let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
+        unpack_stored_fleet(local);
+        stored_tokens = std::fs::read_to_string(local.hub_state().join("api-tokens.json")).unwrap();
+    })
+    .unwrap();
+    let get = |kind: &str| fleet.codeco(&["get", kind, "--all-namespaces", "-o", "json"]).unwrap();
+    for (kind, names) in [
+        ("apps", &["namespace", "name", "uid", "generation", "replicasWanted", "replicasReady"][..]),
+        ("replicas", &["namespace", "app", "service", "index", "cluster", "mandate", "generation", "ready"]),
+        ("nodes", &["cluster", "name", "id", "incarnation"]),
+        ("clusters", &["name", "status"]),
+    ] {
+        let stored = fields(&released(&format!("json/get-{kind}.json")), names);
+        let same = fleet.until(&format!("the stored {kind}"), |_| {
+            let today = fields(&get(kind), names);
+            if today == stored { Ok(()) } else { Err(format!("{today:#?}, stored: {stored:#?}")) }
+        });
+        same.unwrap();
+    }
+    let cordoned: Vec<String> = (fleet.nodes().unwrap().iter())
+        .filter(|node| node.conditions.iter().any(|condition| condition.kind == "Cordoned"))
+        .map(|node| format!("{}/{}", node.cluster, node.name))
+        .collect();
+    assert_eq!(cordoned, ["edge-1/node-3"]);
+    for (kind, names) in [("events", &["firstAt", "reason", "message"][..]), ("decisions", &["id"])] {
+        let today =
+            fleet.codeco(&["get", kind, "--all-namespaces", "--limit", "1000", "-o", "json"]).unwrap();
+        let (stored, today) =
+            (fields(&released(&format!("json/get-{kind}.json")), names), fields(&today, names));
+        assert_eq!(stored.difference(&today).count(), 0, "stored {kind} {stored:#?}, today {today:#?}");
+    }
+    // The commands above have used the stored administrator's token, or this file would have a new one.
+    assert_eq!(
+        std::fs::read_to_string(fleet.local.hub_state().join("api-tokens.json")).unwrap(),
+        stored_tokens
+    );
+
+    fleet.codeco(&["delete", "app", "keeper", "--namespace", "shop", "--wait"]).unwrap();
+    assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
+}
+
+/// Sends a request without a body to the hub's API, and returns the whole response.
+fn request(local: &LocalFleet, method: &str, path: &str) -> String {
+    let access = local.access().unwrap();
+    let pin =
+        KeyHash::of_certificate(&CertificateDer::from_pem_slice(access.ca.as_bytes()).unwrap()).unwrap();
+    let config = pinned_client_config(vec![pin], TrustClock::system(), ExpectedPeer::Hub).unwrap();
+    let tls = rustls::ClientConnection::new(Arc::new(config), "hub".try_into().unwrap()).unwrap();
+    let socket = TcpStream::connect(access.server.trim_start_matches("https://")).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    let mut stream = rustls::StreamOwned::new(tls, socket);
+    let headers = format!("host: hub\r\nauthorization: Bearer {}\r\nconnection: close\r\n", access.token);
+    write!(stream, "{method} {path} HTTP/1.1\r\n{headers}content-length: 0\r\n\r\n").unwrap();
+    let mut response = Vec::new();
+    // The server may close the socket without TLS' closing message; the response is complete by then.
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8(response).unwrap()
+}
+
+fn routes_and_metrics_of_9b392f5_answer() {
+    let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 1, ..SHAPE }).unwrap();
+    let mut exported = String::new();
+    for member in [fleet.local.hub_http(), fleet.local.agents()[0].http()] {
+        for path in ["/healthz", "/readyz", "/metrics"] {
+            let (status, text) = local::get(member, path).unwrap();
+            assert_eq!(status, 200, "{path}: {text}");
+            exported += &text;
+        }
+    }
+    for metric in released("metrics.txt").lines() {
+        let name_and_type = metric.split(' ').take(2).collect::<Vec<_>>().join(" ");
+        assert!(exported.contains(&format!("# TYPE {name_and_type}\n")), "{metric} is not in\n{exported}");
+    }
+
+    // A route exists if its handler answers, even with «not found» or «invalid».
+    let exists = |method: &str, path: &str| {
+        let response = request(&fleet.local, method, path);
+        let is_refused = ["no-such-route", "method-not-allowed"].iter().any(|code| response.contains(code));
+        assert!(response.starts_with("HTTP/1.1 ") && !response.starts_with("HTTP/1.1 401"), "{response}");
+        !is_refused
+    };
+    assert!(!exists("GET", "/api/v1/nothing") && !exists("DELETE", "/api/v1/nodes"));
+    for route in released("routes.txt").lines() {
+        let (method, path) = route.split_once(' ').unwrap();
+        assert!(exists(method, &path.replace("{index}", "0").replace(['{', '}'], "")), "{route}");
+    }
+    assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
+}
+
+/// Waits until the application is ready, and all journals agree with the running processes.
+fn settle(fleet: &Fleet, replicas: u32) {
+    fleet.settle(&[("alpha".to_owned(), replicas)]).unwrap();
+}
+
+fn scale(fleet: &Fleet, fenced: u32, free: u32) {
+    let file = fleet.write_manifest("alpha", &app("alpha", fenced, free)).unwrap();
+    fleet.codeco(&["apply", "-f", &file]).unwrap();
+    settle(fleet, fenced + free);
+}
+
+fn restart(fleet: &mut Fleet, agent: usize) {
+    fleet.local.start_agent(agent).unwrap();
+    fleet.local.wait_agent(agent).unwrap();
+}
+
+fn agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one() {
+    // The first node of a cluster leads it: an old agent in edge-1, and one of today in edge-2.
+    let (old_agents, first_leads) = ([0, 2, 4], [0, 3]);
+    let runs_old_program = |fleet: &Fleet, agent: usize| {
+        let program = std::fs::read_link(format!("/proc/{}/exe", fleet.local.agents()[agent].pid().unwrap()));
+        program.unwrap() == released_agent().canonicalize().unwrap()
+    };
+    let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
+        // The launcher drops `codeco agent` from the command line, and passes the options to the old program.
+        let launcher: [OsString; 4] =
+            ["sh".into(), "-c".into(), r#"shift 2; exec "$0" "$@""#.into(), released_agent().into()];
+        for agent in old_agents {
+            local.set_agent_launcher(agent, launcher.to_vec(), host());
+        }
+    })
+    .unwrap();
+    assert_eq!((0..6).filter(|agent| runs_old_program(&fleet, *agent)).collect::<Vec<_>>(), old_agents);
+    let watch = Watch::start(fleet.state());
+    scale(&fleet, 6, 12);
+    let used: BTreeSet<_> = fleet.running().unwrap().into_iter().map(|r| (r.cluster, r.node)).collect();
+    assert_eq!(used.len(), 6, "leads of both versions place work on nodes of both: {used:?}");
+
+    // Each cluster is left with one voter of each version, and needs both to elect a lead.
+    for lead in first_leads {
+        fleet.local.kill(Some(lead));
+    }
+    let moved = fleet.until("all replicas to be ready on the other nodes", |fleet| {
+        let replicas = fleet.replicas().map_err(|e| e.to_string())?;
+        let on_others =
+            replicas.iter().filter(|r| r.ready && r.node.as_ref().is_some_and(|n| n.as_str() != "node-1"));
+        if on_others.count() == 18 { Ok(()) } else { Err(format!("{replicas:#?}")) }
+    });
+    moved.unwrap();
+    for lead in first_leads {
+        restart(&mut fleet, lead);
+    }
+    scale(&fleet, 7, 12);
+
+    for agent in old_agents {
+        fleet.local.kill(Some(agent));
+        fleet.local.set_agent_launcher(agent, Vec::new(), host());
+        restart(&mut fleet, agent);
+        assert!(!runs_old_program(&fleet, agent));
+        settle(&fleet, 19);
+    }
+    scale(&fleet, 3, 3);
+
+    let report = watch.end();
+    assert!(report.seen > 0, "a watch that sees nothing proves nothing");
+    never("two copies of a fence replica", &report.doubles);
+    assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
+}
