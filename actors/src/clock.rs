@@ -30,6 +30,7 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
+    /// Sets the alarm time, and wakes the sleeping task if the new time is earlier than the old one.
     pub(crate) fn set(&self, at: BootTime) {
         if at.0 < self.at.swap(at.0, Ordering::AcqRel) {
             self.moved_earlier.notify_one();

@@ -1,10 +1,13 @@
 //! Journals: append-only files for state that must survive a crash. Records are synced before any reply is
 //! sent.
 //!
-//! A file begins with a header {magic, format, writer}. Then follow batches {length, CRC-32, payload}, one
-//! per call of [`Journal::append`], each synced before the call returns. A crash can tear only the last
-//! batch, which is cut off when the file is opened. Any other damage is corruption: opening fails and the
-//! file is left untouched, because continuing would break promises made to other members.
+//! A file begins with a header {magic, format, writer}, where the writer names the program that created it.
+//! Then follow batches {length, CRC-32, payload}, one per call of [`Journal::append`], each synced before the
+//! call returns.
+//!
+//! A crash can tear (leave incomplete) only the last batch, which is cut off when the file is opened. Any
+//! other damage is corruption: opening fails and the file is left untouched, because continuing would break
+//! promises made to other members.
 //!
 //! The payload of a batch is a sequence of frames ([`codeco_protocol::wire`]), so records are parsed with the
 //! same size limits and checks as untrusted messages.
@@ -134,7 +137,8 @@ impl<R: WireMessage> Journal<R> {
         Ok(())
     }
 
-    /// Returns `true` if most of the file is obsolete, so that [`Journal::compact`] is worthwhile.
+    /// Returns `true` if [`Journal::compact`] is worthwhile: the file has grown to over four times its length
+    /// after the last compaction, so most of it is probably obsolete.
     #[must_use]
     pub fn wants_compaction(&self) -> bool {
         self.len > COMPACT_FROM && self.len > 4 * self.compacted_len

@@ -1,4 +1,5 @@
-//! The components of CODECO (ACM, MDM, NetMA, PDLC, SWM), their supervision and their introspection.
+//! The components of CODECO, their supervision and their introspection: ACM (applications and the API), MDM
+//! (facts about nodes), NetMA (network measurements), PDLC (load forecasts) and SWM (placement).
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod acm;

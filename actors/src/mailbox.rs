@@ -1,8 +1,9 @@
 //! Counters and limits around mailboxes, and the list of actors they feed.
 //!
-//! ractor's mailboxes are unbounded and their length is not public. So every actor here takes [`Tracked`]
-//! messages, which are sent through a [`TrackedRef`]. It measures queue length and waiting time, and sheds
-//! messages beyond the limit. [`Introspection`] lists all actors of the process with these counters.
+//! The mailboxes of ractor, the actor library, are unbounded and their length is not public. So every actor
+//! here takes [`Tracked`] messages, which are sent through a [`TrackedRef`]. It measures queue length and
+//! waiting time, and sheds (refuses) messages beyond the limit. [`Introspection`] lists all actors of the
+//! process with these counters.
 
 mod histogram;
 mod introspection;

@@ -87,6 +87,7 @@ fn report(options: &Options, seed: u64, bars: Bars, figures: &[Figures]) -> Repo
                 values: percentile(f).clone(),
             })
             .collect();
+        // The samples are in the order of `Side::ALL`.
         let [raw, tcp, ours] = &samples[..] else { continue };
         report.add(raw);
         report.add(tcp);

@@ -54,9 +54,10 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         unit: "%",
         values: runs.iter().map(|outcomes| figure(&outcomes[policy_index])).collect(),
     };
+    // Moves are reported only for our policy, which has index 0.
     report.add(&Samples { unit: "moves", ..samples(0, "moves in an hour", |outcome| outcome.moves) });
-    // Each entry: the labels of three rows (samples, confidence interval, its upper end), and the metric
-    // itself.
+    // Each entry: the labels of three rows (samples, confidence interval, its upper end), and the function
+    // that extracts the metric.
     let metrics: [(_, _, _, Figure); 2] = [
         (
             "objective above the best",
@@ -89,8 +90,9 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
             let values = interval_of(samples).to_vec();
             report.add(&Samples { metric: interval_label, values, ..samples.clone() });
         }
-        // Compare the upper end of each of our intervals with the lowest end of any baseline's. A ratio below
-        // one means that the intervals do not overlap.
+        // The first `CODECO_VARIANTS` policies are ours, the rest are baselines. Compare the upper end of
+        // each of our intervals with the lowest end of any baseline's. A ratio below one means that the
+        // intervals do not overlap.
         let lowest_baseline = by_policy[CODECO_VARIANTS..]
             .iter()
             .map(|samples| interval_of(samples)[0])

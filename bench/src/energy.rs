@@ -117,8 +117,8 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         });
         let samples: Vec<Samples> = samples.collect();
         for (index, policy_samples) in samples.iter().enumerate() {
-            // Compare our energy with that of Peaks, the first baseline, because it is designed to save
-            // energy.
+            // `METRICS[0]` is the energy. Compare ours with that of Peaks, the first baseline, which is
+            // designed to save energy.
             if index < OUR_POLICY_COUNT && metric == METRICS[0].0 {
                 report.compare(policy_samples, &samples[OUR_POLICY_COUNT]);
             } else {

@@ -122,6 +122,7 @@ impl Failover {
         let lead = clusters.into_iter().find_map(|cluster| cluster.lead).ok_or("the cluster has no lead")?;
         let agents =
             self.0.fleet.agents().iter().enumerate().filter(|(_, agent)| agent.name != lead.as_str());
+        // The victim is the index of the agent with the most replicas.
         let (moved, victim) =
             agents.map(|(index, agent)| (replicas_on(&agent.name), index)).max().unwrap_or_default();
         if moved == 0 {
@@ -142,7 +143,7 @@ impl Failover {
             let events: Vec<EventView> = self.0.get(&["events"])?;
             let times = events.iter().filter(|e| e.reason == "NodeLost" && e.object.name.ends_with(&name));
             let times = times.map(|event| Duration::from_millis(event.at.0));
-            Ok(times.filter(|index| *index >= killed_at).min())
+            Ok(times.filter(|at| *at >= killed_at).min())
         })?;
         self.reset(victim)?;
         let milliseconds = |span: Duration| span.as_secs_f64() * 1_000.0;

@@ -5,10 +5,10 @@
 //! first 60 % are for training, the next 20 % for validation and calibration, and the last 20 % for testing.
 //!
 //! As on a hub, one model is trained on all series together. Its forecasts pass through the same gate that
-//! leads use: the gate opens when the model has proved more accurate than the simple models, and while it is
-//! closed, the best simple model forecasts instead. That is the best of last value, mean, EWMA, seasonal and
-//! ridge autoregression, chosen per series on the validation part. Errors are mean absolute errors of the P50
-//! over twelve steps ahead.
+//! leads use: the gate opens when the model has proved more accurate than the simple models. While it is
+//! closed, the best simple model forecasts instead, chosen per series on the validation part from last value,
+//! mean, EWMA, seasonal and ridge autoregression. Errors are mean absolute errors (MAE) of the forecast
+//! median (P50) over twelve steps ahead.
 
 mod ridge;
 
@@ -34,6 +34,7 @@ type Error = Box<dyn std::error::Error>;
 /// Ends of the training part and the validation part, as fractions of a series.
 const TRAINING_END: f64 = 0.6;
 const VALIDATION_END: f64 = 0.8;
+/// Number of steps after which a series is expected to repeat.
 #[allow(clippy::cast_possible_truncation)]
 const SEASON_STEPS: usize = SEASON as usize;
 
@@ -132,7 +133,7 @@ struct SeriesScores {
 /// Picks the best simple model on the validation part, and scores it and our model on the test part.
 fn evaluate(series: &Series, model: &Forecaster) -> SeriesScores {
     let ridge = Ridge::fit_best(&series.train, &series.validation);
-    // Ridge is the only simple model that is not in `BASELINES`.
+    // Forecasts with the simple model of that name. Ridge is the only one that is not in `BASELINES`.
     let simple = |name: &'static str, past: &ForecastInput| match BASELINES
         .iter()
         .position(|baseline| *baseline == name)
@@ -200,8 +201,8 @@ fn through_gate(
         let errors =
             p50.iter().zip(&example.actual).map(|(p50, actual)| f64::from((p50.max(0.0) - actual).abs()));
         #[allow(clippy::cast_precision_loss)]
-        let steps = HORIZON as f64;
-        error_sum += errors.sum::<f64>() / steps;
+        let horizon = HORIZON as f64;
+        error_sum += errors.sum::<f64>() / horizon;
     }
     #[allow(clippy::cast_precision_loss)]
     let count = series.test.len().max(1) as f64;
@@ -358,7 +359,9 @@ mod tests {
         {
             assert_eq!(values_of(table), Ok(vec![51.5]), "{table}");
         }
+        // The comma splits `51,5` into two cells, so line 2 has one too many.
         assert!(values_of("t,value\n1,51,5\n").is_err_and(|why| why.starts_with("2: found")));
+        // Three columns, none of which is named `value`.
         assert!(values_of("t,a,b\n1,2,3\n").is_err());
     }
 }

@@ -12,8 +12,8 @@ use codeco_workloads::reassignment::{Limits, solve};
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// Problems built around a known («planted») solution of cost zero: their number per kind, their node count,
-/// and the nodes' load in percent.
+/// A planted problem is built around a known solution of cost zero. These constants give the number of such
+/// problems per kind, their node count, and the nodes' load in percent.
 const PLANTED_PROBLEMS: u64 = 40;
 const PLANTED_NODES: usize = 8;
 const PLANTED_LOAD: u32 = 90;
@@ -49,6 +49,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     let mut missed = vec![Vec::new(); 2];
     for seed in seeds {
         let mut gaps = Vec::new();
+        // Each case is identified by its number, and has a known optimal cost.
         for (number, optimum) in optima() {
             #[allow(clippy::cast_precision_loss)]
             gaps.push((search(&case(number), seed)? as f64 / optimum as f64 - 1.0) * 100.0);

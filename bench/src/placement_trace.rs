@@ -36,7 +36,8 @@ pub(crate) struct Options {
     rounds: u64,
 }
 
-/// Returns all compared policies; the first is ours.
+/// Returns all compared policies; the first is ours. A `released` policy follows the code published with the
+/// paper.
 fn policies(trace: &Trace, seed: u64) -> Vec<Box<dyn Policy>> {
     vec![
         Box::new(Foresight::new(seed)),
@@ -69,6 +70,7 @@ const METRICS: [Metric; 7] = [
     ("GPUs not placed, 130 % asked", "% of asked", 3, unplaced_percent),
     ("nodes in use, 50 % asked", "nodes", 0, |figures| f64::from(figures.nodes)),
     ("nodes in use, 90 % asked", "nodes", 1, |figures| f64::from(figures.nodes)),
+    // A fragment is free GPU capacity that pods cannot use. It is counted in thousandths of a GPU.
     ("fragments, 50 % asked", "GPUs", 0, |figures| figures.fragment / 1e3),
     ("fragments, 100 % asked", "GPUs", 2, |figures| figures.fragment / 1e3),
 ];

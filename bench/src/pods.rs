@@ -1,8 +1,9 @@
 //! `pods`: time from pod submission to binding, for our scheduler and kube-scheduler on the same API server.
 //!
-//! kwok simulates the nodes and marks pods ready as soon as they are bound. In each round both schedulers get
-//! the same number of identical pods, one scheduler after the other, in alternating order. kube-scheduler's
-//! request rate limit is lifted, as in its own large-cluster benchmarks. It writes only its usual events.
+//! kwok, a stand-in for kubelets, simulates the nodes and marks pods ready as soon as they are bound. In each
+//! round both schedulers get the same number of identical pods, one scheduler after the other, in alternating
+//! order. kube-scheduler's request rate limit is lifted, as in its own large-cluster benchmarks. It writes
+//! only its usual events.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -165,12 +166,12 @@ async fn delete_pods(client: &Client) -> Result<(), Error> {
 impl Side {
     /// Submits one burst of `count` pods and records a sample of each metric. `log` is the audit log.
     async fn measure(&mut self, client: &Client, log: &Path, count: usize) -> Result<(), Error> {
-        let (before, request_count) = (usage(self.pid)?, count_requests(log, self.user_agent)?);
+        let (before, requests_before) = (usage(self.pid)?, count_requests(log, self.user_agent)?);
         let all_times = tokio::time::timeout(DEADLINE, submit(client, self.scheduler, count)).await;
         let all_times = all_times.map_err(|_| format!("{} left pods without a node", self.scheduler))??;
         delete_pods(client).await?;
         let (Usage { seconds, memory }, request_count) =
-            (usage(self.pid)?, count_requests(log, self.user_agent)? - request_count);
+            (usage(self.pid)?, count_requests(log, self.user_agent)? - requests_before);
         let first_submitted =
             all_times.iter().filter_map(|times| times.submitted).min().ok_or("no pod was submitted")?;
         let millis = |from: Instant, to: Instant| to.saturating_duration_since(from).as_secs_f64() * 1e3;
@@ -198,6 +199,7 @@ impl Side {
     }
 }
 
+/// The name and unit of each metric.
 const METRICS: [(&str, &str); 6] = [
     ("all bound", "ms"),
     ("all ready", "ms"),

@@ -44,18 +44,20 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     for row in lines {
         let read =
             |index: usize| row.get(index)?.replace(',', "").parse::<f64>().ok().filter(|value| *value > 0.0);
-        let [Some(full_throughput), Some(full), Some(idle), Some(per_watt)] = columns.map(read) else {
+        let [Some(full_throughput), Some(full_watts), Some(idle_watts), Some(per_watt)] = columns.map(read)
+        else {
             continue;
         };
         let count = LOADS.len() as f64;
         // The overall result is the sum of throughputs divided by the sum of powers, which gives the mean
         // power.
         let measured_mean = LOADS.iter().sum::<f64>() * full_throughput / per_watt / count;
-        let modelled_watts =
-            LOADS.iter().map(|load| power_at(milliwatts(idle), milliwatts(full), *load).as_f64() / 1e3);
+        let modelled_watts = LOADS
+            .iter()
+            .map(|load| power_at(milliwatts(idle_watts), milliwatts(full_watts), *load).as_f64() / 1e3);
         errors_percent
             .push(100.0 * (modelled_watts.sum::<f64>() / count - measured_mean).abs() / measured_mean);
-        idle_shares.push(idle / full);
+        idle_shares.push(idle_watts / full_watts);
     }
     errors_percent.sort_by(f64::total_cmp);
     let quantile = |share: f64| {

@@ -116,6 +116,7 @@ impl InstanceCosts<'_> {
         let figures = &self.instance.reference;
         let map_costs = |figure: &dyn Fn(f64) -> f64| self.costs.iter().map(|cost| figure(*cost)).collect();
         report.against(&samples("cost", "", self.costs.clone()), "S41, 300 s", figures.winner);
+        // The bound is a lower bound on the instance's cost.
         let percent_above_bound = |cost: f64| 100.0 * (cost - figures.bound) / figures.bound;
         report.add(&samples("above the bound", "%", map_costs(&percent_above_bound)));
         // Ratios to a cost near zero are meaningless, so report the share of the winner's improvement that
@@ -130,8 +131,8 @@ impl InstanceCosts<'_> {
     }
 }
 
-/// Adds summary rows: the number of instances that match the reference, and the 80th percentile and maximum
-/// cost ratio.
+/// Adds summary rows: the number of instances whose median cost is at most the winner's (team S41) or the
+/// best published, and the 80th percentile and maximum of the cost ratio to the winner.
 #[allow(clippy::cast_precision_loss)]
 fn add_summary(results: &[InstanceCosts<'_>], budget: u32, report: &mut Report) {
     let samples = |metric, unit, value| Samples {
@@ -153,6 +154,7 @@ fn add_summary(results: &[InstanceCosts<'_>], budget: u32, report: &mut Report) 
     report.add(&samples(
         "medians at or below the best published",
         "instances",
+        // The braces move the iterator into a temporary, which can be borrowed mutably.
         count_reached(&mut { best_ratios }),
     ));
     winner_ratios.sort_by(f64::total_cmp);

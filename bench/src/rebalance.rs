@@ -1,8 +1,8 @@
-//! `rebalance`: improves large fleets that have drifted since their placement.
+//! `rebalance`: improves large fleets that have drifted, so that their placement is no longer a good one.
 //!
-//! Measures the gain of a short search, the cost of the moves, whether they can be executed one by one, and
-//! how fast replicas are placed again after node loss. All times are CPU time of one thread, so other load on
-//! the machine does not count.
+//! Measures the gain (cost reduction) of a short search, the cost of the moves, whether they can be executed
+//! one by one, and how fast replicas are placed again after node loss. All times are CPU time of one thread,
+//! so other load on the machine does not count.
 
 mod execution;
 mod loss;
@@ -100,6 +100,7 @@ fn run_search(fleet: &Fleet, budget: u32, seed: u64) -> Result<SearchResult, Err
     }
     let (best, cost) = search.best();
     let began = thread_cpu_time();
+    // The `usize::MAX` puts no limit on the number of moves.
     let moves = moves(problem, before, best, usize::MAX);
     let ordering_time = thread_cpu_time() - began;
     let reached = execution::execute_moves(problem, before, &moves)?;
@@ -135,6 +136,7 @@ fn add_search(report: &mut Report, budget: u32, results: &[Vec<SearchResult>], b
     };
     report.add(&samples("gain that no order of moves reaches", "%", &unreached));
     report.add(&samples("moves", "", &|result, _| result.moves as f64));
+    // These three terms of the objective are the ones that charge for moves.
     let move_cost = |result: &SearchResult, _: &SearchResult| {
         100.0 * (result.costs.replicas + result.costs.services + result.costs.distance) as f64 / gain(result)
     };

@@ -38,7 +38,7 @@ pub(crate) struct Options {
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let mut rejoin = Rejoin::start(options)?;
-    // One list per entry of `metrics` below.
+    // One list per time that `trial` returns.
     let mut figures = [Vec::new(), Vec::new(), Vec::new(), Vec::new()];
     for _ in 0..options.trials {
         let trial = rejoin.trial(Duration::from_secs(options.away))?;
@@ -88,6 +88,7 @@ impl Rejoin {
         let mut rejoin = Self { testbed, agents, places: ReplicaPlaces::new() };
         rejoin.places = rejoin.testbed.until("all nodes, facts and replicas are listed", || {
             let places = rejoin.replica_places()?;
+            // Each of the two applications has as many replicas as there are agents.
             let is_complete =
                 rejoin.has_all_nodes()? && rejoin.has_all_facts()? && places.len() == 2 * agents;
             Ok(is_complete.then_some(places))
@@ -150,6 +151,7 @@ impl Rejoin {
     fn replica_places(&self) -> Result<ReplicaPlaces, Error> {
         let replicas: Vec<ReplicaView> = self.testbed.get(&["replicas"])?;
         let ready = replicas.into_iter().filter(|replica| replica.ready);
+        // Each entry maps `app/service-index` to `cluster/node token`.
         Ok(ready
             .map(|r| {
                 let text = |value: Option<String>| value.unwrap_or_default();

@@ -281,6 +281,7 @@ mod tests {
             "[[bar]]\nbench = \"b\"\ncase = \"ours\"\nmetric = \"p50\"\nreference = \"theirs\"\n\
              ratio_max = {ratio_max:?}"
         );
+        // Seed 1, ten units of work per sample, and the setting `quiet`.
         Report::new("b", 1, 10, "quiet", bars.parse().unwrap())
     }
 

@@ -41,6 +41,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
         scenario.fleet.clusters = nodes.div_ceil(scenario.fleet.nodes);
         scenario.users.requests_per_minute *= scale;
         scenario.faults.per_minute *= scale;
+        // The faults last exactly this long: both ends of the range are equal.
         scenario.faults.last_s = (options.seconds, options.seconds);
         let speed = measure_speed(&scenario, seed)?;
         eprintln!("{nodes} nodes: done");
@@ -53,8 +54,10 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
 fn add_rows(report: &mut Report, nodes: usize, speed: &SpeedReport) {
     let case = format!("fleet × {nodes}");
     let samples = |metric, unit, value| Samples { case: case.clone(), metric, unit, values: vec![value] };
+    // A run has two phases: `start`, until all replicas run, and `churn`, in which nodes and applications
+    // come and go.
     let ms_per_virtual_second = 1_000.0 * speed.churn.took_s / speed.churn.simulated_s;
-    // The bar is 100 times real time at 1,000 nodes, and 10 times at 10,000.
+    // The pass threshold is 100 times real time up to 1,000 nodes, and 10 times above.
     let allowed = if nodes <= 1_000 { 10.0 } else { 100.0 };
     let name = format!("allowed: {allowed:.0} ms");
     report.against(&samples("a virtual second takes", "ms", ms_per_virtual_second), &name, allowed);

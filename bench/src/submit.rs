@@ -17,7 +17,7 @@ use crate::testbed::{self, Error, FleetShape, Polling, Testbed};
 
 /// Poll rarely: polling takes CPU from the fleet, and replicas report their own start times.
 const POLLING: Polling = Polling { deadline: Duration::from_secs(120), pause: Duration::from_millis(500) };
-/// The bar, in replicas started per second.
+/// The pass threshold, in replicas started per second.
 const TARGET_RATE: f64 = 1_500.0;
 
 /// Options of `submit`.
@@ -93,6 +93,7 @@ fn submit(testbed: &Testbed, options: &Options, round: u32, wanted: usize) -> Re
     testbed.until("all replicas are gone", || {
         Ok(testbed.get::<ReplicaView>(&["replicas"])?.is_empty().then_some(()))
     })?;
+    // Both timestamps are wall-clock milliseconds.
     Ok((last_start.0.saturating_sub(began_at.0) as f64 / 1e3, until_ready))
 }
 

@@ -77,7 +77,8 @@ impl Testbed {
     /// is made unreachable, as if there were no hub.
     pub(crate) fn use_server(&self, agent: Option<String>) -> Result<(), Error> {
         let access = self.fleet.access()?;
-        // Nothing listens on port 9, so the command line falls back to `members`.
+        // Nothing listens on port 9, so the command line falls back to the context's list `members`, which
+        // holds the agent.
         let server = if agent.is_some() { "https://127.0.0.1:9".to_owned() } else { access.server };
         let members: Vec<String> = agent.into_iter().collect();
         let context = serde_json::json!({

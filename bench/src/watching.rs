@@ -1,9 +1,9 @@
 //! `watching`: resource use of an agent in a cluster with many foreign pods (pods that CODECO does not
 //! manage). An agent watches only its own node.
 //!
-//! The API server is real, kwok simulates nodes and pods, and real agents run for some of the nodes. Once the
-//! cluster has settled, each round records every agent's memory, CPU time, and requests in the API server's
-//! audit log. A few foreign pods are recreated all the time, as in a cluster in use.
+//! The API server is real, the tool kwok simulates nodes and pods, and real agents run for some of the nodes.
+//! Once the cluster has settled, each round records every agent's memory, CPU time, and requests in the API
+//! server's audit log. A few foreign pods are recreated all the time, as in a cluster in use.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -102,12 +102,12 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     })?;
     let pids: Vec<u32> =
         testbed.fleet.agents().iter().filter_map(codeco_console::local::LocalAgent::pid).collect();
-    // One list per entry of `metrics` below.
+    // Three lists of values per agent: memory in MiB, CPU milliseconds per second, and requests per minute.
     let mut figures = [Vec::new(), Vec::new(), Vec::new()];
     let mut recreated = 0;
     for _ in 0..options.rounds {
         let sample = || pids.iter().map(|pid| usage(*pid)).collect::<Result<Vec<Usage>, Error>>();
-        let (began, before, request_count) =
+        let (began, before, requests_before) =
             (Instant::now(), sample()?, count_requests(&cluster.audit_log())?);
         while began.elapsed() < Duration::from_secs(options.seconds) {
             if options.pods > 0 {
@@ -121,7 +121,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         let (seconds, after) = (began.elapsed().as_secs_f64(), sample()?);
         #[allow(clippy::cast_precision_loss)]
         let (agents, request_count) =
-            (pids.len() as f64, (count_requests(&cluster.audit_log())? - request_count) as f64);
+            (pids.len() as f64, (count_requests(&cluster.audit_log())? - requests_before) as f64);
         let sum = |field: fn(&Usage) -> f64, usages: &[Usage]| usages.iter().map(field).sum::<f64>();
         let cpu_seconds = sum(|used| used.seconds, &after) - sum(|used| used.seconds, &before);
         figures[0].push(sum(|used| used.memory, &after) / agents);

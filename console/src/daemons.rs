@@ -1,4 +1,5 @@
-//! The daemons (`codeco hub`, `agent` and `scheduler`) and the helper programs of the process runtime.
+//! The daemons (`codeco hub`, `agent` and `scheduler`) and the agent's helper programs: the guard, the shim
+//! (which starts a workload so that it dies with its parent) and `give` (which changes a folder's owner).
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -59,6 +60,7 @@ fn failed(code: ErrorCode, message: String, next: &'static str) -> Failure {
 impl HubCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let hint = "correct the option named and start again; `codeco hub --help` lists them";
+        // `layered` merges the flags, the environment and the configuration file.
         let layered =
             self.options.layered().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
         let config = layered.resolve().map_err(|e| failed(codes::INVALID_CONFIG, e.to_string(), hint))?;
@@ -104,12 +106,13 @@ impl AgentCommand {
 impl SchedulerCommand {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let Self { kubeconfig, authority, names, daemon } = self;
+        // The report compares this scheduler's choices with the cluster's. The latest one is printed at exit.
         let (report, latest_report) = tokio::sync::watch::channel(ShadowReport::default());
         run_daemon(&daemon, |stop| async move {
             let client = codeco_actors::kubernetes::client(&kubeconfig).await;
             let client = client.map_err(|error| format!("kubeconfig {kubeconfig}: {error}"))?;
             let options = SchedulerOptions { names, authority };
-            // No other component reserves capacity in this cluster, so the channel stays empty.
+            // `holds` would carry capacity that an agent has reserved. No agent runs here, so it stays empty.
             let (_, mut holds) = tokio::sync::mpsc::channel(1);
             scheduler::run(client, options, report, &mut holds, stop).await;
             Ok(())

@@ -97,7 +97,8 @@ impl Failure {
         let count = details.len();
         let plural = if count == 1 { "" } else { "s" };
         let message = format!("{count} error{plural}, nothing was applied");
-        // An error about a whole document (empty field path) or its `kind` names no field to correct.
+        // The last segment of the field path is empty for an error about a whole document. Such an error,
+        // like one about `kind`, names no field to correct.
         let next =
             match details.iter().any(|error| !matches!(error.field.rsplit('.').next(), Some("" | "kind"))) {
                 true => "correct the fields named and apply again",
@@ -141,6 +142,7 @@ impl Failure {
             let _ = writeln!(text, "{detail}");
         }
         let _ = writeln!(text, "error: {} [{}]", self.body.message, self.body.code);
+        // The object is printed only if the message does not already name it.
         if let Some(object) = self.body.object.as_ref().filter(|object| !self.body.message.contains(*object))
         {
             let _ = writeln!(text, "object: {object}");

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::contexts::{Context, Contexts};
 
-/// Parses a contexts file and selects the current context.
+/// Parses a contexts file and selects the current context. Returns the number of contexts.
 ///
 /// # Errors
 /// A human-readable description of the parse error.

@@ -79,7 +79,7 @@ enum Command {
 }
 
 /// Leading arguments that make this executable act as `codeco` when it re-invokes itself. Empty unless
-/// another binary embeds the command.
+/// another binary embeds the command as its subcommand.
 static PREFIX: OnceLock<Vec<OsString>> = OnceLock::new();
 
 /// Returns the command line that runs this executable as `codeco`.
@@ -100,8 +100,8 @@ pub fn program() -> ExitCode {
     main_after(&[])
 }
 
-/// Runs `codeco` with the process's arguments after `prefix`, the subcommand under which another binary
-/// embeds it.
+/// Runs `codeco` with the process's arguments that follow `prefix`. A binary that embeds `codeco` passes the
+/// subcommand under which it does so.
 #[must_use]
 pub fn main_after(prefix: &[&str]) -> ExitCode {
     let set = PREFIX.set(prefix.iter().map(OsString::from).collect());

@@ -1,4 +1,5 @@
-//! The environment of a command: the contexts file and the standard streams.
+//! The environment of a command: the standard streams and the contexts file, which holds the addresses and
+//! credentials of hubs.
 
 use std::io::{Read, Write};
 use std::path::PathBuf;
@@ -34,7 +35,8 @@ impl Session<'_> {
         Client::new(contexts.pick(self.context.as_deref(), &self.contexts)?)
     }
 
-    /// Replaces the trusted certificate authorities of the current context with `authorities` (PEM).
+    /// Replaces the trusted certificate authorities of the current context with `authorities` (PEM). Does
+    /// nothing if `authorities` is empty.
     pub(crate) fn trust(&self, authorities: &str) -> Result<(), Failure> {
         if authorities.is_empty() {
             return Ok(());

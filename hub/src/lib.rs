@@ -1,4 +1,4 @@
-//! The hub of CODECO: its process, the Kubernetes controller and the learner.
+//! The hub of CODECO: its process, the Kubernetes controller, and the learner, which trains load forecasts.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub use codeco_actors::acm::{api, fleet};

@@ -23,6 +23,7 @@ fn give(arguments: &[OsString]) -> Result<(), String> {
     let user_id = user.to_str().and_then(|user| user.parse::<u32>().ok());
     let user_id = user_id.ok_or_else(|| format!("found user {user:?}, expected a number such as 65532"))?;
     let folder = Path::new(folder);
+    // The group id is set to the same number.
     chown(folder, Some(user_id), Some(user_id)).map_err(|error| format!("{}: {error}", folder.display()))
 }
 

@@ -1,5 +1,5 @@
 //! Entry point of the standalone node agent, for images that contain nothing else. The same binary serves as
-//! guard and shim.
+//! the guard and as its shim, the helper that starts a container's program.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -41,6 +41,7 @@ pub fn main() -> ExitCode {
 }
 
 fn start(options: &AgentOptions, daemon: &DaemonOptions) -> Result<(), String> {
+    // `layered` merges the configuration file with flags and environment variables.
     let layered = options.layered().map_err(|e| e.to_string())?;
     let config = layered.resolve().map_err(|e| e.to_string())?;
     if options.print_config {
@@ -50,6 +51,7 @@ fn start(options: &AgentOptions, daemon: &DaemonOptions) -> Result<(), String> {
     let executable = std::env::current_exe().map_err(|e| format!("cannot locate this executable: {e}"))?;
     let helper = |subcommand: &str| vec![executable.clone().into_os_string(), subcommand.into()];
     let helpers = Helpers { guard: helper("guard"), shim: helper("shim") };
+    // The file's log settings apply where no flag sets them.
     run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
         run(config, helpers, stop).await.map_err(|e| e.to_string())
     })

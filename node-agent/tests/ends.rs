@@ -19,11 +19,12 @@ use support::*;
 /// Pod specs with a PID namespace (if the machine allows one) and without.
 const POD_SPECS: [&str; 2] = ["{}", r#"{"hostPID": true}"#];
 
-/// A copy with a grandchild that has detached from its parent, session and environment and, when run as root,
-/// its user. The grandchild holds a file lock.
+/// A copy with a runaway: a grandchild that has detached from its parent, session and environment and, when
+/// run as root, its user. The grandchild holds a file lock.
 struct Runaway {
     runtime: ProcessRuntime,
     events: Events,
+    // The guard's helper process that is the parent of the copy's program.
     init: Pid,
     node: Node,
 }
@@ -34,6 +35,7 @@ impl Runaway {
         let (runtime, mut events) = node.connect().await;
         let shell = if geteuid().is_root() { "su -l nobody -s /bin/sh" } else { "env -i /bin/sh" };
         let lock = node.folder.path().join("lock");
+        // The grandchild locks the file, which is open as descriptor 9, and then writes to it.
         let text = format!(
             "(setsid {shell} -c 'flock 9; echo held >&9; sleep 100' 9>{} &); exec sleep 100",
             lock.display()
@@ -43,6 +45,7 @@ impl Runaway {
         runtime.extend_lease(boot_now() + lease).await.unwrap();
         runtime.start(workload).await.unwrap();
         wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
+        // Keeps the lease alive until the grandchild holds the lock.
         within(async {
             while !lock.metadata().is_ok_and(|file| file.len() > 0) {
                 runtime.extend_lease(boot_now() + lease).await.unwrap();
@@ -100,6 +103,7 @@ async fn runaway_ends_with_the_lease_while_its_guard_hangs() {
 
 #[tokio::test]
 async fn runaway_in_a_namespace_ends_without_guard_and_init() {
+    // The test is skipped without PID namespaces, unless `CODECO_NO_SKIP` forbids that.
     if let Err(why) = probe_namespaces() {
         return assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "no PID namespaces: {why}");
     }

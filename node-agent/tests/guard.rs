@@ -60,6 +60,7 @@ async fn agent_death_ends_only_the_fence_replica_at_lease_expiry() {
 
     until("the fenced replica is gone", || node.processes_of(&replica("fenced")).is_empty()).await;
     assert!(boot_now() >= started + LEASE, "not before the lease has ended");
+    // `FOREVER` is a shell with two `sleep` children.
     until("the shell and its children run", || node.processes_of(&replica("autonomous")).len() == 3).await;
 
     let (runtime, _events) = node.connect().await;
@@ -81,6 +82,7 @@ async fn agent_death_ends_only_the_fence_replica_at_lease_expiry() {
         [("autonomous".to_owned(), ReplicaPhase::Running), ("fenced".to_owned(), ReplicaPhase::LeaseExpired)];
     assert_eq!(phases, expected, "the next agent learns what runs and what became of the rest");
     assert_eq!(listed[0].workload, script("autonomous", FOREVER), "with token and specification");
+    // `true` stops all replicas first.
     assert!(runtime.shutdown(true).await.unwrap());
     assert_eq!(node.processes(), vec![]);
 }
@@ -134,6 +136,7 @@ async fn newer_agent_takes_the_guard_over() {
 async fn container_that_ended_without_agent_is_reported_by_the_list() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
+    // The job ends once this file exists.
     let gate = node.folder.path().join("gate");
     let text = format!("until [ -e {} ]; do sleep 0.02; done; exit 5", gate.display());
     runtime.start(script("job", &text)).await.unwrap();
@@ -210,6 +213,7 @@ async fn second_guard_of_a_folder_exits_with_a_clear_message() {
         .arg(node.folder.path())
         .output()
         .unwrap();
+    // 3 is `EXIT_LOCKED`.
     assert_eq!(second.status.code(), Some(3));
     let message = String::from_utf8(second.stderr).unwrap();
     assert!(message.contains("another guard is in charge"), "{message}");
@@ -241,6 +245,7 @@ async fn garbage_on_the_guard_socket_is_refused_harmlessly() {
     let (runtime, mut events) = node.connect().await;
     runtime.start(script("web", FOREVER)).await.unwrap();
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;
+    // Two absurd length prefixes, then a frame of four bytes that are no message.
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[255; 64], &[4, 0, 0, 0, 1, 2, 3, 4]] {
         let mut stream =
             std::os::unix::net::UnixStream::connect(node.folder.path().join("guard.sock")).unwrap();
@@ -263,6 +268,7 @@ async fn busy_guard_uses_little_memory() {
         wait_for_kind(&mut events, &replica(service), &RuntimeEventKind::Ready).await;
     }
     let guard = node.guards()[0];
+    // Signal 0 kills nothing. It only checks that the guard is alive.
     test_kill_process(guard).unwrap();
     let status = std::fs::read_to_string(format!("/proc/{guard}/status")).unwrap();
     let value = |name: &str| -> u64 {

@@ -70,6 +70,7 @@ async fn replica_runs_with_its_environment_logs_and_stops() {
     assert_eq!(node.processes(), vec![], "a proven stop leaves nothing");
     assert_eq!(runtime.list().await.unwrap(), vec![]);
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Stopped).await;
+    // `false` stops no replicas. The guard exits because none is left.
     assert!(runtime.shutdown(false).await.unwrap());
     until("the guard ends", || node.guards().is_empty()).await;
 }
@@ -93,6 +94,7 @@ async fn container_that_crashes_is_started_again_after_growing_pauses() {
     let mut workload = script("crash", "sleep 1000 & exit 3");
     workload.spec.restart = RestartPolicy::OnFailure;
     runtime.start(workload).await.unwrap();
+    // The pauses, in milliseconds.
     for expected in [100, 200, 400] {
         let event =
             wait_for(&mut events, |event| matches!(event.kind, RuntimeEventKind::Exited { .. })).await;
@@ -113,6 +115,7 @@ async fn container_that_crashes_is_started_again_after_growing_pauses() {
 async fn container_that_ignores_sigterm_is_killed_after_its_grace_and_not_before() {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
+    // Each script prints `armed` once its signal handler is installed.
     let mut stubborn =
         script("stubborn", "trap 'echo heard' TERM; echo armed; while true; do sleep 0.02; done");
     stubborn.spec.stop_grace = Micros::from_millis(400);
@@ -191,6 +194,7 @@ async fn log_rotates_within_two_files_and_keeps_the_newest_output() {
     assert_eq!(sizes.len(), 2);
     assert!(sizes.iter().all(|size| *size <= 256 * 1024), "{sizes:?}");
     assert!(log_of(&runtime, "chatty").await.ends_with("the-end\n"));
+    // The last four bytes.
     let tail = runtime.logs(&replica("chatty"), "main", 4).await.unwrap();
     assert_eq!(tail, b"end\n");
     let other = runtime.logs(&replica("chatty"), "../main", 4).await;
@@ -229,6 +233,8 @@ async fn start_and_stop_are_idempotent_and_obey_the_newest_token() {
 
 #[tokio::test]
 async fn fence_copy_leaves_a_checkpoint_and_a_restart_makes_its_own_stale() {
+    /// The first run writes `early` and fails. After the restart, the script prints `armed` and writes the
+    /// checkpoint `8` on SIGTERM.
     const TEXT: &str = r#"
         echo "told $CODECO_CHECKPOINT $CODECO_CHECKPOINT_FRESH"
         if [ ! -e "$CODECO_CHECKPOINT_FILE.once" ]; then
@@ -249,6 +255,7 @@ async fn fence_copy_leaves_a_checkpoint_and_a_restart_makes_its_own_stale() {
     workload.spec.restart = RestartPolicy::OnFailure;
     workload.spec.stop_grace = Micros::from_secs(60);
     runtime.start(workload).await.unwrap();
+    // Each run prints the checkpoint that it received, and whether it is fresh.
     wait_for_log(&runtime, "heir", "told 7 true\ntold 7 false\narmed\n").await;
     let checkpoint = async |attempt| runtime.checkpoint(&replica("heir"), token(attempt)).await;
     assert_eq!(checkpoint(1).await, Ok(None), "what it has left before it was started again is gone");

@@ -41,6 +41,7 @@ async fn simulated_fenced_replica_ends_with_the_lease_and_the_autonomous_one_doe
     runtime.start(script("autonomous", "")).await.unwrap();
     assert_eq!(wait_for_end(&mut events, &replica("fenced")).await, RuntimeEventKind::LeaseExpired);
     assert!(runtime.now() >= end);
+    // The list is ordered by name: `autonomous`, then `fenced`.
     let phases: Vec<_> = runtime.list().await.unwrap().into_iter().map(|listed| listed.phase).collect();
     assert_eq!(phases, [ReplicaPhase::Running, ReplicaPhase::LeaseExpired]);
 }

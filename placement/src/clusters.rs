@@ -19,7 +19,7 @@ pub trait PeerConnectivity {
     /// Returns the round-trip time to a member, if it is connected.
     fn round_trip(&self, other: MemberId) -> Option<Micros>;
     /// Returns the network coordinate that a member has published.
-    fn point(&self, other: MemberId) -> Option<Coordinate>;
+    fn coordinate(&self, other: MemberId) -> Option<Coordinate>;
 }
 
 /// Returns the clusters sorted by name, each as described by its lead with the highest term. A description is
@@ -39,6 +39,7 @@ pub fn clusters_of(
         if view.identity.cluster() != Some(&fact.cluster) || fact.term.owner != lead {
             continue;
         }
+        // Skip a description whose term is not above the highest seen so far for this cluster.
         if clusters.get(&fact.cluster).is_some_and(|known| known.term >= fact.term) {
             continue;
         }
@@ -54,7 +55,7 @@ pub fn clusters_of(
                 free: fact.free.clone(),
                 labels: fact.labels.iter().cloned().collect(),
                 round_trip: if is_own_view { Some(Micros(0)) } else { connectivity.round_trip(lead) },
-                coordinate: connectivity.point(lead),
+                coordinate: connectivity.coordinate(lead),
                 age: view.age(now),
                 traits: fact.traits.clone(),
                 reachable: is_own_view || (is_alive && connectivity.has_session(&view.identity)),
@@ -81,7 +82,7 @@ pub fn keepers_of<'a>(
 }
 
 /// Collects from the gossip views of `own` which other members are alive, and which applications they store
-/// or claim as home.
+/// or claim as home. A suspected member counts as alive. `forgotten` is passed through unchanged.
 #[must_use]
 pub fn others_of(
     own: &Identity,

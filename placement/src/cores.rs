@@ -1,5 +1,6 @@
 //! The interface between a core and its shell: inputs go in; journal records, messages and other effects come
-//! out. The three cores are the ledger, the elector (which contains the lead) and the home.
+//! out. The three cores are the ledger, the home and the elector, which runs a cluster's election and
+//! contains the lead.
 
 use std::fmt::Debug;
 
@@ -30,7 +31,7 @@ pub trait Core: Sized + Send + 'static {
     const NAME: &'static str;
     /// Its inputs. `Debug` goes to the log, and must not show secrets.
     type Input: Debug + Send + 'static;
-    /// Its outputs. `Debug` as above.
+    /// Its outputs. Their `Debug` must not show secrets either.
     type Output: Debug + Send + 'static;
     /// Records for its journal.
     type Record: WireMessage + Send + 'static;
@@ -55,7 +56,7 @@ pub trait Core: Sized + Send + 'static {
     fn classify(output: Self::Output) -> ClassifiedOutput<Self::Record, Self::Output>;
 }
 
-// Kinds of records. Append only; never reuse a number.
+// `KIND` tags the type of an encoded record: never reuse a number. `MAX_LEN` is in bytes.
 impl WireMessage for LedgerRecord {
     const KIND: u16 = 32;
     const MAX_LEN: usize = 512 << 10;

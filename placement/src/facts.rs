@@ -36,9 +36,11 @@ fn has_lease(member: &Member) -> bool {
 pub struct LeadDigest {
     term: Term,
     ready: bool,
+    // The number of nodes that have reported and are not lost.
     leased: usize,
     lost: usize,
     mandates: usize,
+    // The electorate's version.
     electorate: Option<u64>,
     braked: bool,
 }
@@ -103,7 +105,8 @@ pub fn electorate_fact(lead: &Lead, elector: &Elector, now: BootTime) -> Option<
     Some(ElectorateFact { term: lead.term(), version: electorate.version(), voters: voters.collect() })
 }
 
-/// Builds the fact about a lead's brake, which has been engaged `since` the given time.
+/// Builds the fact about a lead's brake, which has been engaged `since` the given time. `held` is the number
+/// of replicas that wait for their missing nodes.
 #[must_use]
 pub fn brake_fact(lead: &Lead, missing: Missing, held: usize, since: WallTime) -> BrakeFact {
     BrakeFact {
@@ -133,7 +136,7 @@ pub struct RunDetails {
 #[derive(Debug, Default)]
 pub struct PublishedCopies(BTreeMap<ReplicaId, CopyDigest>);
 
-/// A copy's token, held phase, run phase, generation and runtime details.
+/// A copy's token, its phase in the ledger, its phase in the runtime, its generation and its runtime details.
 type CopyDigest = (Token, HeldPhase, RunPhase, u64, RunDetails);
 
 /// Updated facts about copies, by key. `None` means that the member no longer has the copy.
@@ -177,7 +180,7 @@ impl PublishedCopies {
         });
         removals.sort_by_cached_key(|(key, _)| key.text());
         removals.extend(facts);
-        // Removals come first, so that they make room in a full state.
+        // Removals come first, so that they make room in the member's gossip state, whose size is limited.
         removals
     }
 
@@ -231,7 +234,8 @@ pub type AppDigest = (Epoch, u64, bool);
 /// Returns digests of the applications that a home owns or keeps backups of.
 #[must_use]
 pub fn app_digests(home: &Home) -> BTreeMap<AppUid, AppDigest> {
-    // A retired application is left out if this member now keeps a backup of it.
+    // A retired application (one of which this member is no longer the active home) is left out if this
+    // member now keeps a backup of it.
     let is_now_backup =
         |uid: &AppUid, app: &App| app.retired && home.backups().any(|(backup_uid, _)| backup_uid == *uid);
     let own = home.apps().filter(|(uid, app)| !is_now_backup(uid, app));

@@ -5,9 +5,10 @@ use codeco_protocol::messages::{Addressee, ControlMessage};
 
 /// Returns `true` if `from` may send `message` to the member `own`, whose lead is `lead`.
 ///
-/// Role and cluster come from the certificate. Orders must come from the lead, reports from nodes of this
-/// cluster, and answers to a home from nodes. Any member may be a home, but a lead obeys a home only about
-/// mandates of that home's own epochs.
+/// Role and cluster come from the certificate. A ledger accepts only its lead. A lead accepts offers and
+/// recalls from the owner of their epoch, `TakeOver` from hubs, bid requests and `Watched` (a home's sign of
+/// life) from any member, and all else from nodes of its cluster. A home accepts messages about backups from
+/// any member, and all else from nodes.
 #[must_use]
 pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message: &ControlMessage) -> bool {
     let same_cluster = from.cluster().is_some() && from.cluster() == own.cluster();

@@ -11,7 +11,8 @@ use codeco_protocol::messages::{AppContext, Profile};
 
 use crate::home::{AppSpec, ServiceSpec};
 
-/// Converts an application to the form that the home stores.
+/// Converts an application to the form that the home stores. `resolved` is the validated form of the manifest
+/// `app`, which is also kept as JSON.
 #[must_use]
 pub fn app_spec(resolved: ResolvedApp, app: &CodecoApp, uid: AppUid) -> AppSpec {
     let to_pairs = |map: BTreeMap<String, String>| map.into_iter().collect::<Vec<_>>();
@@ -65,6 +66,8 @@ pub fn demands_of(resolved: &ResolvedApp) -> Demands {
             ComplianceClass::Medium => Level::Medium,
             ComplianceClass::Low => Level::Low,
         },
+        // A higher failure tolerance spreads the copies further apart; with `Low`, the application's profile
+        // decides.
         apart: match resolved.failure_tolerance {
             FailureTolerance::High => SpreadPreference::Clusters,
             FailureTolerance::Medium => SpreadPreference::Nodes,

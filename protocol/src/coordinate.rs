@@ -28,8 +28,8 @@ pub struct Coordinate {
     pub position: [i32; DIMENSIONS],
     /// Height in microseconds: the latency common to every path to this member.
     pub height: u32,
-    /// Error of estimates from this point, in thousandths of the round trip, or of [`RESOLUTION`] if that is
-    /// longer.
+    /// Error of estimates from this point, in thousandths of the round trip. For a round trip below
+    /// [`RESOLUTION`], it is in thousandths of that resolution.
     pub error_permille: u16,
 }
 
@@ -96,6 +96,7 @@ mod tests {
 
     #[test]
     fn relative_error_grows_below_the_resolution() {
+        // The round trip of 200 µs is a fifth of the resolution, so the error of 50 ‰ counts five times.
         assert_eq!(HERE.estimate(&HERE), Some(Estimate { round_trip: Micros(200), error_permille: 250 }));
         let origin = Coordinate { height: 0, ..HERE };
         assert_eq!(
@@ -123,6 +124,7 @@ mod tests {
         ) {
             let point = |(position, height, error_permille)| Coordinate { position, height, error_permille };
             if let Some(estimate) = point(a).estimate(&point(b)) {
+                // Two points are at most 2√3 extents apart, and each height adds up to one.
                 prop_assert!(estimate.round_trip.0 <= 6 * u64::from(EXTENT_MAX_US));
             }
         }

@@ -95,7 +95,8 @@ pub enum Priority {
     Gold,
 }
 
-/// Extra weight, beyond the profile's, for spreading the copies of a service.
+/// Extra weight for spreading the copies of a service, beyond that of the application's profile (its
+/// optimisation goal).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub enum SpreadPreference {
     /// No extra weight.
@@ -162,10 +163,11 @@ pub struct PlaceRules {
     pub power_max: Option<MilliWatts>,
     /// The cluster's region, from its labels.
     pub cluster_region: Option<String>,
-    /// Bandwidth to reserve on the cluster's uplink for `ASSURED` channels that may leave the cluster.
+    /// Bandwidth to reserve on the cluster's uplink, its link to other sites, for `ASSURED` channels that may
+    /// leave the cluster. Such channels have reserved bandwidth.
     pub uplink: BitsPerSecond,
-    /// Services whose copies will be moved to follow this replica, so their current location must not attract
-    /// it.
+    /// Services whose copies will be moved to follow this replica. Their current location must not attract
+    /// the replica.
     pub followers: Vec<ServiceName>,
     /// Tolerations of node taints.
     pub tolerations: Vec<Toleration>,

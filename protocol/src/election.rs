@@ -1,8 +1,8 @@
 //! Messages for electing a cluster's lead and for replicating its records.
 //!
 //! They travel as [`crate::messages::ControlMessage::Election`] and are safe to lose, duplicate and reorder.
-//! Each is small: a snapshot is sent in pages, and a record larger than a page is sent as part of a snapshot.
-//! Records are opaque here; only leads decode them.
+//! A record is an entry of the lead's log, opaque here; a snapshot holds the lead's whole state. Messages are
+//! small: a snapshot is sent in pages, and a record larger than a page is sent as part of a snapshot.
 
 use bincode::{Decode, Encode};
 
@@ -26,8 +26,8 @@ pub struct Position {
 
 /// A message between voters, or between a lead and a prospective voter.
 ///
-/// The field `life` holds the incarnation of the *voter's* journal, in both directions; it does not identify
-/// a process's life. A voter that lost its disk therefore neither answers for its earlier incarnation nor is
+/// Despite its name, the field `life` holds an incarnation: the id of the *voter's* journal, in both
+/// directions. A voter that lost its disk therefore neither answers for its earlier incarnation nor is
 /// mistaken for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ElectionMessage {

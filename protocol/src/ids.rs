@@ -39,12 +39,13 @@ fn check_name(text: &str, is_valid: fn(&str) -> bool) -> Result<(), NameError> {
     if ok { Ok(()) } else { Err(NameError { found: text.chars().take(80).collect() }) }
 }
 
+// Defines a validated name type. The optional second argument is its check; the default is `is_label`.
 macro_rules! name_type {
     ($(#[$doc:meta])* $name:ident) => { name_type! { $(#[$doc])* $name, is_label } };
     ($(#[$doc:meta])* $name:ident, $is_right:ident) => {
         $(#[$doc])*
         ///
-        /// Cloning shares the string, because names appear in most facts about members.
+        /// Cloning shares the string, because names are copied into most facts about members.
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
         pub struct $name(Arc<str>);
 

@@ -1,5 +1,8 @@
 //! The byte format of a journal: encoding, and recovery after a crash.
 //!
+//! A journal is a header followed by batches. A batch holds the records of one write, and is torn if a crash
+//! cut that write short.
+//!
 //! This module does no I/O, so that simulated disks are read by the same code as real ones.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -14,8 +17,9 @@ const MAGIC: &[u8; 8] = b"CODECOJ\0";
 /// Format that this version writes. It reads all formats from `FORMAT_OLDEST_READ` to this one.
 pub const FORMAT: u16 = 1;
 const FORMAT_OLDEST_READ: u16 = 1;
+/// Bytes of the header for the text that names the program that wrote the file.
 const WRITER_LEN: usize = 22;
-/// Length of the header, in bytes.
+/// Length of the header, in bytes: `MAGIC`, the format as `u16`, and the writer.
 pub const HEADER_LEN: usize = 8 + 2 + WRITER_LEN;
 /// Longest batch, in bytes.
 const BATCH_LEN_MAX: usize = 16 << 20;
@@ -157,6 +161,7 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
         let corrupt =
             |detail: String| JournalError::Corrupt { path: path.to_owned(), at: offset as u64, detail };
         let rest = &bytes[offset..];
+        // A batch's head has 8 bytes: the length of the payload, then its CRC-32.
         let Some((head, body)) = rest.split_at_checked(8) else { break };
         let u32_at =
             |from: usize| u32::from_le_bytes([head[from], head[from + 1], head[from + 2], head[from + 3]]);
@@ -170,8 +175,8 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
         }
         let Some(payload) = body.get(..len) else { break };
         if crc32(payload) != u32_at(4) {
-            // The batch is torn if nothing follows it, or only zeros, which happens when the length itself is
-            // torn.
+            // A wrong checksum means a torn batch if nothing follows it, or only zeros. The zeros appear when
+            // the length itself is torn.
             if body[len..].iter().all(|byte| *byte == 0) {
                 break;
             }
@@ -187,6 +192,7 @@ fn read_frames<R: WireMessage>(mut payload: &[u8], records: &mut Vec<R>) -> Resu
     while !payload.is_empty() {
         let truncated = WireError::Truncated { found: payload.len(), expected: ENVELOPE_LEN };
         let Some(envelope) = payload.get(..ENVELOPE_LEN) else { return Err(truncated) };
+        // Bytes 4 to 7 of a frame's envelope are the length of its message.
         let len = u32::from_le_bytes([envelope[4], envelope[5], envelope[6], envelope[7]]) as usize;
         let end = ENVELOPE_LEN.saturating_add(len);
         let Some(frame) = payload.get(..end) else {

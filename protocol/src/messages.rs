@@ -63,8 +63,9 @@ pub struct ReportOrder {
 }
 
 impl ReportOrder {
-    /// Returns `true` if this report precedes `other`. Lives are not ordered: the most recently received one
-    /// counts as current, and the next report corrects a late one from an earlier life.
+    /// Returns `true` if this report precedes `other` within one life. Lives are not ordered: the one heard
+    /// from last counts as current. A late report of an earlier life is therefore accepted, until the next
+    /// report corrects it.
     #[must_use]
     pub fn is_before(self, other: Self) -> bool {
         self.life == other.life && self.number < other.number
@@ -215,12 +216,12 @@ pub enum DrainOutlook {
     MustLeaveCluster,
 }
 
-/// Prefix of a refusal that applies to all clusters, in a bid or in the answer to an offer. It is a string so
+/// Prefix of a refusal that holds for all clusters, in a bid or in the answer to an offer. It is a string so
 /// that homes of any version can display it.
 pub const NAME_TAKEN: &str = "this name is taken";
 
-/// The answer in an extra bid line for a replica whose mandate the bidder already holds. Older homes read
-/// only the first line.
+/// The answer of a bidder that already holds the replica's mandate. It goes in a second `BidLine` for that
+/// replica, because older homes read only the first.
 pub const HELD_HERE: &str = "it has a mandate for this replica";
 
 /// Maximum number of filter reasons in one bid.
@@ -233,7 +234,7 @@ pub struct BidLine {
     pub replica: ReplicaId,
     /// The best node with its weighted score (lower is better), or the reason why no node fits.
     pub answer: Result<(f64, NodeName), String>,
-    /// Filter reason per node, if no node fits; at most [`FILTER_REASONS_MAX`] in a whole bid.
+    /// The reason why each node was rejected, if none fits; at most [`FILTER_REASONS_MAX`] in a whole bid.
     pub filter_reasons: Vec<(NodeName, FilterReason)>,
     /// Estimated power draw of the replica on that node, if known.
     pub power: Option<MilliWatts>,
@@ -491,13 +492,15 @@ pub enum ControlMessage {
         /// The newest revision stored.
         revision: u64,
     },
-    /// Lead → home: checks that the home is reachable. Sent for replicas that set `lostAfter`.
+    /// Lead → home: checks that the home is reachable. Sent for replicas with `lostAfter`, the time for which
+    /// a cluster may run them without reaching the home.
     Watch {
         /// Matches the answer to the time of the request.
         nonce: u64,
         /// The lead's term.
         term: Term,
-        /// Time for which copies may keep running after the lead's own timeout: its nodes' lease duration.
+        /// Time for which copies may keep running after the lead itself has timed out: the length of its
+        /// nodes' leases.
         allowance: Micros,
     },
     /// Home → lead: the answer to a `Watch`, with the cluster's mandates that were reassigned.
@@ -562,7 +565,7 @@ pub enum ControlMessage {
         /// The replica.
         replica: ReplicaId,
     },
-    /// Home → keeper: requests the backup, because the home's journal may be older.
+    /// Home → keeper: requests the backup, because it may be newer than the home's own journal.
     RequestBackup {
         /// The application.
         app: AppUid,

@@ -56,7 +56,8 @@ impl Resources {
         })
     }
 
-    /// Returns these requests, plus one of [`PODS`] if `capacity` limits pods.
+    /// Returns these requests as they count on a node with `capacity`: with one of [`PODS`] added if the node
+    /// limits pods.
     #[must_use]
     pub fn as_replica_of(&self, capacity: &Resources) -> Resources {
         let mut all = self.clone();
@@ -166,12 +167,14 @@ mod tests {
             let init_containers = init_containers.iter().map(|(sidecar, amount)| (*sidecar, cpu(*amount)));
             of_pod(containers.iter().map(|amount| cpu(*amount)), init_containers, &none).cpu.0
         };
+        // Each init container is a pair: `true` for a sidecar, and its millicores.
         assert_eq!(pod_cpu(&[100, 200], &[]), 300);
         assert_eq!(pod_cpu(&[100, 200], &[(false, 250)]), 300, "it has ended before they start");
         assert_eq!(pod_cpu(&[100, 200], &[(false, 900)]), 900);
         assert_eq!(pod_cpu(&[100, 200], &[(true, 50)]), 350);
         assert_eq!(pod_cpu(&[100], &[(true, 50), (false, 900)]), 950, "the sidecar runs beside it");
         assert_eq!(pod_cpu(&[100], &[(false, 900), (true, 50)]), 900);
+        // The last argument is the overhead.
         assert_eq!(of_pod([cpu(100)], [], &cpu(7)).cpu.0, 107);
     }
 

@@ -77,7 +77,7 @@ impl FromStr for Schedule {
             hours: parse_field("hour", hour, (0, 23), &[])?,
             days: parse_field("day", day, (1, 31), &[])?,
             months: parse_field("month", month, (1, 12), &MONTHS)?,
-            // Sunday is 0 and 7.
+            // Sunday is both 0 and 7, so copy bit 7 to bit 0.
             weekdays: weekdays | weekdays >> 7,
             either_day: [day, weekday].iter().all(|field| !matches!(*field, "*" | "?")),
         });
@@ -115,6 +115,7 @@ impl Schedule {
             Self::Every(span) => return (at.0.checked_div(*span)? + 1).checked_mul(*span).map(WallTime),
             Self::Calendar(calendar) => calendar,
         };
+        // Minutes and days count from 1970. Search the remaining minutes of each matching day.
         let first_minute = at.0 / MINUTE_MS + 1;
         let days =
             (first_minute / DAY_MINUTES..).take_while(|day| *day < first_minute / DAY_MINUTES + DAYS_MAX);
@@ -161,6 +162,7 @@ mod tests {
             ("*/20 1,3-5 * * *", "2027-01-01T03:00:00"),
             ("45/5 * * * ?", "2027-01-01T02:45:00"),
             ("0 0 * * 7", "2027-01-03T00:00:00"),
+            // Both day fields are restricted, so the next Friday matches although it is not the 13th.
             ("0 0 13 * fri", "2027-01-08T00:00:00"),
             ("0 0 29 feb *", "2028-02-29T00:00:00"),
             (" @monthly", "2027-02-01T00:00:00"),

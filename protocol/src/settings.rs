@@ -1,5 +1,5 @@
-//! Service settings stored as environment variables of the first container, so that members of every version
-//! preserve and forward them. Also the variables that a home adds for a replica's location and channels.
+//! Service settings, stored as environment variables of the first container so that members of every version
+//! preserve and forward them. This module also adds the variables for a replica's location and channels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,18 +81,20 @@ impl WorkloadSpec {
         ports.filter_map(format_port).collect()
     }
 
-    /// See [`ENV_PEERS`].
+    /// Returns the services of the same application that this service has channels to; see [`ENV_PEERS`].
     pub fn peers(&self) -> impl Iterator<Item = &str> {
         self.setting(ENV_PEERS).into_iter().flat_map(|names| names.split(','))
     }
 
-    /// Sets the variables for one location, and drops those of all others.
+    /// Applies `placement.values` for one location: sets the cluster's variables, overridden by the node's,
+    /// and drops those of all other locations.
     pub fn choose_values(&mut self, cluster: &str, node: Option<&str>) {
         let Some(text) = self.setting(VALUES) else { return };
         let mut all: Values = serde_json::from_str(text).unwrap_or_default();
         self.containers.iter_mut().for_each(|container| container.env.retain(|(name, _)| name != VALUES));
         let mut chosen = all.remove(cluster).unwrap_or_default();
         chosen.extend(node.and_then(|node| all.remove(&format!("{cluster}/{node}"))).unwrap_or_default());
+        // `true`: these replace the manifest's own variables.
         self.put_variables(&chosen, true);
     }
 
@@ -128,6 +130,7 @@ impl WorkloadSpec {
             for (name, value) in variables {
                 // `$$(` stops Kubernetes from expanding `$(NAME)` in the value.
                 let variable = json!({ "name": name, "value": value.replace("$(", "$$(") });
+                // The last definition of a name is the one that counts.
                 match env.iter().rposition(|existing| existing["name"] == *name) {
                     Some(_) if !replace => continue,
                     Some(index) => env[index] = variable,

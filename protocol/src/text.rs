@@ -34,7 +34,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
         _ => utf_8(bytes)?,
     };
     let text = text.trim_start_matches('\u{feff}');
-    // A line feed before the trailing whitespace shows that the lines do not all end in CR.
+    // Keep the text if it has a line feed before its trailing whitespace. Otherwise its lines end in CR, and
+    // are converted.
     Ok(if text.trim_end().contains('\n') {
         text.to_owned()
     } else {
@@ -51,6 +52,7 @@ fn utf_8(bytes: &[u8]) -> Result<String, EncodingError> {
 }
 
 fn utf_16(bytes: &[u8], to_code_unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
+    // An odd number of bytes leaves a rest, and is not UTF-16.
     let (pairs, []) = bytes.as_chunks() else { return Err(EncodingError::NotUtf16) };
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(to_code_unit)).collect();
     // NUL characters suggest UTF-32.

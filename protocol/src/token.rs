@@ -1,8 +1,8 @@
 //! Fencing tokens and their parts: epoch, mandate, term and attempt.
 //!
 //! An order is obeyed only while its token is the newest known. The numbers increase whenever the right to
-//! decide moves. Owner ids break ties, so two deciders never hold equal values. See ARCHITECTURE.md, «How a
-//! replica stays single».
+//! decide moves. Epochs and terms carry their owner's id to break ties, so two homes or leads never hold
+//! equal values. See ARCHITECTURE.md, «How a replica stays single».
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::MemberId;
 use crate::units::WallTime;
 
-/// Zero point (1 January 2026) of epoch and term numbers that are seeded from the clock. A seeded number
-/// exceeds any number that a lost or restored disk has forgotten.
+/// Zero point (1 January 2026) for epoch and term numbers that start from the clock instead of at 1. Such a
+/// number exceeds any that a lost or restored disk has forgotten.
 pub const ORIGIN: WallTime = WallTime(1_767_225_600_000);
 
 /// A home's ownership of an application. Increases when the application moves to another home.
@@ -35,8 +35,8 @@ impl Epoch {
         Self { number: created.0.saturating_sub(ORIGIN.0).max(1), owner }
     }
 
-    /// Returns `true` if the number was seeded from a clock instead of starting at 1. Each adoption adds to
-    /// the number, and no application is adopted a million times.
+    /// Returns `true` if the number started from a clock instead of at 1. One that started at 1 grows only by
+    /// adoptions, and no application is adopted a million times.
     #[must_use]
     pub fn is_clock_based(self) -> bool {
         self.number > 1_000_000
@@ -58,9 +58,9 @@ impl Term {
     /// The highest term number that a voter votes for or a node obeys. Counting cannot legitimately reach a
     /// higher one.
     pub const NUMBER_MAX: u64 = 1 << 62;
-    /// The highest term number that a lead accepts on a peer's report alone, and then outbids. The gap up to
-    /// `NUMBER_MAX` leaves room for later elections. A node that has obeyed a higher term gets no lease,
-    /// which is better than losing the whole cluster.
+    /// The highest term number that a lead believes on a peer's report alone, and then exceeds with a term of
+    /// its own. The gap up to `NUMBER_MAX` leaves room for later elections. A node that has obeyed a higher
+    /// term gets no lease, which is better than losing the whole cluster.
     pub const REPORTED_MAX: u64 = 1 << 61;
 
     /// Returns a number above all terms begun before `now`, provided that elections average less than one per

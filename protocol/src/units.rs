@@ -9,6 +9,7 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+// Defines a `u64` newtype for one unit, with saturating arithmetic.
 macro_rules! amount {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -202,7 +203,8 @@ impl fmt::Display for MilliCpu {
 }
 
 impl fmt::Display for Bytes {
-    /// The largest binary unit that divides it, or one decimal: `512Mi`, `1.5Gi`, `17`.
+    /// Formats in the largest binary unit that fits, with one decimal unless it is whole: `512Mi`, `1.5Gi`,
+    /// `17`.
     #[allow(clippy::cast_precision_loss)]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (unit, size) in [("Ti", 1_u64 << 40), ("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)] {

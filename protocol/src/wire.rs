@@ -286,10 +286,12 @@ pub fn encode_body<M: WireMessage>(message: &M) -> Result<Vec<u8>, WireError> {
 
 /// For [`codec!`](crate::codec!) only.
 ///
-/// bincode limits the memory of decoded values, not the bytes read: a one-byte varint counts as the number's
-/// full width. A limit of 32 times the length admits every honest message and bounds the allocation that a
-/// false inner length can cause. The limit is a const parameter, so there are three fixed steps. The
-/// conditions are `const` so that each message's decoder is compiled for only one of them.
+/// The decoder's limit is on the memory of decoded values, not on the bytes read: a one-byte varint counts as
+/// the number's full width. A limit of 32 times the message's length admits every honest message, and bounds
+/// the allocation that a false inner length can cause.
+///
+/// The limit must be a const parameter, so messages fall into three size classes. The conditions are `const`,
+/// so that each message's decoder is compiled for its own class only.
 #[doc(hidden)]
 pub fn decode_body<M: WireMessage>(body: &[u8]) -> Result<M, WireError> {
     const MEMORY_PER_BYTE: usize = 32;
@@ -375,7 +377,8 @@ mod tests {
 
     #[test]
     fn vector_that_claims_a_huge_length_is_refused_without_allocating_it() {
-        // number 1, then «a vector of 2^60 strings».
+        // The body is `number` = 1, then the length of `words`: the varint marker 0xfd and 2^60. The frame
+        // starts with kind, flags and length.
         let body = [&[0x01, 0xfd][..], &(1_u64 << 60).to_le_bytes()].concat();
         let mut frame = vec![0x02, 0x01, 0, 0, u8::try_from(body.len()).unwrap(), 0, 0, 0];
         frame.extend(body);
@@ -385,6 +388,7 @@ mod tests {
     #[test]
     fn frame_with_another_kind_or_unknown_flags_is_refused() {
         let good = encode(&greeting()).unwrap();
+        // In the envelope, bytes 0 and 1 are the kind, 2 and 3 the flags, and 4 to 7 the length.
         let mut other_kind = good.clone();
         other_kind[0] = 3;
         assert_eq!(
@@ -410,6 +414,7 @@ mod tests {
         assert_eq!(decode::<Greeting>(&after_frame), Err(WireError::Trailing { kind: 0x0102, count: 1 }));
         let mut within_frame = good;
         within_frame.push(0);
+        // Byte 4 is the low byte of the length, which now covers the extra byte.
         within_frame[4] += 1;
         assert_eq!(decode::<Greeting>(&within_frame), Err(WireError::Trailing { kind: 0x0102, count: 1 }));
     }

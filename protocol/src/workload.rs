@@ -131,8 +131,8 @@ pub struct WorkloadSpec {
     pub lost_after: Option<Micros>,
 }
 
-/// `coldStart: alone`, stored as a container variable so that members of every version preserve and forward
-/// it.
+/// The variable that stands for `coldStart: alone`. A cold start is the start of a cluster after all of it
+/// was down. The setting is a container variable so that members of every version preserve and forward it.
 const STARTS_ALONE: (&str, &str) = ("CODECO_COLD_START", "alone");
 
 impl WorkloadSpec {

@@ -31,7 +31,8 @@ fn errors_of(text: &str) -> Vec<String> {
     errors.iter().map(ToString::to_string).collect()
 }
 
-/// An application with one service whose pod spec is `pod`, indented by four.
+/// Returns a manifest with one service. `pod` is the text that follows its `podspec:` key, which is indented
+/// by four.
 fn app_with(pod: &str) -> String {
     let head = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: a}\nspec:\n  \
                 codecoapp-msspec:\n  - serviceName: s\n    podspec: ";
@@ -64,6 +65,7 @@ fn broken_manifests_give_the_expected_errors() {
 fn examples_resolve_to_typed_units() {
     for (name, replicas) in [("media-streaming.yaml", 6), ("media-streaming-process.yaml", 5)] {
         let app = load_manifests(name, &example(name)).unwrap_or_else(|e| panic!("{e:#?}")).remove(0);
+        // The argument is the generation.
         let resolved = app.resolve(7).unwrap();
         assert_eq!(resolved.replicas(), replicas, "{name}");
         assert_eq!(resolved.profile, Profile::Latency);
@@ -94,6 +96,7 @@ fn examples_resolve_to_typed_units() {
 #[test]
 fn example_for_processes_needs_no_cluster_and_no_image() {
     for service in load_one(&example("media-streaming-process.yaml")).spec.services {
+        // `needs_kubernetes` lists the fields that only Kubernetes can provide; the list must be empty.
         assert_eq!(needs_kubernetes(&serde_json::to_value(&service.pod_spec).unwrap()), [""; 0]);
         assert_eq!(service.pod_spec.containers[0].command, ["sh", "-c"]);
     }
@@ -137,6 +140,8 @@ fn manifest_with_real_world_quirks_is_read() {
 
 #[test]
 fn all_problems_are_reported_with_their_lines() {
+    // Document 1 has an invalid name in line 6, a wrong class in line 8, and a container without a name in
+    // line 13. Document 2 has an unclosed bracket in line 15, which the parser reports in line 16.
     let text = "# first\n---\napiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata:\n  name: UPPER\n\
                 spec:\n  qosClass: gold\n  codecoapp-msspec:\n  - serviceName: s\n    podspec:\n      containers:\n\
                 \x20     - image: i\n---\nkind: [\n";
@@ -168,6 +173,7 @@ fn anchors_and_merge_keys_are_read_as_kubectl_does() {
 
 #[test]
 fn alias_bombs_and_deep_nesting_are_refused_before_they_grow() {
+    // Each of twelve levels refers ten times to the one before: 10^12 values in all.
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..12 {
         let list = vec![format!("*a{}", i - 1); 10].join(", ");
@@ -237,6 +243,7 @@ fn example_mutated_two_thousand_times_never_panics() {
         for _ in 0..random.usize(1..4) {
             let start = random.usize(..text.len());
             let end = (start + random.usize(..20)).min(text.len());
+            // The mutations: delete a range, insert a word, swap two characters, or repeat a range.
             match random.u8(..4) {
                 0 => drop(text.drain(start..end)),
                 1 => drop(text.splice(start..start, words[random.usize(..words.len())].chars())),

@@ -1,5 +1,6 @@
-//! Tests that published applications load unchanged. Samples are generated from the published CRD if it is
-//! available (`CODECO_DATA`, or `../shared/data` beside the project), and from a built-in list of its fields.
+//! Tests that applications written for the published CRD, `codecoapps.codeco.he-codeco.eu`, load unchanged.
+//! Samples are generated from a built-in list of its fields, and from the CRD itself if it is available
+//! (`CODECO_DATA`, or `../shared/data` beside the project).
 #![allow(clippy::unwrap_used)]
 
 mod samples;
@@ -70,6 +71,7 @@ fn application_of_the_published_crd_is_read_with_every_field_of_its_schema() {
     for key in schema["spec"]["properties"].as_object().unwrap().keys() {
         assert!(properties.contains_key(key), "{key} is published and not in the list of this file");
     }
+    // Load every sample status once, then every sample spec.
     for (status, spec) in
         samples("status", &schema["status"]).iter().zip(samples("spec", &schema["spec"]).iter().cycle())
     {

@@ -1,4 +1,5 @@
-//! The three messages of ractor_cluster's protocol that carry calls, read and written without its actors.
+//! The three messages of ractor_cluster's protocol that carry calls, read and written without its actors: a
+//! call, its reply, and a cast (a request without an answer).
 //!
 //! The bytes are exactly those of `ractor_cluster` 0.16 (`protocol/meta.proto` and `node.proto` in its
 //! sources): a 64-bit big-endian length, then protobuf. A peer that does not use this fast path sees no
@@ -7,7 +8,8 @@
 /// Bytes before a frame's payload.
 pub(super) const LENGTH_LEN: usize = 8;
 
-/// First tag of this crate's calls; ractor_cluster counts its own up from 1.
+/// First tag of this crate's calls. A tag matches a reply to its call; ractor_cluster counts its own up from
+/// 1.
 pub(super) const OWN_TAGS: u64 = 1 << 63;
 
 /// Protobuf wire types.
@@ -35,9 +37,11 @@ pub(super) enum Message<'a> {
 
 /// Reads a frame's payload.
 pub(super) fn decode(payload: &[u8]) -> Option<Message<'_>> {
-    // Two nested `oneof`s: a node message, and within it a cast, a call or a reply.
+    // Two nested `oneof`s: a node message (`.1` is its bytes), and within it a field of any number (0): a
+    // cast, a call or a reply.
     let (kind, message) = only_field(only_field(payload, NETWORK_NODE)?.1, 0)?;
-    // Field numbers of process, tag and content differ by kind; 0 stands for none.
+    // The process number is always field 1. The field numbers of tag and content differ by kind; 0 stands for
+    // none.
     let (tag_field, content_field) = match kind {
         NODE_CAST => (0, 2),
         NODE_CALL => (3, 2),
@@ -109,7 +113,8 @@ fn take_varint(rest: &mut &[u8]) -> Option<u64> {
 }
 
 /// Encodes a whole frame for this message. The content in `message` is ignored; the concatenation of
-/// `content_parts` is sent instead.
+/// `content_parts` is sent instead. `variant` is the name of the actor's message variant, which a reply does
+/// not carry.
 pub(super) fn encode(message: Message<'_>, content_parts: &[&[u8]], variant: &str) -> Vec<u8> {
     let content_len: usize = content_parts.iter().map(|part| part.len()).sum();
     // Reserve room for the longest header of any kind, to avoid reallocation.
@@ -118,6 +123,7 @@ pub(super) fn encode(message: Message<'_>, content_parts: &[&[u8]], variant: &st
         put_key(inner, field, BYTES, content_len as u64);
         content_parts.iter().for_each(|part| inner.extend_from_slice(part));
     };
+    // The small numbers are the protobuf field numbers of each kind, as in `decode`.
     let kind = match message {
         Message::Cast { to, .. } => {
             put_key(&mut inner, 1, VARINT, to);
@@ -200,7 +206,9 @@ mod tests {
 
     #[test]
     fn encoding_matches_the_protobuf_definition() {
-        // By hand from the .proto files: key = field << 3 | wire type.
+        // By hand from the .proto files: key = field << 3 | wire type. A frame is its length in eight bytes,
+        // the key and length of the node message, the key and length of the kind, and then the fields. In the
+        // call, these are process 300 (`0xac, 0x02`), the content, tag 5 and the variant.
         let call = encode(Message::Call { to: 300, tag: 5, content: &[] }, &[b"a", b"b"], "Call");
         let inner = [&[0x08, 0xac, 0x02, 0x12, 2][..], b"ab", &[0x18, 5, 0x2a, 4], b"Call"].concat();
         assert_eq!(call, [&[0, 0, 0, 0, 0, 0, 0, 19, 0x12, 17, 0x12, 15][..], &inner].concat());
@@ -233,6 +241,7 @@ mod tests {
 
     #[test]
     fn other_protocol_messages_decode_as_none() {
+        // Each payload is another field of the network message (3, then 1), with one empty field inside.
         assert_eq!(decode(&[0x1a, 2, 0x4a, 0]), None, "control: ready");
         assert_eq!(decode(&[0x0a, 2, 0x0a, 0]), None, "auth");
         assert_eq!(decode(&[]), None);

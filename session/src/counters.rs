@@ -1,4 +1,5 @@
-//! Counters of calls, refusals and other session events.
+//! Counters of calls, casts (requests without an answer), refusals and other session events. A binding is the
+//! secret that ties a request to its connection.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -6,6 +7,7 @@ use serde::Serialize;
 
 use super::frame::Refusal;
 
+// Defines `Counters`, with an atomic for each name, and `SessionCounters`, its snapshot.
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
         #[derive(Debug, Default)]

@@ -1,4 +1,5 @@
-//! The facade, a process's only remotely reachable actor, and the handling of requests to it.
+//! The facade, a process's only remotely reachable actor, and the handling of requests to it. A request is a
+//! call, or a cast, which gets no answer.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ impl Actor for Facade {
     }
 }
 
-/// Process number and tag to answer with; `None` for casts.
+/// The facade's process number and the call's tag, both repeated in the answer; `None` for casts.
 pub(super) type ReplyTo = Option<(u64, u64)>;
 
 /// Handles a request from this session's stream and arranges its answer. Never blocks and never panics.
@@ -55,7 +56,8 @@ pub(super) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, bytes: Vec<u8
     }
 }
 
-/// Checks a request's size, binding and deadline.
+/// Checks a request's size, its deadline and its binding, the secret that both ends derive from their TLS
+/// connection.
 fn admit(shared: &Shared, session: &Session, bytes: Vec<u8>) -> Result<Request, Refusal> {
     let request = frame::decode_request(bytes, shared.limits.message_bytes_max)?;
     // The binding of another session, even a live one, is not valid on this one.
@@ -80,7 +82,8 @@ fn serve(shared: &Arc<Shared>, session: &Arc<Session>, request: Request, reply_t
         return;
     };
     let mut handling = AssertUnwindSafe(handler).catch_unwind();
-    // The task below polls again, with a waker of its own.
+    // Poll once without a waker. If the handler is not done, the task below polls again, with a waker of its
+    // own.
     if let Poll::Ready(outcome) = handling.poll_unpin(&mut Context::from_waker(Waker::noop())) {
         finish(shared, session, outcome.map_err(|_| Refusal::HandlerFailed), reply_to);
         return;
@@ -112,6 +115,7 @@ fn finish(shared: &Shared, session: &Session, outcome: Result<Vec<u8>, Refusal>,
     }
     let Some((to, tag)) = reply_to else { return };
     let (status, body) = frame::answer_parts(&outcome);
+    // The content is given in two parts, status and body; a reply has no variant name.
     let reply = cluster_wire::encode(Message::Reply { to, tag, content: &[] }, &[&[status], body], "");
     // A peer that sends requests but does not read gets no further answers, and a closed session needs none.
     if session.lane.send(&reply, shared.limits.backlog_bytes_max) == Err(NotSent::Full) {

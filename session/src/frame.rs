@@ -1,7 +1,8 @@
 //! Requests and answers as bytes.
 //!
-//! A request is `version (1) | binding (16) | remaining time in ms, big endian (4) | body`. An answer is
-//! `status (1) | body`, where status 0 is the handler's answer and anything else a [`Refusal`] without body.
+//! A request is `version (1) | binding (16) | remaining time in ms, big endian (4) | body`, with sizes in
+//! bytes. The binding is a secret that ties it to one connection. An answer is `status (1) | body`, where
+//! status 0 is the handler's answer and anything else a [`Refusal`] without body.
 //!
 //! Only the fixed fields are encoded here, by hand; the body is left to the wire module and the handler.
 
@@ -160,6 +161,8 @@ mod tests {
     #[test]
     fn oversized_truncated_and_wrong_version_requests_are_refused() {
         let good = encode_request(BINDING, 5, b"abc");
+        // The last argument is the limit on the body. Twenty bytes are one short of a header; byte 0 is the
+        // version.
         assert_eq!(decode_request(good.clone(), 2), Err(Refusal::TooLarge));
         assert_eq!(decode_request(good[..20].to_vec(), 10), Err(Refusal::Malformed));
         let mut other = good;
@@ -169,6 +172,7 @@ mod tests {
 
     #[test]
     fn answers_round_trip() {
+        // The limit on the body is one byte. No refusal has the status 99.
         assert_eq!(decode_answer(encode_answer(&Ok(b"x".to_vec())), 1), Ok(b"x".to_vec()));
         assert_eq!(decode_answer(encode_answer(&Ok(b"xy".to_vec())), 1), Err(Refusal::AnswerTooLarge));
         for refusal in Refusal::ALL {

@@ -1,4 +1,5 @@
-//! Observes ractor_cluster's handshakes: checks names, finds facades, and detects closed sessions.
+//! Observes ractor_cluster's handshakes: checks names, detects closed sessions, and finds each peer's facade,
+//! its only remotely reachable actor.
 
 use std::sync::Arc;
 
@@ -33,8 +34,9 @@ pub(super) fn facade_group(identity: &Identity) -> String {
 pub(super) struct Handshakes(pub(super) Arc<Shared>);
 
 impl Handshakes {
-    /// Returns the attached session for `info`. Any other connection came through the loopback listener and
-    /// is refused.
+    /// Returns the session for `info`, if `Sessions::attach` has opened it. `peer_addr` holds that session's
+    /// label, not an address. Any other connection came through ractor_cluster's unused loopback listener,
+    /// and is refused.
     fn session(&self, info: &NodeServerSessionInformation) -> Option<Arc<Session>> {
         self.0.table.by_label(&info.peer_addr)
     }
@@ -67,7 +69,7 @@ impl NodeEventSubscription for Handshakes {
         }
     }
 
-    /// The peer sends its groups before it reports ready, so its facade is known by now.
+    /// The peer sends its process groups before it reports ready, so its facade is known by now.
     fn node_session_ready(&self, info: NodeServerSessionInformation) {
         let Some(session) = self.session(&info) else { return };
         match find_facade(&session.identity, info.node_id) {

@@ -41,6 +41,7 @@ pub fn session_frame(bytes: &[u8]) {
         let len = announced_len(bytes).and_then(|len| usize::try_from(len).ok());
         assert!(len.is_some_and(|len| len + LENGTH_LEN <= bytes.len()), "the first frame is there");
     }
+    // Try the input both as a bare payload and as a frame with its length prefix.
     for payload in [Some(bytes), bytes.get(LENGTH_LEN..)].into_iter().flatten() {
         let Some(message) = decode(payload) else { continue };
         let content = match message {
@@ -53,9 +54,11 @@ pub fn session_frame(bytes: &[u8]) {
     }
 }
 
-/// A request, an answer, and a frame with the request in it.
+/// Returns seeds for fuzzing: a request, an answer, and a frame with the request in it.
 #[must_use]
 pub fn samples(body: &[u8]) -> [Vec<u8>; 3] {
+    // Binding, remaining milliseconds, process number and tag are arbitrary. The answer's first byte, 0, is
+    // the status for success.
     let header = request_header(Binding([7; Binding::LEN]), 1_000);
     assert_eq!(header.len(), REQUEST_HEADER_LEN);
     let request = [&header[..], body].concat();

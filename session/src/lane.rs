@@ -1,4 +1,4 @@
-//! The sending half of a session: one QUIC stream that ractor_cluster and the fast path for calls share,
+//! The lane, the sending half of a session: one QUIC stream that ractor_cluster and this crate's calls share,
 //! frame by frame.
 //!
 //! The sender writes a frame directly to the stream, without a task in between, as long as the stream accepts
@@ -128,6 +128,8 @@ mod tests {
 
     #[tokio::test]
     async fn backlog_keeps_frames_in_order_and_within_the_limit() {
+        // The stream takes four bytes, so two of the first frame stay in the backlog. The second argument of
+        // `send` is the backlog's limit.
         let (near, mut far) = tokio::io::duplex(4);
         let lane = Arc::new(Lane::new(near));
         let flusher = tokio::spawn(Arc::clone(&lane).run());

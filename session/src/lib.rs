@@ -8,7 +8,7 @@
 //! that both ends derived from the connection's TLS exporter (RFC 8446 §7.5), which no third party can know.
 //!
 //! ractor_cluster performs the handshake, announces each side's facade to the other, and detects closed
-//! sessions. Calls bypass it on a fast path over the same stream (see `stream`): its own path, through four
+//! sessions. Calls bypass it on a fast path over the same stream (see `stream`). Its own path, through four
 //! actors and a task at each end, costs more than the network does and has no flow control. Here, message
 //! size, calls in flight and bytes waiting to be sent are bounded per session, and calls beyond the limits
 //! are refused at once. Every call has a timeout.

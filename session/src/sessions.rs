@@ -1,4 +1,6 @@
-//! The handle on the sessions of this process.
+//! The handle on the sessions of this process. A session joins the facades of two processes; a facade is a
+//! process's only remotely reachable actor. The node server is ractor_cluster's actor that runs the
+//! handshakes. A cast is a request without an answer.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -239,6 +241,7 @@ impl Sessions {
         let _ = shared.facade_pid.set(facade.get_id().pid());
         ractor::pg::join(facade_group(own), vec![facade.get_cell()]);
         let (node, host) = node_and_host(own);
+        // `Isolated` keeps ractor_cluster from dialling the peers of a peer.
         let mode = Some(NodeConnectionMode::Isolated);
         // Port 0 is any free port: the listener is required but unused.
         let server = NodeServer::new(0, COOKIE.to_owned(), node, host, None, mode)
@@ -257,9 +260,9 @@ impl Sessions {
         Ok((Self { shared, server, facade, next_label: Arc::default() }, receiver))
     }
 
-    /// Opens a session with `peer` over a fresh stream and waits until it is up. `peer` and `binding` are the
-    /// connection's: identity from the certificate, binding from the TLS exporter. The side that opened the
-    /// stream passes `is_server: false` and speaks first.
+    /// Opens a session with `peer` over a fresh stream and waits until it is up. `peer` comes from the
+    /// connection's certificate. `binding` is the secret from its TLS exporter, which every request must
+    /// carry. The side that opened the stream passes `is_server: false` and speaks first.
     ///
     /// One session per peer: a newer one replaces an older one, so keep one connection per pair.
     ///
@@ -279,6 +282,7 @@ impl Sessions {
         let (opened, outcome) = oneshot::channel();
         let label = format!("session-{}", self.next_label.fetch_add(1, Relaxed));
         let limits = &self.shared.limits;
+        // The lane is the sending half of the stream, with a backlog.
         let lane = Lane::new(send);
         let session =
             Arc::new(Session::new(label, peer.clone(), binding, lane, limits.calls_in_flight_max, opened));

@@ -1,9 +1,10 @@
 //! Adapts a QUIC stream to ractor_cluster, with a fast path for calls.
 //!
 //! ractor_cluster passes a call through four actors and a task at each end, and each step may switch threads.
-//! So incoming frames of calls between facades are taken out of the stream before ractor_cluster sees them,
-//! and outgoing ones are written alongside its own. ractor_cluster handles everything else (handshake,
-//! groups, pings, starts and stops of actors), and the bytes on the wire are the same either way.
+//! So incoming frames of calls between facades (the one remotely reachable actor of each process) are taken
+//! out of the stream before ractor_cluster sees them. Outgoing ones are written alongside its own.
+//! ractor_cluster handles everything else (handshake, groups, pings, starts and stops of actors), and the
+//! bytes on the wire are the same either way.
 
 use std::io;
 use std::pin::Pin;
@@ -26,7 +27,7 @@ const READ_LEN: usize = 4 * 1024;
 /// Number of consecutive reads before yielding to other tasks.
 const READS_PER_TURN: usize = 16;
 
-/// The two halves of a bidirectional QUIC stream; the sending one is the session's lane.
+/// The two halves of a bidirectional QUIC stream. The sending half is in the session, as its `lane`.
 pub(super) struct QuicStream {
     pub(super) shared: Arc<Shared>,
     pub(super) session: Arc<Session>,
@@ -150,6 +151,7 @@ impl Reader {
     fn try_handle(&self, payload: &[u8]) -> bool {
         let own_facade = self.shared.facade_pid();
         match cluster_wire::decode(payload) {
+            // Tags from `OWN_TAGS` up belong to this crate's calls, lower ones to ractor_cluster's.
             Some(Message::Reply { tag, content, .. }) if tag >= OWN_TAGS => {
                 self.session.answer_call(tag, content.to_vec());
                 true

@@ -1,4 +1,5 @@
-//! The table of sessions, indexed by handshake label and by identity.
+//! The table of sessions, indexed by handshake label and by identity. A session leads to the peer's facade,
+//! its only remotely reachable actor.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -72,11 +73,13 @@ pub(super) struct Session {
     // The name by which ractor_cluster's events identify this session.
     pub(super) label: String,
     pub(super) identity: Identity,
+    // The secret that both ends derive from their TLS connection; every request must carry it.
     pub(super) binding: Binding,
     // Permits for calls in flight to the peer.
     pub(super) calls_out: Arc<Semaphore>,
     // Permits for the peer's calls that are being handled.
     pub(super) calls_in: Arc<Semaphore>,
+    // The sending half of the stream, with its backlog.
     pub(super) lane: Arc<Lane>,
     /// Pending calls to the peer by tag, each with the channel for its answer. Cleared when the session ends.
     calls: Mutex<HashMap<u64, oneshot::Sender<Vec<u8>>>>,
@@ -292,6 +295,7 @@ mod tests {
 
     use super::*;
 
+    /// Returns a session whose binding repeats the byte `binding`, and that allows one call in flight.
     fn session(label: &str, member: u128, binding: u8) -> Arc<Session> {
         let identity = Identity { role: Role::Hub, id: MemberId(member) };
         let (opened, _) = oneshot::channel();
@@ -319,6 +323,7 @@ mod tests {
     #[test]
     fn table_refuses_duplicate_bindings_and_sessions_beyond_the_limit() {
         let table = Table::default();
+        // The limit is two sessions. The second has the binding of the first; the fourth exceeds the limit.
         assert!(table.insert(&session("1", 1, 1), 2));
         assert!(!table.insert(&session("2", 2, 1), 2));
         assert!(table.insert(&session("3", 3, 3), 2));

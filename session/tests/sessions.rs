@@ -1,7 +1,9 @@
 //! Actor sessions between real processes.
 //!
 //! ractor's registries are global, so each node needs its own process. This test binary starts itself as a
-//! peer (`peer_process` below) and controls two such peers with text commands.
+//! peer (`peer_process` below) and controls two such peers with text commands. In `call bob 5000 echo:x`, the
+//! number is the timeout in milliseconds, and the last word tells the peer's handler what to do. A cast is a
+//! call without an answer.
 #![allow(clippy::unwrap_used)]
 
 #[path = "sessions/peer.rs"]
@@ -49,8 +51,8 @@ fn binding_of_another_connection_is_refused_and_counted() {
     let harness = Harness::new();
     let (mut ann, mut bob) = harness.pair();
     ann.dial(&mut bob);
-    // Forged fields, in hex: version, binding, remaining milliseconds; then the body. `raw 01` is the
-    // answer's status byte: see `Refusal`.
+    // Forged fields, in hex: version, binding (the connection's secret), remaining milliseconds; then the
+    // body. `raw 01` is the answer's status byte, `Refusal::UnknownBinding`.
     assert_eq!(ann.ask("forge bob 01 00000000000000000000000000000000 00001388 echo:me"), "raw 01");
     assert!(bob.counters().contains("refused_unknown_binding: 1"));
     assert!(bob.counters().contains("handled_in: 0"));
@@ -72,6 +74,7 @@ fn peer_in_anothers_process_group_gets_none_of_its_calls() {
     let harness = Harness::new();
     let (mut ann, mut bob, mut eve) = (harness.peer("ann"), harness.peer("bob"), harness.peer("eve"));
     eve.dial(&mut bob);
+    // eve adds her actor to the process group in which bob looks for ann's.
     assert_eq!(eve.ask("pose-as ann"), "posed");
     assert!(eve.ask("call bob 5000 echo:x").starts_with("answer"), "bob has heard of it by now");
     // The order of a group's members is arbitrary, so repeat the check.
@@ -88,6 +91,8 @@ fn bad_requests_and_failing_handlers_leave_the_session_working() {
     let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
     let binding = ann.ask("binding bob");
+    // The forged fields are version, binding and remaining milliseconds in hex, then the body; `pad:N` is a
+    // body of N bytes. The status bytes are 02 for `Malformed`, 03 for `TooLarge` and 04 for `TooLate`.
     assert_eq!(ann.ask("forge bob - - - "), "raw 02", "empty");
     assert_eq!(ann.ask(&format!("forge bob 07 {binding} 00001388 echo:x")), "raw 02", "version");
     assert_eq!(ann.ask(&format!("forge bob 01 {binding} 00000000 echo:x")), "raw 04", "no time left");
@@ -112,6 +117,7 @@ fn bad_requests_and_failing_handlers_leave_the_session_working() {
 fn request_that_is_too_large_is_refused_before_it_is_sent() {
     let (mut ann, mut bob) = Harness::new().pair();
     ann.dial(&mut bob);
+    // The default limit is 65,536 bytes.
     assert!(ann.ask("call bob 5000 pad:65537").starts_with("error TooLarge"));
     assert!(ann.ask("call bob 5000 pad:65536").starts_with("answer"));
 }

@@ -1,6 +1,7 @@
 //! The deterministic simulator: CODECO's cores in one thread, in virtual time, from one seed.
 //!
-//! One engine runs three levels. Each leaves out parts of the product to search the rest more deeply:
+//! One engine runs three kinds of simulation, called levels. Each leaves out parts of the product to search
+//! the rest more deeply:
 //!
 //! | level | runs | searches |
 //! |---|---|---|

@@ -1,5 +1,8 @@
 //! Fleet simulation tests: invariants hold under faults, the same seed gives the same run, and planted
-//! defects are found.
+//! (deliberate) defects are found.
+//!
+//! The arguments of `run_seeds` after the scenario are the seeds, the number of threads, the options and a
+//! progress callback. To shrink a failure is to find a smaller scenario that fails in the same way.
 
 use std::ops::Range;
 use std::process::Command;
@@ -26,7 +29,8 @@ fn fleets_under_chaos_keep_all_invariants() {
     assert!(counts.moves > 0 && counts.takeovers > 0);
 }
 
-/// The `chaos` scenario draws such a long cut too seldom for a few seeds to be sure to include one.
+/// Cuts each cluster off for longer than `lostAfter`, so that a second copy starts. The `chaos` scenario
+/// draws such a cut too seldom to rely on.
 #[test]
 fn duplicate_copies_are_reconciled_after_a_cut_beyond_lost_after() {
     let text = "
@@ -134,6 +138,7 @@ fn planted_sync_defect_is_found_and_shrunk() {
     assert!(failure.violation.to_string().starts_with("journal: what was promised"), "{failure}");
     let shrunk = shrink(&chaos, &failure, options).unwrap();
     let before = with_explicit_acts(&chaos, failure.seed);
+    // Fewer than a quarter of the acts (faults and requests) remain.
     assert!(shrunk.scenario.acts.len() * 4 < before.acts.len(), "{:?}", shrunk.scenario.acts);
     // The shrunk scenario can be read back from TOML and fails in the same way.
     let reparsed = Scenario::parse("shrunk", &shrunk.scenario.to_toml().unwrap()).unwrap();
@@ -195,6 +200,7 @@ fn latin_1_topology_and_utf_16_scenario_are_read() {
     let path = folder.path().join("scenario.toml");
     std::fs::write(&path, scenario.collect::<Vec<u8>>()).unwrap();
     assert!(Scenario::read(&path).unwrap().network.map.is_some());
+    // `\xe9` is Latin-1, but this file does not declare that encoding.
     std::fs::write(folder.path().join("map.graphml"), b"<graphml>\n\xe9").unwrap();
     let refused = Scenario::read(&path).unwrap_err().to_string();
     assert!(refused.contains("map.graphml: line 2 is not UTF-8"), "{refused}");

@@ -1,5 +1,5 @@
-//! Golden results that detect unintended changes of behaviour: the digests of a few runs, and the seeds that
-//! find planted defects. After an intended change, run
+//! Golden results that detect unintended changes of behaviour: the digests (hashes of the event log) of a few
+//! runs, and the seeds that find planted (deliberate) defects. After an intended change, run
 //!
 //! ```sh
 //! CODECO_RENEW_GOLDEN=1 cargo test --release -p codeco-simulations --test simulator golden -- --include-ignored
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 const HEAD: &str = "# Written by `CODECO_RENEW_GOLDEN=1 cargo test --release -p codeco-simulations --test simulator golden -- --include-ignored`.\n\n";
 
-/// The runs whose digests are stored.
+/// The runs whose digests are stored, as scenario name and seed.
 const RUNS: [(&str, u64); 2] = [("calm", 1), ("chaos", 1)];
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -77,6 +77,7 @@ fn find_seed(defect: PlantedDefect) -> DefectSeed {
         (scenario("chaos"), SimulationOptions { planted: Some(defect), ..SimulationOptions::default() });
     let mut next = 0;
     while next < 200 {
+        // Search the remaining seeds on two threads.
         let Err(failure) = run_seeds(&chaos, next..200, 2, options, &|_| {}) else { break };
         let found = failure.violation.to_string().starts_with(expected_violation(defect));
         if found && run(&chaos, failure.seed, SimulationOptions::default()).is_ok() {

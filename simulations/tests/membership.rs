@@ -15,7 +15,8 @@ fn detection_bound(config: RingConfig) -> f64 {
     seconds + 1.0
 }
 
-/// Runs all scenarios, and asserts timely detection and no false deaths.
+/// Runs all scenarios with `nodes` members, and asserts timely detection and that no live member is declared
+/// dead.
 fn check(nodes: usize, config: RingConfig, seed: u64) {
     for row in run(nodes, config, seed, EFFORT) {
         let Row { scenario, seconds, false_deaths, .. } = &row;
@@ -23,6 +24,7 @@ fn check(nodes: usize, config: RingConfig, seed: u64) {
         assert_eq!(*false_deaths, 0, "{setting}");
         if scenario.starts_with("kill") {
             assert_eq!(seconds.len(), EFFORT.kills, "every kill is noticed by all: {setting}");
+            // Quantile 1 is the slowest detection.
             assert!(row.quantile(1.0) <= Some(detection_bound(config)), "{setting}");
         }
         if *scenario == "churn" {
@@ -50,5 +52,6 @@ fn membership_detects_kills_without_false_deaths_when_metered() {
 
 #[test]
 fn membership_is_the_same_for_a_seed() {
+    // Two runs with five members and seed 9.
     assert_eq!(run(5, RingConfig::lan(), 9, EFFORT), run(5, RingConfig::lan(), 9, EFFORT));
 }

@@ -1,13 +1,18 @@
 //! Shows that each rule of `codeco_placement::rules` is needed. Without the rule, one of the first thousand
 //! schedules violates an invariant; with it, the same schedule passes. `--nocapture` prints the failures.
+//!
+//! A schedule is one seeded run with random faults. Its `Chore` is an operator action that happens amid them,
+//! such as cloning a disk or restoring a backup.
 #![cfg(debug_assertions)]
 
 use codeco_placement::rules::Rule;
 use codeco_simulations::Invariant;
 use codeco_simulations::schedules::{Chore, run};
 
-/// Asserts that a rule is needed. The search starts at seed `first` and wraps around. A seed known to fail
-/// saves seconds; any other start gives the same result.
+/// Asserts that without `rule`, some schedule with `chore` violates `invariant`.
+///
+/// The search starts at the seed `first` and wraps around. The tests pass a seed that is known to fail, which
+/// only saves time.
 fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: u64) {
     let seeds = (first..1_000).chain(0..first).filter(|seed| Chore::for_seed(*seed) == Some(chore));
     let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| run(seed, false)).err());

@@ -1,4 +1,7 @@
-//! Runs some fault schedules in every test run. The `schedules` binary runs many more.
+//! Runs some fault schedules (seeded runs with random faults) in every test run. The `schedules` binary runs
+//! many more.
+//!
+//! The second argument of `run_seeds` is the number of threads, and that of `run` turns tracing on.
 
 use codeco_simulations::schedules::{run, run_seeds};
 

@@ -1,5 +1,5 @@
-//! The six use cases meet their KPIs, each with its example manifest and its typical faults. If a KPI cannot
-//! be met, the run fails and names it.
+//! Tests that the six use cases meet their key performance indicators (KPIs), each with its example manifest
+//! and its typical faults. If a KPI cannot be met, the run fails and names it.
 
 use std::ops::Range;
 
@@ -54,6 +54,7 @@ fn use_cases_of_more_seeds_are_within_their_kpis() {
 #[ignore = "full tier: .ci/run"]
 fn use_case_exported_as_toml_gives_the_same_run() {
     let scenario = scenario("media-streaming");
+    // List the random faults and requests of seed 3 explicitly.
     let text = with_explicit_acts(&scenario, 3).to_toml().unwrap();
     let reparsed = Scenario::parse("written", &text).unwrap();
     let options = SimulationOptions::default();
@@ -67,9 +68,11 @@ fn use_case_with_a_kpi_that_cannot_be_met_fails_and_names_it() {
         for index in 0..scenario(name).kpis.len() {
             let mut impossible = scenario(name);
             let kpi = &mut impossible.kpis[index];
+            // No value is below zero, and no percentage is above 100.
             (kpi.at_most, kpi.at_least) =
                 if kpi.at_most.is_some() { (Some(-1.0), None) } else { (None, Some(100.1)) };
             let about = kpi.about.clone();
+            // Keep the run short, but let users still move within it.
             impossible.faults.last_s = (5.0, 5.0);
             impossible.acts.clear();
             if let Some(route) = impossible.apps.iter_mut().find_map(|app| app.route.as_mut()) {

@@ -11,10 +11,13 @@
 //! - whole node: all replicas of a node move.
 //!
 //! Shifts and swaps run their cheapest checks first: capacity, load and distance costs, the temperature, and
-//! only then the service rules. A replica's origin is the node it was on before the search; on any other node
-//! it is displaced. Once loads are nearly optimal, more steps return replicas to their origin.
+//! only then the service rules.
 //!
-//! A transient resource stays in use on the origin too while a replica is displaced.
+//! A replica's *origin* is the node it was on before the search; on any other node it is *displaced*. The
+//! *load* cost is that of use above a node's safe capacity. Once loads are nearly optimal the search is
+//! *settling*: more steps return replicas to their origin.
+//!
+//! A *transient* resource, such as disk space, stays in use on the origin too while a replica is displaced.
 // Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 
@@ -62,13 +65,12 @@ const NEARER: u8 = 128;
 ///
 /// A replica has one origin and many other nodes, so without a toll chance alone would displace many. With
 /// transient resources they would then use up the room of the replicas that should move. In that case the
-/// toll is the replica's share of an average node's free room, capped at this value. The cap exists because
-/// the largest replicas matter most, and a higher toll would hold them at their origin until it is too cold
-/// to move them.
+/// toll is the replica's share of an average node's free room, capped at this value. A higher toll would hold
+/// the largest replicas, which matter most, at their origin until it is too cold to move them.
 const TOLL_MAX: f32 = 1.0;
 /// Number of nodes or swap partners sampled to find one with room. Most are full, and checking that is cheap.
 const SAMPLES: usize = 8;
-/// Average number of entries per replica in the size-weighted lottery.
+/// Average number of entries per replica in the lottery, a table from which replicas are drawn by size.
 const TICKETS: usize = 8;
 /// Maximum number of lottery entries, to stay in a fast CPU cache. With many replicas only the larger ones
 /// are sure to have one.
@@ -87,9 +89,10 @@ const COLDEST: f64 = 0.001;
 /// Initial and final temperature if there are costs other than loads, as shares of a random step's cost
 /// change.
 const CHANGE_SHARES: (f64, f64) = (0.3, 0.03);
-/// Out of 256 steps, the number that move whole nodes if each has one replica. With more replicas such steps
-/// are slower, and rarer.
+/// Out of 256 steps, the number that move whole nodes if each node has one replica. With more replicas per
+/// node such steps are slower, so they are taken less often.
 const NODE_STEPS: usize = 160;
+/// Upper limit on that number.
 const NODE_STEPS_MAX: usize = 16;
 
 /// A walk through the placements of a problem.
@@ -152,7 +155,7 @@ pub(super) struct Annealing<const W: usize> {
     costly: Vec<u32>,
     drain_index: usize,
     is_draining: bool,
-    /// Nodes whose excess cost was above the mean at the last check.
+    /// Nodes whose excess cost, their cost above the best achievable, was above the mean at the last check.
     above_mean: Vec<u32>,
     /// The result of [`Walk::settle`], and the lower bound on load and balance costs.
     is_settling: bool,
@@ -200,8 +203,9 @@ impl<const W: usize> Annealing<W> {
                 .map(|at| -((at as f32 + 0.5) / THRESHOLD_COUNT as f32).ln())
                 .collect(),
             to_origin: if has_transient { TO_ORIGIN_IF_TRANSIENT } else { TO_ORIGIN },
-            // With few replicas on full nodes, several must often move at once. With many that is rare,
-            // unless they have channels.
+            // With few replicas on full nodes, several must often move at once, so smaller problems get more
+            // group steps. The cases: overfilling could overflow; there are channels; there are only rules;
+            // there are neither.
             group_steps: match (has_rules, problem.channels.is_empty()) {
                 _ if !can_overfill => 0,
                 (_, false) => GROUP_STEPS * (1 + GROUP_BOOST / sizes.len().max(64)) as u8,
@@ -283,6 +287,8 @@ impl<const W: usize> Annealing<W> {
                 self.state.try_shift(replica, to, limit - self.toll(replica, here, to));
             }
         } else {
+            // A swap. With transient resources, half of the returning replicas look for a partner on their
+            // origin.
             let wants_partner_at_origin = is_returning && self.has_transient && bits.byte(2) < 128;
             for _ in 0..SAMPLES {
                 let other = if is_nearer {
@@ -348,11 +354,13 @@ impl<const W: usize> Annealing<W> {
             return self.lottery[self.rng.u64(..) as usize & (self.lottery.len() - 1)] as usize;
         }
         if choice < PICK_BY_SIZE + PICK_FROM_COSTLY {
+            // The lowest bit of `choice` selects one of the two ways to find a costly node.
             let node = self.costly_node(choice & 1 == 0);
             if let Some(replica) = self.any_on(node) {
                 return replica;
             }
         }
+        // Any replica; `ranks` has one entry for each.
         self.below(self.ranks.len())
     }
 
@@ -386,7 +394,9 @@ impl<const W: usize> Annealing<W> {
             let there = self.target(replica);
             return self.any_on(there);
         }
-        // The distance in rank is log-uniform between one and the number of replicas.
+        // Pick a replica of similar size: its distance in `by_size` is log-uniform between one and the number
+        // of replicas. The high bits choose a power of two, the middle ones an offset below it, and the
+        // lowest the direction.
         let bits = self.rng.u64(..);
         let doubling = ((bits >> 32) * u64::from(self.doublings)) >> 32;
         let distance = (1 << doubling) + (bits as usize >> 1 & ((1 << doubling) - 1));
@@ -401,6 +411,7 @@ impl<const W: usize> Annealing<W> {
         let before = self.state.cost();
         self.moved.clear();
         let mut next = replica;
+        // A group has 2 to `GROUP_MAX` moves.
         for _ in 0..2 + self.below(GROUP_MAX - 1) {
             let (from, to, bits) = (self.state.node_of(next), self.anywhere(next), self.rng.u64(..));
             if from != to {
@@ -481,7 +492,7 @@ impl<const W: usize> Walk for Annealing<W> {
     }
 
     fn settle(&mut self) -> bool {
-        if !self.is_settling && self.is_nearly_settled() {
+        if !self.is_settling && self.has_nearly_optimal_loads() {
             (self.is_settling, self.distance_index) = (true, DistanceIndex::new(self.state.problem()));
         }
         self.is_settling

@@ -9,7 +9,7 @@ use super::problem::Problem;
 /// The cost of a placement, by term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Costs {
-    /// Load above the safe capacity.
+    /// Load above the safe capacity, the part of a node's capacity that is free of cost.
     pub load: u64,
     /// Imbalance between the free resources of a node.
     pub balance: u64,
@@ -189,7 +189,7 @@ fn check_shape(problem: &Problem, placement: &[u32]) -> Result<(), ConstraintVio
 fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64>>, ConstraintViolation> {
     let kinds = problem.resources.len();
     let mut used = vec![vec![0_u64; kinds]; problem.nodes.len()];
-    // Transient resources that moving replicas still hold on their origin.
+    // Transient resources, such as disk space, that moving replicas still hold on their old node.
     let mut leaving = used.clone();
     for ((replica, from), to) in problem.replicas.iter().zip(before).zip(after) {
         for kind in 0..kinds {
@@ -221,6 +221,7 @@ fn usage(problem: &Problem, before: &[u32], after: &[u32]) -> Result<Vec<Vec<u64
 }
 
 fn check_services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<(), ConstraintViolation> {
+    // Replica counts by service and node, then by service and zone, and the clusters of each service.
     let mut nodes = BTreeMap::<(u32, u32), u32>::new();
     let mut zones = BTreeMap::<u32, BTreeMap<u32, u32>>::new();
     let mut clusters = BTreeMap::<u32, BTreeSet<u32>>::new();
@@ -245,6 +246,7 @@ fn check_services(problem: &Problem, before: &[u32], after: &[u32]) -> Result<()
             });
         }
     }
+    // `service` and `index` are the same number, as `u32` and as `usize`.
     for (service, (index, rules)) in (0..).zip(problem.services.iter().enumerate()) {
         for (zone, found) in zones.get(&service).into_iter().flatten() {
             if let Some(most) = rules.per_zone.filter(|most| found > most) {
@@ -317,6 +319,7 @@ fn costs(problem: &Problem, before: &[u32], after: &[u32], used: &[Vec<u64>]) ->
         }
         let free = |kind: usize| u64::from(node.capacity[kind]).saturating_sub(used[kind]);
         for balance in &problem.balances {
+            // For each free unit of `resource`, the node should have `target` free units of `other`.
             let shortfall =
                 (u64::from(balance.target) * free(balance.resource)).saturating_sub(free(balance.other));
             costs.balance += shortfall * u64::from(balance.weight);

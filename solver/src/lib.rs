@@ -1,8 +1,11 @@
 //! A search for better placements, and an independent checker for its results.
 //!
 //! A [`Search`] starts from the current placement and takes random steps between placements that satisfy
-//! every hard constraint, so it can be stopped at any time. It has no clock: the caller reports the share of
-//! time elapsed. The same problem, seed and progress give the same placement.
+//! every hard constraint, so it can be stopped at any time. It is simulated annealing: the higher the
+//! *temperature*, the more a step may raise the cost, and a *run* cools from hot to cold.
+//!
+//! It has no clock: the caller reports the share of time elapsed. The same problem, seed and progress give
+//! the same placement.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -73,7 +76,7 @@ pub enum InvalidProblem {
 pub struct Search {
     walk: Box<dyn Walk>,
     schedule: Schedule,
-    /// The final annealing temperature, before freezing.
+    /// The temperature at which the slow cooling ends and the final quick drop begins.
     cold: f64,
     /// Steps per block, and their average number per replica.
     block: u32,
@@ -91,6 +94,7 @@ impl Search {
     pub fn new(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, InvalidProblem> {
         validate(problem)?;
         check(problem, before, before)?;
+        // The const parameter is the number of resources, rounded up to a multiple of four for SIMD.
         let walk: Box<dyn Walk> = match problem.resources.len() {
             0..=4 => Box::new(Annealing::<4>::new(problem, before, seed)),
             5..=8 => Box::new(Annealing::<8>::new(problem, before, seed)),
@@ -119,6 +123,7 @@ impl Search {
     /// As [`Search::new`].
     pub fn improving(problem: &Arc<Problem>, before: &[u32], seed: u64) -> Result<Self, InvalidProblem> {
         let search = Self::new(problem, before, seed)?;
+        // A quench accepts only improving steps.
         let schedule = Schedule::Quench { cost: f64::INFINITY };
         // The search starts near its goal, so one run is enough and the temperature may change in larger
         // increments.
@@ -140,7 +145,8 @@ impl Search {
             }
             None => {}
         }
-        // In a single run, switch to saving move costs once loads are nearly optimal.
+        // Once loads are nearly optimal, a single run *settles*: it only saves move costs, in one or more
+        // passes.
         if !self.runs.are_several() && self.schedule.may_settle(position.progress) && self.walk.settle() {
             let passes = self.runs.times_to_settle(position.progress, self.replicas);
             self.schedule = self.schedule.settled(position.progress, self.cold, passes);
@@ -163,7 +169,7 @@ impl Search {
     }
 
     /// Continues from the `current` placement of another search of the same problem. Does nothing if this
-    /// search has several runs or settling passes, which do better independently.
+    /// search cools more than once, because such searches do better independently.
     pub fn join(&mut self, placement: &[u32]) {
         if !self.runs.are_several() && !self.schedule.repeats() {
             self.walk.resume(Some(placement));

@@ -1,9 +1,11 @@
 //! Orders the moves from one placement to another so that they can be carried out one at a time.
 //!
 //! A moving replica runs on both nodes until the move completes. So the order matters: the target must have
-//! room at that moment, and every constraint must hold throughout. A replica that blocks another moves first.
-//! If replicas block each other in a cycle, one is parked on a node with room. A replica that still cannot
-//! reach its goal goes to the best node it can reach.
+//! room at that moment, and every constraint must hold throughout.
+//!
+//! A replica's *goal* is its node in the final placement. A replica that blocks another moves first, which
+//! makes a *chain* of moves. If replicas block each other in a cycle, one is *parked* on a node with room. A
+//! replica that still cannot reach its goal goes to the best node it can reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +20,8 @@ const CHAIN_MAX: usize = 4;
 const TRIES_PER_REPLICA: usize = 32;
 /// Maximum number of moves tried to unblock all replicas together.
 const TRIES_TOTAL: usize = 200_000;
-/// Factor on `TRIES_PER_REPLICA` in a last-resort attempt.
+/// Factor on `TRIES_PER_REPLICA` in a last-resort attempt, which retries all blocked replicas once no move is
+/// left.
 const LAST_RESORT_FACTOR: usize = 8;
 /// Maximum number of blocked replicas tried before an unblocked one moves.
 const BLOCKED_TRIED_MAX: usize = 8;
@@ -65,8 +68,8 @@ struct Step {
     cost: i64,
 }
 
-/// The state of a replica that is not at its goal. `Open` sorts first, so the minimum is the more hopeful
-/// state.
+/// The state of a replica that is not at its goal. `Open` sorts first, so the minimum of two states is the
+/// one more likely to move, called more hopeful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Mobility {
     /// The replica may be able to move now.
@@ -161,7 +164,8 @@ impl<const W: usize> MovePlanner<W> {
         self.undo(start);
         let attempts_max = if single.is_some() { BLOCKED_TRIED_MAX } else { usize::MAX };
         for _ in 0..attempts_max {
-            // A blocked move needs at least one move before it, which halves its gain per move.
+            // A blocked move needs at least one move before it, which halves its gain per move. A gain is
+            // negative, so `max` halves a gain and leaves a loss as it is.
             let next = self.queues[Mobility::Blocked as usize].first().copied();
             let Some((_, replica)) = next.filter(|(cost, _)| *cost.max(&(cost / 2)) < single_change) else {
                 break;
@@ -180,8 +184,8 @@ impl<const W: usize> MovePlanner<W> {
                 return true;
             }
             self.undo(start);
-            // Requeue the replica, for when nothing better is left. A gain per move is doubled, because the
-            // test above halves it.
+            // If the chain worked, requeue the replica for when nothing better is left. `min` doubles a gain
+            // per move, because the test above halves it.
             self.queue(
                 replica,
                 has_arrived
@@ -399,6 +403,7 @@ mod tests {
     #[test]
     fn each_move_keeps_all_rules_and_the_last_one_leads_to_the_least_cost() {
         let (mut reached, mut possible) = (0, 0);
+        // Problems of 3 to 11 nodes and 40 replicas, each searched for 2 blocks of steps.
         for (seed, nodes) in (0..200).zip((3..12).cycle()) {
             let (problem, before) = problem(seed, nodes, 40);
             let (after, cost) = searched(&problem, &before, seed, 2);
@@ -448,6 +453,7 @@ mod tests {
 
     #[test]
     fn replica_that_is_in_the_way_moves_first_even_if_that_costs() {
+        // Only node 1 is free of cost. The replica of 8 can go there once the replica of 5 has left.
         let problem = small(&[0, 10, 0], &[8, 5]);
         let moves = moves(&problem, &[0, 1], &[1, 2], 2);
         assert_eq!(moves, [Move { replica: 1, from: 1, to: 2 }, Move { replica: 0, from: 0, to: 1 }]);

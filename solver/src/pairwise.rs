@@ -4,7 +4,7 @@
 use super::problem::Problem;
 use super::tables::Tables;
 
-/// The far end of a channel.
+/// The far end of a channel, with the channel's weight and delay limits.
 #[derive(Clone, Copy)]
 struct End {
     service: u32,
@@ -28,7 +28,9 @@ pub(super) struct PairwiseTerms {
     ends: Vec<Vec<End>>,
     // For each service, the cost per pair of its replicas on one node.
     together: Vec<u32>,
+    // For each service, the maximum number of its other replicas that may share a node with one.
     beside_max: Vec<u32>,
+    // For each service and node, true if the service is not allowed there; empty if it is allowed everywhere.
     barred: Vec<Vec<bool>>,
     delays: Vec<u32>,
     nodes: usize,
@@ -91,6 +93,7 @@ impl PairwiseTerms {
         let service = tables.replicas[replica].service as usize;
         let mut cost = 0;
         for end in &self.ends[service] {
+            // The members of a service are the numbers of its replicas.
             let others = tables.members(end.service);
             cost += others.map(|other| end.cost(self.delay(node, placement[other] as usize))).sum::<u64>();
         }
@@ -106,6 +109,7 @@ impl PairwiseTerms {
     }
 
     /// Returns the correction for a swap whose two moves were each costed as if the other replica stayed.
+    /// Each pair is a replica and its current node.
     pub(super) fn swap_correction<const W: usize>(
         &self,
         tables: &Tables<W>,

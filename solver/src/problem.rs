@@ -5,8 +5,8 @@
 /// Hard constraints: no node exceeds its capacity, even while replicas move; and each service respects its
 /// allowed nodes, its per-node and zone limits, its dependencies, and its channels' delay limits.
 ///
-/// Costs: load above the safe capacity, imbalance of free resources, replicas sharing a node, delays, power,
-/// money and moves.
+/// Costs: load above the *safe capacity* (the part of a node that is free of cost), imbalance of free
+/// resources, replicas sharing a node, delays, power, money and moves.
 ///
 /// Without network and power this is the machine reassignment problem of the ROADEF/EURO challenge 2012
 /// (Google, «Machine Reassignment», 2011). Where its names differ from ours, they are given in «».
@@ -36,7 +36,7 @@ pub struct Problem {
     pub price_weight: u32,
     /// Cost of a unit of [`Replica::move_cost`].
     pub replica_weight: u32,
-    /// Cost per moved replica of the service with the most moves.
+    /// Cost of each move in the one service that has the most moves.
     pub service_weight: u32,
     /// Cost of a unit of [`Problem::distances`].
     pub distance_weight: u32,
@@ -131,7 +131,8 @@ pub struct Balance {
     pub weight: u32,
 }
 
-/// Maximum penalty that the search may put on a node's replicas, as a multiple of its idle power.
+/// The search tries to empty a node by putting a penalty on its replicas. This is the largest such penalty,
+/// as a multiple of the node's idle power.
 pub(super) const PENALTY_MAX: u128 = 16;
 
 impl Channel {
@@ -227,7 +228,7 @@ impl Problem {
             + self.worst_running_cost()
     }
 
-    /// Returns an upper bound on the pairwise costs.
+    /// Returns an upper bound on the costs between pairs of replicas: delays, and sharing a node.
     fn worst_pairwise_cost(&self) -> u128 {
         let mut sizes = vec![0_u128; self.services.len()];
         for replica in &self.replicas {
@@ -247,7 +248,7 @@ impl Problem {
         channels.sum::<u128>() + together.sum::<u128>()
     }
 
-    /// Returns an upper bound on the nodes' running costs.
+    /// Returns an upper bound on the nodes' running costs: power and price.
     fn worst_running_cost(&self) -> u128 {
         // A step may try a replica on a node that is too small for it.
         let largest = self.replicas.iter().filter_map(|replica| replica.demand.first()).max();

@@ -2,7 +2,7 @@
 //! way to make room.
 //!
 //! The largest replicas go first, each to its cheapest node. A local search over only these replicas then
-//! shifts and swaps them until it finds no improvement.
+//! shifts (moves one) and swaps them until it finds no improvement.
 
 use std::sync::Arc;
 
@@ -52,6 +52,7 @@ struct Repair<const W: usize> {
     room_tries_left: usize,
     comparisons_left: usize,
     /// A move counter, and its value at each node's last change and at each replica's last scan of all nodes.
+    /// A scan can skip the nodes that have not changed since the previous one.
     move_count: u32,
     changed_at: Vec<u32>,
     scanned_at: Vec<u32>,
@@ -118,15 +119,17 @@ impl<const W: usize> Repair<W> {
 
     /// Moves a replica to its cheapest node. Returns `false` if it can go nowhere.
     fn place(&mut self, replica: usize) -> bool {
+        // Any cost is accepted, and no node is skipped.
         let to = self.best(replica, i64::MAX, 0);
         let is_placed = to.is_some_and(|to| self.shift(replica, to));
         self.scanned_at[replica] = self.move_count;
         is_placed
     }
 
-    /// Returns a replica's cheapest node, if moving there costs less than `cost_to_beat`. If its current node
-    /// is unchanged since the counter value `since`, other unchanged nodes are skipped: their costs are the
-    /// same as then.
+    /// Returns a replica's cheapest node, if moving there costs less than `cost_to_beat`.
+    ///
+    /// `since` is the move counter at the replica's last scan. If its own node has not changed since, other
+    /// unchanged nodes are skipped, because their costs are the same as then.
     fn best(&mut self, replica: usize, mut cost_to_beat: i64, since: u32) -> Option<usize> {
         let (from, mut best) = (self.state.node_of(replica), None);
         let since = if self.changed_at[from] > since { 0 } else { since };
@@ -230,7 +233,8 @@ impl<const W: usize> Repair<W> {
             self.state.apply(leaver, to);
             if step(&mut self.state, replica, node) {
                 let cost = self.state.cost() - before;
-                // `None` sorts below any `Some`, so `or` handles the first candidate.
+                // Keep the cheaper one. `min` yields `None` while `best` is `None`, so `or` supplies the
+                // first candidate.
                 best = best.min(Some((cost, node, leaver, to))).or(Some((cost, node, leaver, to)));
                 self.state.apply(replica, from);
             }
@@ -239,7 +243,8 @@ impl<const W: usize> Repair<W> {
         let Some((_, node, leaver, to)) = best else { return false };
         self.state.apply(leaver, to);
         self.record_move(leaver, node);
-        // A replica that this repair has just placed is not running yet, so it needs no extra move.
+        // Record the leaver's move only if it started on a surviving node. Otherwise this repair has just
+        // placed it, and it is not running yet.
         if self.nodes.binary_search(&self.state.origin(leaver)).is_ok() {
             self.leavers.push([leaver, node, to]);
         }
@@ -257,6 +262,7 @@ mod tests {
     fn replicas_of_a_lost_node_are_placed_by_all_rules_and_others_stay() {
         let (mut placed, mut stranded) = (0, 0);
         for (seed, nodes) in (0..20).zip((6..12).cycle()) {
+            // A problem with 40 replicas, which loses node 1.
             let (problem, before) = problem(seed, nodes, 40);
             let moves = repair(&problem, &before, &[1]);
             let mut after = before.clone();
@@ -287,6 +293,7 @@ mod tests {
 
     #[test]
     fn other_replica_moves_only_if_there_is_no_room() {
+        // Four replicas are on the nodes 0, 1, 1 and 2, and node 0 is lost.
         let moves = |demands: &[u32]| repair(&small(3, demands), &[0, 1, 1, 2], &[0]);
         assert_eq!(moves(&[4, 5, 1, 7]), [Move { replica: 0, from: 0, to: 1 }]);
         let moves = moves(&[6, 3, 3, 7]);

@@ -1,4 +1,5 @@
-//! Service-level rules: zone limits, dependencies, and the cost of the number of moves per service.
+//! Service-level rules: zone limits, dependencies, and the cost of the largest number of moves in any
+//! service. A replica counts as moved while it is not on its *origin*, its node before the search.
 
 use super::tables::{Replica, Tables};
 
@@ -10,6 +11,7 @@ struct Presence {
 }
 
 impl Presence {
+    /// `places` holds the zone or cluster of each node. Only services for which `is_counted` holds get a row.
     fn new(services: usize, places: &[u32], is_counted: impl Fn(usize) -> bool) -> Self {
         let width = places.iter().max().map_or(0, |last| *last + 1);
         let mut next = 0;
@@ -48,6 +50,7 @@ pub(super) struct Rules {
     in_clusters: Presence,
     /// For each service, the current and the minimum number of zones.
     zones: Vec<(u32, u32)>,
+    // For each service, the maximum number of replicas in one zone; `u32::MAX` if there is no limit.
     zone_max: Vec<u32>,
     needs: Vec<Vec<u32>>,
     needed_by: Vec<Vec<u32>>,
@@ -59,6 +62,7 @@ pub(super) struct Rules {
     services_by_moves: Vec<u32>,
     // The largest number of moves in any service.
     moves_max: usize,
+    // Cost per move counted in `moves_max`.
     weight: i64,
 }
 
@@ -151,7 +155,7 @@ impl Rules {
         }
     }
 
-    /// Returns a random choice of this service or one that rules connect with it.
+    /// Returns `service` or one that a dependency or channel connects with it, chosen by the random `bits`.
     pub(super) fn random_related(&self, service: u32, bits: u32) -> u32 {
         let index = service as usize;
         let (needs, needed_by, channel_peers) =
@@ -185,6 +189,7 @@ impl Rules {
             return false;
         }
         let (from_cluster, to_cluster) = (self.node_clusters[from], self.node_clusters[to]);
+        // Dependencies hold if the cluster is the same, or if the service is part of none.
         if from_cluster == to_cluster || self.in_clusters.rows[service as usize] == u32::MAX {
             return true;
         }

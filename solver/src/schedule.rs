@@ -1,8 +1,13 @@
-//! The cooling schedule: the temperature as a function of the share of time elapsed.
+//! The cooling schedule of simulated annealing: the temperature as a function of *progress*, the share of
+//! time elapsed.
+//!
+//! A *block* is a batch of steps at one temperature, and a *run* cools once from hot to cold. A *quench*
+//! accepts only improving steps. *Settling* is the phase in which loads are nearly optimal and only move
+//! costs are left to save.
 
 /// Progress after which the temperature drops quickly, until no step that costs more is accepted (costs are
-/// integers). Move costs only matter from then on. If they are all that is left to save, this starts earlier
-/// ([`Schedule::Settle`]).
+/// integers). Only in this phase do move costs matter. If they are all that is left to save, the drop starts
+/// earlier ([`Schedule::Settle`]).
 const FREEZING_FROM: f64 = 0.9;
 /// The final temperature.
 const FROZEN: f64 = 0.1;
@@ -18,14 +23,15 @@ const WARMER: f64 = 1.15;
 
 /// Progress at which the total number of steps is estimated.
 const ESTIMATE_AT: f64 = 1.0 / 64.0;
-/// Steps needed per run, as a factor of the fifth power of the number of replicas. Large problems converge
+/// A run needs this factor times the fifth power of the number of replicas in steps. Large problems converge
 /// far more slowly: sixty replicas do best with many runs of some ten thousand steps, while a thousand still
 /// gain from billions in one run.
 const RUN_STEPS_FACTOR: f64 = 1e-5;
-/// Steps needed if only move costs remain, as a factor of the third power: a thousand replicas need about
-/// twenty million.
+/// Settling needs this factor times the third power of the number of replicas in steps: about twenty million
+/// for a thousand replicas.
 const SETTLE_STEPS_FACTOR: f64 = 0.02;
-/// Relative starting temperature of repeated settling: enough to find other moves, but not other loads.
+/// Starting temperature of each further settling pass, relative to the first: enough to find other moves, but
+/// not other loads.
 const AGAIN_HOT: f64 = 0.1;
 /// Maximum number of runs; more would be too short for problems that converge slowly.
 const RUNS_MAX: f64 = 20.0;
@@ -242,6 +248,7 @@ mod tests {
 
     #[test]
     fn small_problems_get_many_runs_and_large_ones_a_single_run() {
+        // There are `RUNS_MAX` (20) runs from the initial placement, and a final one from the best.
         let mut many = vec![Start::Before; 19];
         many.push(Start::Best);
         assert_eq!(starts(50, 500), many);
@@ -254,6 +261,7 @@ mod tests {
         let drains: Vec<bool> =
             (0..1_000).map(|block| runs.next(f64::from(block) / 1_000.0, 500).is_draining).collect();
         let changes = drains.windows(2).filter(|pair| pair[0] != pair[1]).count();
+        // Draining starts and ends once in each of the 19 middle runs.
         assert_eq!((changes, drains[0], drains[999]), (2 * 19, false, false));
     }
 
@@ -273,6 +281,8 @@ mod tests {
     fn settling_continues_from_the_current_temperature_and_ends_frozen() {
         let mut schedule = Schedule::Anneal { hot: 80.0, since: 0.0 };
         assert!(!schedule.may_settle(0.05) && schedule.may_settle(0.5) && !schedule.may_settle(0.95));
+        // The arguments of `next` are progress, cost, `cold` and steps; those of `settled` are progress,
+        // `cold` and passes.
         let before = schedule.next(0.5, 0.0, 1.0, 1.0);
         let mut settled = schedule.settled(0.5, 1.0, 1.0);
         assert!((settled.next(0.5, 0.0, 1.0, 1.0) - before).abs() < 1e-9 && !settled.may_settle(0.6));
@@ -292,6 +302,7 @@ mod tests {
         let mut schedule = Schedule::Anneal { hot: 80.0, since: 0.0 }.settled(0.5, 1.0, 5.0);
         let temperatures: Vec<f64> =
             (500..=1_000).map(|block| schedule.next(f64::from(block) / 1_000.0, 0.0, 1.0, 1.0)).collect();
+        // The temperature rises at the start of each of the five passes but the first.
         assert_eq!(temperatures.windows(2).filter(|pair| pair[1] > pair[0]).count(), 4);
         assert!(temperatures[500] <= FROZEN + 1e-9);
     }

@@ -1,4 +1,9 @@
 //! The search's current placement, with running totals of all costs.
+//!
+//! A replica's *origin* is its node before the search. A *transient* resource, such as disk space, stays in
+//! use on the origin while the replica is away. A node's *safe capacity* is the part without a load cost. A
+//! *shift* moves one replica, and a *swap* exchanges two. *Pairwise* costs are those of channel delays and of
+//! sharing a node.
 // Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation)]
 
@@ -16,7 +21,7 @@ struct Node<const W: usize> {
     free: Row<W>,
     /// Safe capacity left; negative if the node is overloaded.
     slack: Row<W>,
-    /// The node's load, balance and running costs.
+    /// The node's load, balance and running (power and price) costs.
     cost: i64,
     /// Cost per unit of the first resource.
     unit_cost: i64,
@@ -103,7 +108,7 @@ impl<const W: usize> State<W> {
         self.placement.len()
     }
 
-    /// Returns `true` if there are costs other than load, balance and moves.
+    /// Returns `true` if there are pairwise or running costs, besides those of load, balance and moves.
     pub(super) fn has_more_than_loads(&self) -> bool {
         self.pairwise.has_costs || self.tables.has_running_costs
     }
@@ -196,6 +201,7 @@ impl<const W: usize> State<W> {
         }
         let mut cost = load.cast_signed();
         for balance in &self.tables.problem.balances {
+            // The margin is the capacity above the safe one.
             let free = |kind: usize| i64::from(slack[kind]) + i64::from(self.tables.margins[node][kind]);
             let shortfall = i64::from(balance.target) * free(balance.resource) - free(balance.other);
             cost += shortfall.max(0) * i64::from(balance.weight);
@@ -259,6 +265,7 @@ impl<const W: usize> State<W> {
         self.tables.replicas.iter().map(move |replica| {
             let shares =
                 replica.demand.iter().zip(&mean_free).map(|(demand, room)| f64::from(*demand) / room);
+            // `freed_mask` is zero for transient resources.
             let is_transient = self.tables.freed_mask.iter().map(|returned| *returned == 0);
             shares
                 .zip(is_transient)
@@ -408,6 +415,8 @@ impl<const W: usize> State<W> {
     fn is_excluded(&self, replica: usize, node: usize) -> bool {
         let service = self.tables.replicas[replica].service;
         self.pairwise.has_constraints
+            // The node is excluded if it is neither the origin nor allowed, or if a channel partner is too
+            // far from it.
             && (self.origin(replica) != node && self.pairwise.is_barred(service, node)
                 || !self.pairwise.is_near(&self.tables, &self.placement, service, node))
     }
@@ -439,7 +448,8 @@ impl<const W: usize> State<W> {
             return false;
         }
         let change = self.shift_change(replica, to);
-        // Returning a replica to its origin can lower the rules' cost by up to one service weight.
+        // The cost in `rules`, that of the service with the most moves, can still fall by one service weight.
+        // Reject only a move that exceeds the limit even then.
         if change.total > limit + self.service_weight() || self.is_barred(replica, to) {
             return false;
         }

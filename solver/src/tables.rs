@@ -1,5 +1,8 @@
-//! The problem in the search's layout. A service's replicas are adjacent, and resource amounts are
-//! fixed-length rows, so that checking a node takes only a few instructions.
+//! The problem in the search's layout. A service's replicas are adjacent, and resource amounts are rows of
+//! the fixed length `W`, so that checking a node takes only a few instructions.
+//!
+//! A node's *safe capacity* is the part without a load cost. A *transient* resource, such as disk space,
+//! stays in use on a replica's old node after a move.
 
 use super::problem::{Node, Problem};
 
@@ -25,6 +28,7 @@ pub(super) struct Tables<const W: usize> {
     pub(super) replicas: Vec<Replica<W>>,
     /// Index of each service's first replica, followed by the total number of replicas.
     pub(super) service_starts: Vec<u32>,
+    // For each resource, the cost per unit above the safe capacity.
     pub(super) load_weights: [u32; W],
     /// Load weights of the resources whose total demand exceeds the total safe capacity; zero for the others.
     pub(super) scarce_weights: [u32; W],
@@ -33,6 +37,7 @@ pub(super) struct Tables<const W: usize> {
     pub(super) freed_mask: Row<W>,
     /// For each node, its capacity above the safe level.
     pub(super) margins: Vec<Row<W>>,
+    // The zone and the cluster of each node, numbered from zero.
     pub(super) zones: Vec<u32>,
     pub(super) clusters: Vec<u32>,
     /// The running costs of each node.
@@ -49,7 +54,8 @@ pub(super) struct RunningCost {
     pub(super) idle: i64,
     /// Cost per unit used of the first resource.
     pub(super) unit_cost: i64,
-    /// Safe capacity of the first resource; the amount used is this minus the slack.
+    /// Safe capacity of the first resource. The search tracks the part of it that is left, and derives the
+    /// amount used from both.
     pub(super) safe: i32,
 }
 
@@ -58,6 +64,7 @@ impl<const W: usize> Tables<W> {
     pub(super) fn new(problem: std::sync::Arc<Problem>, before: &[u32]) -> Self {
         let mut numbers: Vec<u32> = (0..).take(problem.replicas.len()).collect();
         numbers.sort_by_key(|number| problem.replicas[*number as usize].service);
+        // Count each service's replicas, then sum the counts up to get each service's first index.
         let mut first = vec![0; problem.services.len() + 1];
         for replica in &problem.replicas {
             first[replica.service as usize + 1] += 1;

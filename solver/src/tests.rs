@@ -7,8 +7,8 @@ use fastrand::Rng;
 
 use super::*;
 
-/// Returns a small problem with every constraint and cost, and an initial placement. The placement is valid
-/// because each service's zone and dependency constraints are derived from it.
+/// Returns a small problem with every constraint and cost, and an initial placement. Each service has two
+/// consecutive replicas. The placement is valid because the constraints are derived from it.
 pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>, Vec<u32>) {
     let mut rng = Rng::with_seed(seed);
     let kinds = rng.usize(1..=5);
@@ -17,6 +17,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
         resources: (0..kinds)
             .map(|kind| Resource { transient: kind % 2 == 1, weight: rng.u32(0..20) })
             .collect(),
+        // The diagonal of the matrix is zero.
         distances: (0..nodes * nodes)
             .map(|index| if index % (nodes + 1) == 0 { 0 } else { rng.u32(0..30) })
             .collect(),
@@ -32,6 +33,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
             service: service as u32,
             demand,
             move_cost: rng.u32(0..20),
+            // One replica in sixteen is pinned.
             pinned: rng.u8(..) < 16,
         });
         // Two replicas of a service never start on the same node.
@@ -80,6 +82,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
         rules.siblings_max = rng.u32(0..2);
         rules.sharing_cost = rng.u32(0..100);
         rules.per_zone = rng.bool().then_some(2);
+        // One service in four is restricted to some nodes.
         if rng.u8(..) < 64 {
             rules.nodes = (0..nodes as u32).map(|node| index.contains(&node) || rng.bool()).collect();
         }
@@ -92,6 +95,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
             problem.delays[other * nodes + one] = delay;
         }
     }
+    // Every third seed gives a problem without channels.
     for service in (0..problem.services.len() - 1).filter(|_| !seed.is_multiple_of(3)) {
         let (one, other) = (service as u32, rng.u32(service as u32 + 1..problem.services.len() as u32));
         let nodes_of = |service_number: u32| {
@@ -116,7 +120,7 @@ pub(super) fn problem(seed: u64, nodes: usize, replicas: usize) -> (Arc<Problem>
     (Arc::new(problem), before)
 }
 
-/// Returns the best placement and its cost after `blocks` blocks of steps.
+/// Returns the best placement and its cost after `blocks` calls of `Search::advance`.
 pub(super) fn searched(problem: &Arc<Problem>, before: &[u32], seed: u64, blocks: u32) -> (Vec<u32>, u64) {
     let mut search = Search::new(problem, before, seed).unwrap();
     for block in 0..blocks {
@@ -142,6 +146,7 @@ fn search_keeps_all_rules_and_agrees_with_the_checker() {
 fn search_of_few_replicas_finds_the_best_of_all_placements() {
     let is_best = |seed: &u64| {
         let (problem, before) = problem(*seed, 4, 6);
+        // Each of the 4^6 placements of six replicas on four nodes is a number in base 4.
         let all = (0..4_u32.pow(6)).filter_map(|number| {
             let placement: Vec<u32> = (0..6).map(|replica| number / 4_u32.pow(replica) % 4).collect();
             check(&problem, &before, &placement).ok().map(|costs| costs.total())

@@ -192,6 +192,7 @@ pub fn mismatches(journals: &FleetJournals, processes: &[WorkloadProcess]) -> Ve
             violations.push(format!("no cluster has a mandate for {replica}"));
             continue;
         };
+        // The lead's record must have the same epoch and mandate as the home's.
         if journals.leads.get(cluster).and_then(|lead| lead.get(replica)) != Some(&(*epoch, *mandate)) {
             violations
                 .push(format!("the lead of {cluster} does not know mandate {} of {replica}", mandate.0));
@@ -203,6 +204,7 @@ pub fn mismatches(journals: &FleetJournals, processes: &[WorkloadProcess]) -> Ve
             ));
             continue;
         };
+        // The holder must be in the mandated cluster, and its token must carry the mandate and the epoch.
         let held = journals.ledgers.get(holder).and_then(|ledger| Some((ledger, ledger.held.get(replica)?)));
         if !held.is_some_and(|(ledger, (token, _))| {
             ledger.cluster == *cluster && token.mandate == *mandate && token.epoch == *epoch
@@ -220,6 +222,7 @@ pub fn mismatches(journals: &FleetJournals, processes: &[WorkloadProcess]) -> Ve
     // Each mandate at a lead is one that the home gave to that cluster.
     for (cluster, mandates) in &journals.leads {
         for replica in mandates.keys() {
+            // A violation if the home has no mandate for the replica, or gave it to another cluster.
             let wanted = journals.home.replicas.get(replica).and_then(|(_, mandate)| mandate.as_ref());
             if wanted.is_none_or(|(_, mandated_cluster)| mandated_cluster != cluster) {
                 violations.push(format!(

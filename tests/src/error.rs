@@ -72,7 +72,8 @@ impl TestError {
         move |source| Self::File { path: path.to_owned(), source }
     }
 
-    /// Returns `Ok` if `violations` is empty. Otherwise records them, which fails the story without a rerun.
+    /// Returns `Ok` if `violations` is empty. Otherwise records them, which fails the story for good: it is
+    /// not rerun to rule out machine load.
     ///
     /// # Errors
     /// [`TestError::Accounts`] otherwise.

@@ -48,6 +48,7 @@ fn problems(page: &str) -> Vec<String> {
             errors.push(format!("{row:?} has {} columns", cells.len()));
             continue;
         }
+        // The columns used: 0 names the failure, 1 says what keeps working, 3 links the tests.
         let tests: Vec<_> =
             links(cells[3]).into_iter().filter(|(_, target)| target.ends_with(".rs")).collect();
         if tests.is_empty() {

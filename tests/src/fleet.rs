@@ -125,6 +125,8 @@ impl Fleet {
     /// Waits until every cluster has the full number of voters for its size. Until then it need not survive
     /// the loss of a voter.
     fn wait_voters(&self, shape: FleetShape) -> Result<(), TestError> {
+        // Clusters of one or two nodes have one voter, those of three to eight have three, and larger ones
+        // five.
         let wanted = match shape.nodes {
             0..3 => 1,
             3..9 => 3,
@@ -287,6 +289,7 @@ impl Fleet {
         self.until("a plan with all bids", |fleet| {
             let text = fleet.codeco(&["plan", "-f", file, "-o", "json"]).map_err(|e| e.to_string())?;
             let mut plans: Vec<PlanView> = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
+            // The output must hold exactly one plan.
             let plan = plans.pop().filter(|_| plans.is_empty()).ok_or("not one plan")?;
             let has_late_bid = plan.warnings.iter().any(|warning| warning.contains("did not bid in time"));
             if has_late_bid { Err(text) } else { Ok(plan) }
@@ -347,6 +350,7 @@ impl Fleet {
         })?;
         // The outer `Err` means "poll again". The inner one is a safety violation, which ends the wait at
         // once.
+        // The accounts balance if journals and processes correspond one to one.
         self.until("the accounts balance", |fleet| {
             let (journals, violations) = audit(fleet.state()).map_err(|e| e.to_string())?;
             if let Err(error) = TestError::from_violations(violations) {
@@ -363,6 +367,7 @@ impl Fleet {
     pub fn logs(&self) -> String {
         let folder = self.state.join("logs");
         let mut text = String::new();
+        // The two `flatten` calls skip an unreadable folder and unreadable entries.
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let log = fs::read(entry.path()).unwrap_or_default();
             let log = String::from_utf8_lossy(&log);

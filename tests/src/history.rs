@@ -11,6 +11,8 @@ use crate::TestError;
 /// `history`. A copy begins when its process starts, before it is ready, and ends when it receives SIGTERM.
 #[must_use]
 pub fn app(history: &Path, version: u32) -> String {
+    // In the script, `tell` logs a time and an event. The start time is field 22 of `/proc/$$/stat`, and the
+    // end time is the uptime without its decimal point; both are in hundredths of a second.
     let service = |name: &str| {
         format!(
             "    - serviceName: {name}

@@ -1,4 +1,5 @@
-//! The persisted state of a fleet's members, read from temporary clones of their journal files.
+//! The persisted state of a fleet's members, read from temporary clones of their journal files. Replicas are
+//! keyed by `APP-UID/SERVICE-INDEX`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -200,6 +201,7 @@ fn lead_mandates(records: &[LeadRecord]) -> BTreeMap<String, (Epoch, MandateId)>
 /// Adds one home's wanted replicas and its backups to `homes`. If two homes claim an application, the later
 /// epoch wins.
 fn merge_home(records: &[HomeRecord], homes: &mut HomeJournals) {
+    // The member id and the seed are placeholders.
     let home = Home::recover(HomeConfig::new(MemberId(0), 0), records);
     for (uid, app) in home.backups().filter_map(|(uid, backup)| Some((uid, backup.app(uid)?))) {
         for ((service, index), _) in app.replicas.iter().filter(|(_, entry)| entry.mandate.is_some()) {
@@ -218,6 +220,7 @@ fn merge_home(records: &[HomeRecord], homes: &mut HomeJournals) {
             }
             let mandate = mandate.map(|mandate| (mandate.id, mandate.cluster.to_string()));
             let label = replica_label(&replica);
+            // Keep this home's entry, unless one with a later epoch is already known.
             if homes.replicas.get(&label).is_none_or(|(epoch, _)| *epoch <= app.epoch) {
                 homes.replicas.insert(label, (app.epoch, mandate));
             }

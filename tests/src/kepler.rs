@@ -1,4 +1,5 @@
-//! A fake Kepler exporter, which serves the given counters in the real one's format.
+//! A fake of Kepler, the Prometheus exporter of energy counters. It serves the given counters in the real
+//! one's format.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -70,7 +71,7 @@ fn busy_seconds() -> f64 {
     // The first `cpu` line is the sum over all CPUs.
     let processors = stat.lines().filter(|line| line.starts_with("cpu")).skip(1).map(|_| 1.0).sum::<f64>();
     let fields = stat.split_whitespace().skip(1).take(8).enumerate();
-    // Skip idle and iowait, which may decrease.
+    // Skip columns 3 and 4 (idle and iowait), which may decrease.
     let busy = fields
         .filter(|(column, _)| ![3, 4].contains(column))
         .filter_map(|(_, count)| count.parse::<f64>().ok());

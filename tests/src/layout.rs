@@ -66,6 +66,8 @@ fn crates_depend_only_on_earlier_layers() {
     assert_eq!(packages.len(), LAYERS.concat().len(), "{packages:?}");
     for package in &packages {
         for used in cargo_tree(&["--package", package, "--depth", "1"]) {
+            // A package outside the workspace has no layer; `None` is less than any layer, so it is always
+            // allowed.
             assert!(used == *package || layer_of(&used) < layer_of(package), "{package} uses {used}");
         }
     }

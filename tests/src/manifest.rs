@@ -1,10 +1,10 @@
 //! The standard application manifest of the tests.
 
-/// Name of the service whose replicas must never run twice. The other service is autonomous.
+/// Name of the service whose replicas must never run twice. The other service, `free`, is autonomous.
 pub const FENCED: &str = "single";
 
-/// A manifest with `fenced` replicas that need a lease and `free` replicas that do not. Each runs until it is
-/// asked to stop.
+/// A manifest with `fenced` replicas of policy `fence` and `free` replicas of policy `autonomous`. Each runs
+/// until it is asked to stop.
 #[must_use]
 pub fn app(name: &str, fenced: u32, free: u32) -> String {
     let service = |service: &str| {

@@ -37,7 +37,7 @@ pub static PROMETHEUS: Need = Need::without_preparation(|| {
     (!are_installed).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
 });
 
-/// The agent of the released commit.
+/// The agent built from the commit of the last release, for stories with two versions.
 pub static RELEASED_AGENT: Need = Need { missing: released_build::missing, prepare: released_build::build };
 
 /// Builds the Kubernetes binaries, unless they exist.

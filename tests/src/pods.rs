@@ -85,6 +85,7 @@ fn micros(text: &str) -> Option<u64> {
     let (seconds, fraction) = clock.next()?.split_once('.')?;
     // Days since the epoch, by Hinnant's algorithm.
     let (year, months_since_march) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
+    // Years start in March here, so that a leap day comes last. 719,469 moves day 0 to 1 January 1970.
     let days =
         year * 365 + year / 4 - year / 100 + year / 400 + (153 * months_since_march + 2) / 5 + day - 719_469;
     let seconds = ((days * 24 + hours) * 60 + minutes) * 60 + seconds.parse::<u64>().ok()?;
@@ -133,6 +134,7 @@ impl PodLog {
             match event {
                 PodEvent::Created { node, cpu: wanted } => {
                     live_pods.insert(pod, (node, *wanted, None));
+                    // Our own pods count at once; a foreign pod counts after `lag`.
                     let is_known =
                         |bound_at: &Option<u64>| bound_at.is_none_or(|bound_at| bound_at + lag <= *time);
                     let known = live_pods
@@ -202,7 +204,9 @@ mod tests {
         let log = |events: Vec<(u64, &str, PodEvent)>| {
             PodLog(events.into_iter().map(|(at, pod, event)| (at, pod.to_owned(), event)).collect())
         };
+        // Nodes have 1,000 millicores; a foreign pod takes 500 and counts after 10 µs. Our pods take 600.
         let violations = |log: &PodLog| log.overcommitted(MilliCpu(1_000), MilliCpu(500), 10).len();
+        // Each event: time in microseconds, pod (`f` is foreign), and event.
         assert_eq!(
             violations(&log(vec![(1, "f", bound.clone()), (5, "p", created("a"))])),
             0,

@@ -126,9 +126,11 @@ fn read_workload(pid: u32) -> Option<WorkloadProcess> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The name in parentheses may itself hold spaces and parentheses; the state is the first field after it.
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_ascii_whitespace().collect();
+    // The states of a zombie and of a dead process.
     if matches!(*fields.first()?, "Z" | "X") {
         return None;
     }
+    // After the name, field 2 is the process group and field 19 the start time.
     Some(WorkloadProcess {
         guard,
         replica: value("CODECO_REPLICA")?,

@@ -18,7 +18,7 @@ pub const IMAGE: &str = "codeco.test/box:1";
 const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("ctr", "containerd"), ("busybox", "busybox-static")];
 
-/// Shell script that builds an archive of [`IMAGE`] in the folder given as its first argument.
+/// Shell script that builds an archive of [`IMAGE`]. Its arguments are the folder and the image's name.
 const PACK_SCRIPT: &str = r#"set -e
 cd "$1"
 mkdir -p root/bin
@@ -184,6 +184,7 @@ impl RealNode {
         ];
         let kubelet = KillOnDrop(spawn(&tools.program("kubelet"), &arguments, &folder)?);
         until("the kubelet says that its node is ready", || {
+            // The output equals the ready message only if the node also has no taints.
             let path = "-o=jsonpath={.status.conditions[?(@.type==\"Ready\")].message}{.spec.taints}";
             let status =
                 cluster.kubectl(&["get", "node", name, path], "").map_err(|error| error.to_string())?;

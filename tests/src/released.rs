@@ -1,4 +1,5 @@
-//! Journals of released versions stay readable, and their JSON fields stay. See `tests/released/README.md`.
+//! Checks that journals of released versions stay readable, and that their JSON output keeps its fields. A
+//! release is named by its commit, such as `9b392f5`. See `tests/released/README.md`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,7 +11,8 @@ use serde_json::Value;
 
 use crate::FleetJournals;
 
-/// The output of `codeco get replicas` of that fleet: service and index, node, token.
+/// The output of `codeco get replicas` for the fleet that wrote the stored journals: service and index, node,
+/// token.
 const REPLICAS_OF_9B392F5: [(&str, &str, &str); 9] = [
     ("automation-0", "edge-2-node-3", "1.1.1.3"),
     ("automation-1", "edge-1-node-1", "1.1.1.6"),
@@ -60,7 +62,8 @@ fn lost_fields(released: &Value, today: &Value, path: &str) -> Vec<String> {
     }
 }
 
-/// Reads the released output of `codeco get KIND -o json` as today's type, and prints it again.
+/// Reads the released output of `codeco get KIND -o json` as today's type, serialises it again, and returns
+/// the fields that were lost.
 fn fields_lost_by<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<String> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/9b392f5/json/get-{kind}.json"));
     let text = std::fs::read_to_string(file).unwrap();
@@ -69,6 +72,7 @@ fn fields_lost_by<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<String> {
     lost_fields(&serde_json::from_str(&text).unwrap(), &serde_json::to_value(list).unwrap(), kind)
 }
 
+// A type that drops nearly every field, to test the check itself.
 #[derive(Serialize, serde::Deserialize)]
 struct OnlyName {
     name: String,

@@ -38,11 +38,13 @@ pub(crate) fn missing() -> Option<String> {
 
 pub(crate) fn build() -> Result<(), String> {
     let program = released_agent();
+    // Nothing is to be done if the program exists already.
     let Some(folder) = program.parent().filter(|_| !program.exists()) else { return Ok(()) };
     println!("building the agent of {COMMIT}: once, in some six minutes on two cores");
     let in_folder = |error: std::io::Error| format!("{}: {error}", folder.display());
     std::fs::create_dir_all(folder).map_err(in_folder)?;
-    // A folder of its own: cargo would take the products of today's crates for those of the old ones.
+    // Build in a separate folder: cargo would otherwise mistake the build products of today's crates for
+    // those of the old ones.
     let source = tempfile::tempdir_in(folder).map_err(in_folder)?;
     let (archive, target) = (source.path().join("source.tar"), source.path().join("target"));
     run(git().args(["archive", COMMIT, "--output"]).arg(&archive))?;

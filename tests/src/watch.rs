@@ -1,4 +1,5 @@
-//! A thread that continuously scans the process table and detects fenced replicas that run twice.
+//! A thread that continuously scans the process table and detects fenced replicas (those with the policy
+//! `fence`) that run twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -109,7 +110,8 @@ fn watch(state: &Path, stop: &AtomicBool, report: &Mutex<WatchReport>) {
 fn find_double_run(processes: &[WorkloadProcess]) -> Option<String> {
     // A stopped process does not count: it executes nothing, and a paused machine cannot end it.
     let runs = |process| !is_stopped(process) && is_alive(process);
-    // The filter visits each pair once. `other` is checked before and after `one`, so their lives overlap.
+    // The filter keeps each pair of different copies once. `other` is checked before and after `one`, so both
+    // were alive at the same time.
     let (one, other) = processes
         .iter()
         .flat_map(|one| processes.iter().map(move |other| (one, other)))
@@ -151,6 +153,7 @@ mod tests {
             let stdout = String::from_utf8_lossy(&output.stdout);
             return assert!(stdout.contains("ok. 1 passed"), "{stdout}");
         }
+        // Returns `true` if a watch with these findings records a violation when a panic drops it.
         let records_violation = |doubles: BTreeSet<String>| {
             let report = Arc::new(Mutex::new(WatchReport { doubles, ..WatchReport::default() }));
             let story = || {

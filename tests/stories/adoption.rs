@@ -7,7 +7,7 @@ use codeco_tests::{Fleet, FleetJournals, FleetShape, Lease, app};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(adopted_application_stays_with_its_new_home_when_the_old_one_returns, 5)];
+    &[story!(adopted_application_stays_with_its_new_home_when_the_old_one_returns, members: 5)];
 
 /// A manifest that allows adoption. Both its services, `single` and `free`, are autonomous.
 fn adoptable(name: &str, single_replicas: u32, free_replicas: u32) -> String {
@@ -72,6 +72,8 @@ fn apps(fleet: &Fleet) -> BTreeMap<String, AppView> {
 
 fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Short }).unwrap();
+    // `alpha` has four autonomous replicas. `beta` has a fenced one and an autonomous one, so it cannot be
+    // adopted.
     let alpha = fleet.write_manifest("alpha", &adoptable("alpha", 2, 2)).unwrap();
     let beta = fleet.write_manifest("beta", &with_adoption(&app("beta", 1, 1))).unwrap();
     for file in [&alpha, &beta] {
@@ -90,7 +92,7 @@ fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
         .unwrap();
 
     // Kill the hub.
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     let adopted = wait_for_event(&fleet, "AppAdopted", "alpha");
     let refused = wait_for_event(&fleet, "NotAdopted", "beta");
     assert!(refused.message.contains("fenced"), "{refused:?}");
@@ -98,6 +100,7 @@ fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
         adopted.member.ends_with(&agent.name) && adopted.member.starts_with(agent.cluster.as_str())
     });
     let adopter = adopter.unwrap_or_else(|| panic!("{adopted:?} at none of the agents"));
+    // The new home scales `alpha` from four replicas to six.
     let more = fleet.write_manifest("more", &adoptable("alpha", 2, 4)).unwrap();
     let printed = fleet.codeco_at(adopter, &["apply", "-f", &more]).unwrap();
     assert!(printed.contains("configured"), "{printed}");
@@ -106,6 +109,7 @@ fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
         assert_eq!(grown.get(replica), Some(found), "{replica} was touched by the adoption");
     }
 
+    // The old home returns, and gives `alpha` up.
     fleet.local.start_hub().unwrap();
     fleet.local.wait_hub().unwrap();
     fleet.write_context().unwrap();
@@ -128,6 +132,7 @@ fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
     for (replica, pid) in &pids_before {
         assert_eq!(pids_after.get(replica), Some(pid), "{replica} was started again");
     }
+    // The hub now refuses changes to `alpha`; its adopter accepts them.
     let elsewhere = fleet.codeco(&["apply", "-f", &alpha]).unwrap_err().to_string();
     assert!(elsewhere.contains("app-elsewhere"), "{elsewhere}");
     let fewer = fleet.codeco_at(adopter, &["apply", "-f", &alpha]).unwrap();

@@ -131,6 +131,8 @@ pub(crate) async fn gossip(credentials: &Credentials, to: SocketAddr, messages: 
 pub(crate) async fn fetch_relayed_facts(credentials: &Credentials, to: SocketAddr) -> SealedDelta {
     let (_transport, connection) = connected(credentials, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
+    // An empty offer opens the exchange. An offer lists the members («owners») whose facts the sender has,
+    // with their versions.
     codeco_transport::write_frame(&mut send, &GossipMessage::Offer(Vec::new()), WAIT_TIMEOUT).await.unwrap();
     let relayed = async {
         loop {
@@ -181,12 +183,14 @@ pub(crate) async fn send_control(
 ) -> usize {
     let (_transport, connection) = connected(credentials, to).await;
     let (send, receive) = connection.open_bi(StreamKind::ActorSession).await.unwrap();
+    // The handler answers every incoming call with an empty body.
     let handler =
         |_, _| -> std::pin::Pin<Box<dyn Future<Output = Vec<u8>> + Send>> { Box::pin(async { Vec::new() }) };
     let (sessions, _events) =
         Sessions::start(credentials.identity(), Limits::default(), handler).await.unwrap();
     let peer = connection.identity().clone();
     let binding = Binding(connection.binding());
+    // The `false` marks this end as the one that dialled.
     sessions.attach(peer.clone(), binding, send, receive, false).await.unwrap();
     let batch = wire::encode(&ControlBatch { messages }).unwrap();
     let answer = sessions.call(&peer, &batch, Duration::from_secs(10)).await.unwrap();

@@ -7,7 +7,7 @@ use codeco_tests::{FENCED, Fleet, FleetShape, Lease, Watch, app, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(brake_holds_until_the_nodes_return_or_an_operator_releases_it, 8)];
+    &[story!(brake_holds_until_the_nodes_return_or_an_operator_releases_it, members: 8)];
 
 const NODES: u32 = 7;
 
@@ -39,7 +39,8 @@ fn autonomous(fleet: &Fleet) -> BTreeMap<String, (String, u32)> {
         .collect()
 }
 
-/// The four of the seven nodes that are not voters, so that killing them does not affect the lead.
+/// The index and name of the four nodes, out of seven, that are not voters. Killing them does not affect the
+/// lead.
 fn victims(fleet: &Fleet) -> Vec<(usize, String)> {
     let voters = fleet
         .until("three voters", |fleet| {
@@ -60,9 +61,11 @@ fn brake_holds_until_the_nodes_return_or_an_operator_releases_it() {
     // The brake lasts a little longer than a lease; four agents must restart within that time.
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: NODES, lease: Lease::Short }).unwrap();
     let victims = victims(&fleet);
+    // Three fenced replicas and seven autonomous ones.
     let file = fleet.write_manifest("alpha", &app("alpha", 3, 7)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     fleet.settle(&[("alpha".to_owned(), 10)]).unwrap();
+    // The watch scans the process table for fenced replicas that run twice.
     let watch = Watch::start(fleet.state());
     let before = autonomous(&fleet);
     let on_victims: BTreeSet<&String> = before
@@ -73,7 +76,7 @@ fn brake_holds_until_the_nodes_return_or_an_operator_releases_it() {
     assert!(!on_victims.is_empty(), "{before:?} on none of {victims:?}");
 
     for (index, _) in &victims {
-        fleet.local.kill(Some(*index));
+        fleet.local.kill_agent(*index);
     }
     let condition = wait_for_brake(&fleet, true).unwrap();
     assert!(condition.message.contains("4 of 7 nodes"), "{condition:?}");
@@ -105,7 +108,7 @@ fn brake_holds_until_the_nodes_return_or_an_operator_releases_it() {
     // This time the operator considers the nodes permanently gone, and releases the brake at a member that is
     // not the lead.
     for (index, _) in &victims {
-        fleet.local.kill(Some(*index));
+        fleet.local.kill_agent(*index);
     }
     wait_for_brake(&fleet, true);
     let lead = cluster(&fleet).unwrap().lead.unwrap().to_string();

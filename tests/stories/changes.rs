@@ -7,13 +7,14 @@ use std::path::Path;
 use codeco_tests::history::{app, extremes, history};
 use codeco_tests::{Fleet, FleetShape, Lease, Story, Watch, never, processes_mentioning, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(rapid_good_and_bad_changes_respect_the_disruption_budget, 4)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(rapid_good_and_bad_changes_respect_the_disruption_budget, members: 4)];
 
 const CHANGES: u32 = 117;
 
 /// Builds a version of the manifest. A bad version only records that it was tried, and then fails.
 fn manifest(history_file: &Path, version: u32, is_bad: bool) -> String {
-    // The failing commands go in front of the script's first line, which defines `tell`.
+    // The failing commands go in front of the script's first line, which defines its logging function `tell`.
     let failing_start = format!("echo {version} > {}.bad; exit 1; tell() {{", history_file.display());
     let text =
         app(history_file, version).replace("tell() {", if is_bad { &failing_start } else { "tell() {" });
@@ -36,6 +37,7 @@ fn rapid_good_and_bad_changes_respect_the_disruption_budget() {
     let mut rng = fastrand::Rng::with_seed(117);
     let (mut bad, mut kills) = (0, 0);
     for version in 1..=CHANGES {
+        // One change in four is bad, but never the last.
         let is_bad = version < CHANGES && rng.u8(..4) == 0;
         apply(&fleet, version, is_bad, &[]);
         // Most changes are superseded by the next one after their first copy starts; some get further.
@@ -55,6 +57,7 @@ fn rapid_good_and_bad_changes_respect_the_disruption_budget() {
         };
         fleet.until(&format!("version {version} is started"), has_begun).unwrap();
         bad += u32::from(is_bad);
+        // After one change in nine, a member is killed and restarted.
         if rng.u8(..9) == 0 {
             kills += 1;
             // One of the three agents, or the hub (`None`) for a zero.
@@ -71,6 +74,8 @@ fn rapid_good_and_bad_changes_respect_the_disruption_budget() {
 
     never("two copies of what may run once", &watch.end().doubles);
     let lines = history(&history_file).unwrap();
+    // For each service, the fewest of its three replicas that ran at once. The budget allows one to be
+    // unavailable.
     let fewest = ["single", "free"].map(|service| extremes(&lines, service).0);
     println!("fewest copies at one time: {fewest:?}");
     never("more copies were unavailable than the budget allows", fewest.iter().filter(|fewest| **fewest < 2));

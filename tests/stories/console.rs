@@ -11,21 +11,23 @@ use serde_json::Value;
 use crate::stage::{Stage, codeco, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(application_is_applied_inspected_and_deleted_without_a_trace, 5).in_first_tier(),
-    story!(broken_manifests_are_refused_with_precise_errors, 2).in_first_tier(),
-    story!(command_without_a_hub_reports_the_cause_and_a_next_step, 1).in_first_tier(),
-    story!(programs_print_their_configuration_and_name_invalid_options, 1).in_first_tier(),
+    story!(application_is_applied_inspected_and_deleted_without_a_trace, members: 5).in_first_tier(),
+    story!(broken_manifests_are_refused_with_precise_errors, members: 2).in_first_tier(),
+    story!(command_without_a_hub_reports_the_cause_and_a_next_step, members: 1).in_first_tier(),
+    story!(programs_print_their_configuration_and_name_invalid_options, members: 1).in_first_tier(),
 ];
 
 const APP: &str = "app/media-streaming";
 
 fn application_is_applied_inspected_and_deleted_without_a_trace() {
+    // Two clusters of two nodes.
     let stage = Stage::new(2, 2, RuntimeKind::Process);
     let example = workspace("deploy/examples/media-streaming-process.yaml");
     // Wait for both clusters: a hub that knows only one has no runner-up to name.
     stage.clusters_ready();
     let output = stage.run(&["apply", "-f", example.to_str().unwrap()]).ok();
     assert!(output.contains("app/media-streaming created"), "{output}");
+    // By replica: its place and its fencing token, separated by a space.
     let tokens = stage.replicas_ready();
     assert_eq!(tokens.len(), 5, "{tokens:?}");
     let again = stage.run(&["apply", "-f", example.to_str().unwrap()]).ok();
@@ -40,6 +42,7 @@ fn application_is_applied_inspected_and_deleted_without_a_trace() {
 }
 
 fn lists_are_shown_in_every_form(stage: &Stage) {
+    // Each case: the kind of object, a column of its table, and the number of rows.
     for (kind, column, rows) in
         [("apps", "READY", 1), ("replicas", "NODE", 5), ("nodes", "ROLE", 4), ("clusters", "LEAD", 2)]
     {
@@ -71,7 +74,7 @@ fn lists_are_shown_in_every_form(stage: &Stage) {
         .collect();
     let expected = ["edge-1/node-1", "edge-1/node-2", "edge-2/node-1", "edge-2/node-2", "hub"];
     assert_eq!(members, BTreeSet::from(expected.map(ToOwned::to_owned)));
-    let not_found = stage.run(&["get", "app", "nobody"]).failed(3);
+    let not_found = stage.run(&["get", "app", "nobody"]).failed_with_exit_code(3);
     assert!(not_found.contains("app/nobody was not found") && not_found.contains("next: "), "{not_found}");
 }
 
@@ -87,7 +90,7 @@ fn objects_are_described(stage: &Stage) {
             assert!(text.contains(word), "{object} without {word}:\n{text}");
         }
     }
-    let ambiguous = stage.run(&["describe", "node/node-1"]).failed(2);
+    let ambiguous = stage.run(&["describe", "node/node-1"]).failed_with_exit_code(2);
     assert!(ambiguous.contains("node/node-1 names 2 nodes"), "{ambiguous}");
 }
 
@@ -136,11 +139,11 @@ fn why_not_explains_every_node(stage: &Stage) {
         }
     }
     assert_eq!(winners, 5, "each replica is on one node");
-    let ambiguous = stage.run(&["explain", APP, "--why-not", "node/node-2"]).failed(2);
+    let ambiguous = stage.run(&["explain", APP, "--why-not", "node/node-2"]).failed_with_exit_code(2);
     assert!(ambiguous.contains("node/node-2 names 2 nodes"), "{ambiguous}");
     let cluster = stage.run(&["explain", APP, "--why-not", "cluster/edge-1"]).ok();
     assert_eq!(cluster.lines().filter(|line| line.starts_with("media-streaming/")).count(), 5, "{cluster}");
-    stage.run(&["explain", APP, "--why-not", "node/edge-1/node-9"]).failed(3);
+    stage.run(&["explain", APP, "--why-not", "node/edge-1/node-9"]).failed_with_exit_code(3);
 }
 
 fn logs_accept_every_form_of_replica_name(stage: &Stage, place_and_token: &str) {
@@ -152,7 +155,7 @@ fn logs_accept_every_form_of_replica_name(stage: &Stage, place_and_token: &str) 
             if text.contains(&wanted) { Ok(()) } else { Err(text) }
         });
     }
-    let unknown = stage.run(&["logs", "media-streaming/encoder-0"]).failed(3);
+    let unknown = stage.run(&["logs", "media-streaming/encoder-0"]).failed_with_exit_code(3);
     assert!(unknown.contains("its services: origin, transcoder, edge-cache"), "{unknown}");
 }
 
@@ -172,9 +175,10 @@ fn deletion_leaves_nothing(stage: &Stage) {
         let busy: Vec<&Value> = nodes.iter().filter(|node| node["capacity"] != node["free"]).collect();
         if busy.is_empty() { Ok(()) } else { Err(format!("{busy:#?}")) }
     });
+    // Wait for one `Removed` event at the hub.
     stage.event("hub", "Removed", "every cluster has given back its replicas", 1);
-    stage.run(&["describe", APP]).failed(3);
-    stage.run(&["delete", APP]).failed(3);
+    stage.run(&["describe", APP]).failed_with_exit_code(3);
+    stage.run(&["delete", APP]).failed_with_exit_code(3);
 }
 
 fn broken_manifests_are_refused_with_precise_errors() {
@@ -189,7 +193,7 @@ fn broken_manifests_are_refused_with_precise_errors() {
     for file in &files {
         let result = stage.run(&["apply", "-f", file.to_str().unwrap()]);
         assert_eq!(result.stdout, "", "{}", file.display());
-        let stderr = result.failed(6);
+        let stderr = result.failed_with_exit_code(6);
         let name = file.file_name().unwrap().to_str().unwrap();
         assert!(stderr.lines().next().unwrap().contains(name), "{stderr}");
         assert!(stderr.contains("expected") && stderr.contains("found"), "{name}: {stderr}");
@@ -203,7 +207,7 @@ fn command_without_a_hub_reports_the_cause_and_a_next_step() {
     let contexts = folder.path().join("contexts.yaml");
     let run = |arguments: &[&str]| codeco(&contexts, arguments, "");
 
-    let no_context = run(&["get", "apps"]).failed(2);
+    let no_context = run(&["get", "apps"]).failed_with_exit_code(2);
     assert!(
         no_context.contains("no context is in use")
             && no_context.contains("next: start a fleet with `codeco dev`"),
@@ -221,7 +225,7 @@ fn command_without_a_hub_reports_the_cause_and_a_next_step() {
     let file = folder.path().join("admin.json");
     std::fs::write(&file, access.to_string()).unwrap();
     run(&["context", "import", file.to_str().unwrap(), "--name", "gone"]).ok();
-    let stderr = run(&["get", "apps"]).failed(5);
+    let stderr = run(&["get", "apps"]).failed_with_exit_code(5);
     assert!(stderr.contains("nobody listens there (connection refused)"), "{stderr}");
     assert!(stderr.contains("next: check that the hub runs"), "{stderr}");
 
@@ -234,10 +238,10 @@ fn command_without_a_hub_reports_the_cause_and_a_next_step() {
     assert!(!list.contains("AAAA"), "tokens are not shown: {list}");
     run(&["context", "use", "gone"]).ok();
     assert!(run(&["context", "show"]).ok().contains("viewer"));
-    run(&["context", "use", "nowhere"]).failed(3);
-    run(&["--context", "nowhere", "get", "apps"]).failed(3);
+    run(&["context", "use", "nowhere"]).failed_with_exit_code(3);
+    run(&["--context", "nowhere", "get", "apps"]).failed_with_exit_code(3);
     std::fs::write(&file, "{\"server\": 1}").unwrap();
-    let broken = run(&["context", "import", file.to_str().unwrap()]).failed(1);
+    let broken = run(&["context", "import", file.to_str().unwrap()]).failed_with_exit_code(1);
     assert!(broken.contains("admin.json") && broken.contains("next: "), "{broken}");
 }
 
@@ -251,7 +255,7 @@ fn programs_print_their_configuration_and_name_invalid_options() {
     }
     let version = run(&["version", "--client"]).ok();
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
-    run(&["get"]).failed(2);
+    run(&["get"]).failed_with_exit_code(2);
 
     let file = folder.path().join("codeco.toml");
     let path = file.to_str().unwrap();
@@ -261,6 +265,7 @@ fn programs_print_their_configuration_and_name_invalid_options() {
         assert!(printed.contains("name = \"north\"") && printed.contains(port), "{printed}");
         assert!(printed.contains("7312"), "the flag is merged with the file: {printed}");
     }
+    // Each case: the program, its configuration file, and two texts that the error must contain.
     for (daemon, content, field, expected) in [
         ("hub", "name = \"North Pole\"", "name", "North Pole"),
         ("hub", "certificate-hours = 0", "certificate-hours", "1 to 8784"),
@@ -272,10 +277,11 @@ fn programs_print_their_configuration_and_name_invalid_options() {
         ("agent", "colour = 3", "colour", "expected one of"),
     ] {
         std::fs::write(&file, content).unwrap();
-        let stderr = run(&[daemon, "--config", path, "--print-config"]).failed(1);
+        let stderr = run(&[daemon, "--config", path, "--print-config"]).failed_with_exit_code(1);
         assert!(stderr.contains(field) && stderr.contains(expected), "{daemon} {content}: {stderr}");
         assert!(stderr.contains("[invalid-config]") && stderr.contains("next: "), "{stderr}");
     }
-    let missing = run(&["hub", "--config", "/nowhere/codeco.toml", "--print-config"]).failed(1);
+    let missing =
+        run(&["hub", "--config", "/nowhere/codeco.toml", "--print-config"]).failed_with_exit_code(1);
     assert!(missing.contains("/nowhere/codeco.toml"), "{missing}");
 }

@@ -1,5 +1,6 @@
-//! Agents are killed with SIGKILL at random moments, including during placement. No promise may be lost, no
-//! fenced replica may run twice, every process must be accounted for, and all replicas must run again.
+//! Agents are killed with SIGKILL at random moments, including during placement. No promise (a node's
+//! commitment to run a replica) may be lost, no fenced replica may run twice, every process must be accounted
+//! for, and all replicas must run again.
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -14,10 +15,10 @@ use codeco_tests::{
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(fifty_kills_during_placement_neither_lose_nor_duplicate_a_promise, 7),
-    story!(replicas_of_a_dead_agent_restart_elsewhere, 4),
-    story!(fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind, 3),
-    story!(audit_detects_stray_processes_and_forged_journals, 2).in_first_tier(),
+    story!(fifty_kills_during_placement_neither_lose_nor_duplicate_a_promise, members: 7),
+    story!(replicas_of_a_dead_agent_restart_elsewhere, members: 4),
+    story!(fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind, members: 3),
+    story!(audit_detects_stray_processes_and_forged_journals, members: 2).in_first_tier(),
 ];
 
 const KILLS: u32 = 50;
@@ -32,6 +33,7 @@ fn seed() -> u64 {
 /// A fleet whose agents are killed at random.
 struct ChaosFleet {
     fleet: Fleet,
+    // Scans the process table for fenced replicas that run twice.
     watch: Watch,
     rng: fastrand::Rng,
     /// Applications that must exist at the end, with their fenced and autonomous replica counts.
@@ -46,7 +48,8 @@ impl ChaosFleet {
     /// Issues a command and kills an agent before, during or after its execution.
     fn kill_while_placing(&mut self) -> Result<(), TestError> {
         let name = *self.rng.choice(&APPS).unwrap();
-        // Delete the application, apply it with new replica counts (`size`), or issue no command.
+        // Delete the application, apply it with new numbers of fenced and autonomous replicas (`size`), or
+        // issue no command.
         let command = match self.rng.u32(0..6) {
             0 if self.wanted.contains_key(name) => {
                 Some((None, self.fleet.spawn_codeco(&["delete", "app", name])?))
@@ -62,7 +65,7 @@ impl ChaosFleet {
         let up: Vec<usize> =
             (0..self.fleet.local.agents().len()).filter(|agent| !self.down.contains_key(agent)).collect();
         let victim = *self.rng.choice(&up).unwrap();
-        self.fleet.local.kill(Some(victim));
+        self.fleet.local.kill_agent(victim);
         // The victim returns either before its lease expires, or after the lead has waited it out.
         let pause = if self.rng.bool() {
             Duration::from_millis(self.rng.u64(0..500))
@@ -141,6 +144,7 @@ fn fifty_kills_during_placement_neither_lose_nor_duplicate_a_promise() {
     let began = Instant::now();
     for kill in 1..=KILLS {
         chaos.kill_while_placing().unwrap();
+        // The `false` lets up to half of the agents stay down.
         chaos.restart_due(false).unwrap();
         if kill % KILLS_PER_ROUND == 0 {
             let (settle_start, elapsed) = (Instant::now(), began.elapsed());
@@ -166,6 +170,7 @@ fn fifty_kills_during_placement_neither_lose_nor_duplicate_a_promise() {
 fn replicas_of_a_dead_agent_restart_elsewhere() {
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
     let watch = Watch::start(fleet.state());
+    // Six fenced replicas and three autonomous ones.
     let file = fleet.write_manifest("alpha", &app("alpha", 6, 3)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     fleet.settle(&[("alpha".to_owned(), 9)]).unwrap();
@@ -179,7 +184,7 @@ fn replicas_of_a_dead_agent_restart_elsewhere() {
     let moving = count(&name);
     assert!(moving > 0, "{before:?}");
     let (killed, killed_at) = (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap());
-    fleet.local.kill(Some(victim));
+    fleet.local.kill_agent(victim);
     let recovery_time = fleet.until("all replicas are ready on other nodes", |fleet| {
         let replicas = fleet.replicas().map_err(|e| e.to_string())?;
         let ready_elsewhere = replicas
@@ -219,6 +224,7 @@ fn fleet_stopped_while_an_agent_is_dead_leaves_nothing_behind() {
     let file = fleet.write_manifest("alpha", &app("alpha", 2, 6)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     let journals = fleet.settle(&[("alpha".to_owned(), 8)]).unwrap();
+    // The victim is an agent that holds an autonomous replica.
     let victim = fleet.local.agents().iter().position(|agent| {
         let name = format!("{}-{}", agent.cluster, agent.name);
         journals
@@ -330,6 +336,8 @@ fn audit_detects_stray_processes_and_forged_journals() {
     });
     assert_eq!(with_successor, "", "a close is explained if the replica is held under a newer token");
 
+    // An application counts as resurrected if it appears in the second set of journals, although it was
+    // deleted in the first.
     let uid = fenced.replica.split_once('/').unwrap().0;
     let empty = FleetJournals { ledgers: BTreeMap::new(), leads: BTreeMap::new(), home: Default::default() };
     assert_eq!(resurrected(&journals, &empty, uid), Vec::<String>::new());

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use crate::stage::{Stage, scripts, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(change_is_planned_followed_in_logs_and_rolled_back, 3),
-    story!(replica_allows_exec_resolves_its_peer_and_obeys_limits, 3).needs(&ROOT),
-    story!(forgetting_a_lost_cluster_completes_a_deletion, 3),
+    story!(change_is_planned_followed_in_logs_and_rolled_back, members: 3),
+    story!(replica_allows_exec_resolves_its_peer_and_obeys_limits, members: 3).needs(&ROOT),
+    story!(forgetting_a_lost_cluster_completes_a_deletion, members: 3),
 ];
 
 static ROOT: Need = Need::without_preparation(|| {
@@ -28,9 +28,13 @@ fn shop(line: &str) -> Value {
 }
 
 fn change_is_planned_followed_in_logs_and_rolled_back() {
+    // One cluster of two nodes.
     let stage = Stage::new(1, 2, RuntimeKind::Process);
     stage.apply_and_wait(&shop("one"));
-    assert!(stage.run(&["rollback", "app/shop"]).failed(3).contains("keeps these generations: 1"));
+    assert!(
+        stage.run(&["rollback", "app/shop"]).failed_with_exit_code(3).contains("keeps these generations: 1")
+    );
+    // `logs -f` keeps following the replica through all the changes below.
     let mut follower = Command::new(program());
     follower.args(["logs", "-f", "shop"]).env("CODECO_CONFIG", stage.contexts()).stdout(Stdio::piped());
     let mut follower = follower.spawn().unwrap();
@@ -52,7 +56,7 @@ fn change_is_planned_followed_in_logs_and_rolled_back() {
         "{history}"
     );
 
-    stage.run(&["restart", "app/shop", "--service", "db"]).failed(3);
+    stage.run(&["restart", "app/shop", "--service", "db"]).failed_with_exit_code(3);
     stage.run(&["restart", "app/shop", "--wait"]).ok();
     assert_ne!(stage.replicas_ready(), tokens);
     stage.run(&["rollback", "app/shop", "--to", "1", "--wait"]).ok();
@@ -63,7 +67,7 @@ fn change_is_planned_followed_in_logs_and_rolled_back() {
     stage.run(&["delete", "app/shop", "--wait"]).ok();
     log.for_each(drop);
     assert!(follower.wait().unwrap().success());
-    stage.run(&["explain", "app/shop"]).failed(3);
+    stage.run(&["explain", "app/shop"]).failed_with_exit_code(3);
 }
 
 fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
@@ -78,6 +82,7 @@ fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
         &json!({}),
     ));
     let exec = |script: &'static str| ["exec", "shop/web", "--", "sh", "-c", script];
+    // The command runs as the pod's user, sees its peer's port, and passes on its error output and exit code.
     let result = stage.run(&exec("id -u; echo $MY_DB_SERVICE_PORT; echo no >&2; exit 9"));
     assert_eq!((result.code, result.stdout.as_str(), result.stderr.as_str()), (9, "4321\n5432\n", "no\n"));
     assert_eq!(stage.run(&exec("seq 200000")).ok().lines().count(), 200_000);
@@ -87,6 +92,7 @@ fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
         &stage.udp("edge-1/node-1").ip().to_string(),
     );
 
+    // A program that needs 150 MB, under a memory limit of 32 MiB.
     let mut greedy = scripts(
         "greedy",
         &[("eats", "sleep 1; exec dd if=/dev/zero of=/dev/null bs=150M", json!({}))],
@@ -102,11 +108,12 @@ fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
 }
 
 fn forgetting_a_lost_cluster_completes_a_deletion() {
+    // Two clusters of one node.
     let mut stage = Stage::new(2, 1, RuntimeKind::Simulated);
     stage.clusters_ready();
     stage.apply_and_wait(&shop("one"));
     let cluster = stage.list(&["get", "replicas"])[0]["cluster"].as_str().unwrap().to_owned();
-    assert!(stage.run(&["cluster", "forget", &cluster]).failed(1).contains("still answers"));
+    assert!(stage.run(&["cluster", "forget", &cluster]).failed_with_exit_code(1).contains("still answers"));
     // Kill the cluster's only agent: 0 is in `edge-1`, 1 in `edge-2`.
     stage.fleet.kill(Some(usize::from(cluster == "edge-2")));
     stage.run(&["delete", "app/shop"]).ok();

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(dev_fleet_stops_cleanly_and_restarts_unchanged, 5).in_first_tier()];
+    &[story!(dev_fleet_stops_cleanly_and_restarts_unchanged, members: 5).in_first_tier()];
 
 /// A running `codeco dev`.
 struct Dev {
@@ -125,6 +125,7 @@ fn in_groups(leaders: &[u64]) -> Vec<String> {
         // The fields after the name, which may contain any character, are state, parent and group (proc(5)).
         // Skip zombies.
         let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+        // `None` for a zombie, otherwise the group id.
         (*fields.first()? != "Z").then(|| fields.get(2)?.parse::<u64>().ok())?
     };
     stats.filter(|stat| group(stat).is_some_and(|group| leaders.contains(&group))).collect()
@@ -155,7 +156,7 @@ fn dev_fleet_stops_cleanly_and_restarts_unchanged() {
 
     let in_use =
         codeco(&dev.contexts, &["dev", "--state", folder.path().join("state").to_str().unwrap()], "");
-    let in_use = in_use.failed(1);
+    let in_use = in_use.failed_with_exit_code(1);
     assert!(in_use.contains("is in use by another `codeco dev`"), "{in_use}");
 
     dev.signal(Signal::INT);

@@ -10,11 +10,11 @@ use codeco_tests::{
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(killed_lead_is_replaced_without_disturbing_other_nodes, 4).in_first_tier(),
-    story!(minority_elects_no_lead_and_runs_no_fenced_replicas, 4),
-    story!(cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority, 4),
-    story!(lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time, 4),
-    story!(operator_replaces_a_lost_majority_with_one_voter, 4),
+    story!(killed_lead_is_replaced_without_disturbing_other_nodes, members: 4).in_first_tier(),
+    story!(minority_elects_no_lead_and_runs_no_fenced_replicas, members: 4),
+    story!(cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority, members: 4),
+    story!(lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time, members: 4),
+    story!(operator_replaces_a_lost_majority_with_one_voter, members: 4),
 ];
 
 /// Starts one cluster and waits until it has three voters.
@@ -24,6 +24,7 @@ fn fleet(nodes: u32, lease: Lease) -> Fleet {
     fleet
 }
 
+/// Applies an application with `fenced` replicas of policy `fence` and `free` autonomous ones.
 fn apply(fleet: &Fleet, name: &str, fenced: u32, free: u32) {
     let file = fleet.write_manifest(name, &app(name, fenced, free)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -53,7 +54,7 @@ fn wait_for_voters(fleet: &Fleet, count: usize, excluded: &[&str]) -> BTreeMap<S
     fleet.until(&format!("{count} voters"), poll).unwrap()
 }
 
-/// Waits for a lead whose term is above `term`; returns its name and term.
+/// Waits for a lead whose term is above `term`; returns its name and term. With 0, any lead will do.
 fn lead_above(fleet: &Fleet, term: u64) -> (String, u64) {
     fleet
         .until("a lead of a later term", |fleet| {
@@ -95,11 +96,12 @@ fn killed_lead_is_replaced_without_disturbing_other_nodes() {
     apply(&fleet, "alpha", 3, 3);
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
     let (lead, term) = lead_above(&fleet, 0);
+    // The watch scans the process table for fenced replicas that run twice.
     let watch = Watch::start(fleet.state());
     let before = pids(&fleet);
 
     let lead_index = agent_index(&fleet, &lead);
-    fleet.local.kill(Some(lead_index));
+    fleet.local.kill_agent(lead_index);
     let (successor, successor_term) = lead_above(&fleet, term);
     assert_ne!(successor, lead, "the killed lead is replaced");
     apply(&fleet, "beta", 2, 2);
@@ -141,7 +143,7 @@ fn minority_elects_no_lead_and_runs_no_fenced_replicas() {
 
     for name in [&lead, &dead] {
         let index = agent_index(&fleet, name);
-        fleet.local.kill(Some(index));
+        fleet.local.kill_agent(index);
     }
     let term = cluster(&fleet).unwrap().term;
     wait_for_event(&fleet, &survivor, "LeaseEnded").unwrap();
@@ -159,6 +161,7 @@ fn minority_elects_no_lead_and_runs_no_fenced_replicas() {
     })
     .unwrap();
 
+    // With a second voter back, there is a majority again.
     let index = agent_index(&fleet, &dead);
     fleet.local.start_agent(index).unwrap();
     let (_, later_term) = lead_above(&fleet, term);
@@ -180,7 +183,7 @@ fn cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority(
     fleet.codeco(&["apply", "-f", &fleet.write_manifest("alpha", &manifest).unwrap()]).unwrap();
     fleet.settle(&[("alpha".to_owned(), 6)]).unwrap();
     let journals = FleetJournals::read(fleet.state()).unwrap();
-    // The fenced or the autonomous replicas that a node holds.
+    // The replicas that a node holds: the fenced ones for `true`, the autonomous ones for `false`.
     let held = |node: &str, fenced: bool| -> BTreeSet<String> {
         let (_, ledger) = journals.ledgers.iter().find(|(name, _)| name.ends_with(node)).unwrap();
         ledger.held.keys().filter(|replica| replica.contains(FENCED) == fenced).cloned().collect()
@@ -193,9 +196,9 @@ fn cold_boot_starts_autonomous_replicas_at_once_and_fenced_ones_with_a_majority(
     let (first, second) = (names[0].clone(), names[1].clone());
     assert!(!held(&first, false).is_empty(), "{:?}", journals.ledgers);
     // Kill the hub, the agents and the guards, as in a power cut.
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     for index in 0..fleet.local.agents().len() {
-        fleet.local.kill(Some(index));
+        fleet.local.kill_agent(index);
     }
     fleet.kill_guards().unwrap();
     let running = |node: &str| -> BTreeSet<String> {
@@ -261,7 +264,7 @@ fn lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time() {
     // A voter loses its journal and returns with a new incarnation.
     let voter = incarnations.keys().find(|name| **name != lead).unwrap().clone();
     let index = agent_index(&fleet, &voter);
-    fleet.local.kill(Some(index));
+    fleet.local.kill_agent(index);
     fs::remove_file(fleet.local.agents()[index].state.join("election.journal")).unwrap();
     fleet.local.start_agent(index).unwrap();
     let renewed = wait_for_voters(&fleet, 3, &[&incarnations[&voter]]);
@@ -271,7 +274,7 @@ fn lead_and_voters_that_lose_their_journals_are_replaced_one_at_a_time() {
     // The lead, which may have changed meanwhile, loses its journal.
     let (lead, term) = lead_above(&fleet, 0);
     let index = agent_index(&fleet, &lead);
-    fleet.local.kill(Some(index));
+    fleet.local.kill_agent(index);
     fs::remove_file(fleet.local.agents()[index].state.join("election.journal")).unwrap();
     fleet.local.start_agent(index).unwrap();
     let (successor, later_term) = lead_above(&fleet, term);
@@ -293,7 +296,7 @@ fn operator_replaces_a_lost_majority_with_one_voter() {
     let survivor = names.iter().find(|name| **name != lead).unwrap().clone();
     for name in names.iter().filter(|name| **name != survivor) {
         let index = agent_index(&fleet, name);
-        fleet.local.kill(Some(index));
+        fleet.local.kill_agent(index);
     }
     let term = cluster(&fleet).unwrap().term;
     wait_for_event(&fleet, &survivor, "LeaseEnded").unwrap();

@@ -4,7 +4,7 @@ use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(greenness_profile_follows_measured_energy_but_latency_profile_does_not, 3)];
+    &[story!(greenness_profile_follows_measured_energy_but_latency_profile_does_not, members: 3)];
 
 /// A sensor pinned to the first node, and a worker that it sends to. The channel's delay limit is close to
 /// the delay between two local processes, so that delay matters but does not decide alone.
@@ -74,9 +74,10 @@ fn greenness_profile_follows_measured_energy_but_latency_profile_does_not() {
         wanted.map(|(name, profile, _)| fleet.write_manifest(name, &manifest(name, profile)).unwrap());
     // The first node is more efficient by its declared power, but far less efficient by measured power.
     await_plan(&fleet, &green, "node-1");
+    // Fakes of the energy exporter Kepler: at full load, the first node draws 400 W and the second 4 W.
     let keplers = [FakeKepler::drawing(400.0).unwrap(), FakeKepler::drawing(4.0).unwrap()];
     for (agent, kepler) in keplers.iter().enumerate() {
-        fleet.local.kill(Some(agent));
+        fleet.local.kill_agent(agent);
         fleet.local.add_agent_args(agent, ["--kepler", &*kepler.url(), "--energy-ms", "200"]);
         fleet.local.start_agent(agent).unwrap();
     }
@@ -101,6 +102,7 @@ fn greenness_profile_follows_measured_energy_but_latency_profile_does_not() {
     });
     energy_known.unwrap();
     let described = fleet.codeco(&["describe", "app/fast"]).unwrap();
+    // RAPL is the CPU's own energy counter.
     assert!(
         described.lines().any(|line| line.starts_with("Energy:") && line.contains(" rapl")),
         "{described}"
@@ -111,7 +113,7 @@ fn greenness_profile_follows_measured_energy_but_latency_profile_does_not() {
     // A killed agent resumes from its saved totals, and adds the energy that Kepler counted meanwhile.
     let metric = "codeco_node_energy_joules_total{source=\"kepler\"}";
     let before = joules(&fleet, 0, metric);
-    fleet.local.kill(Some(0));
+    fleet.local.kill_agent(0);
     fleet.local.start_agent(0).unwrap();
     fleet.local.wait_agent(0).unwrap();
     let resumed = fleet.until("the energy total grows again", |fleet| {

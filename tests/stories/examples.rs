@@ -1,5 +1,5 @@
 //! The six examples, one per use case, on three clusters of three nodes; one cluster stands in for a cloud.
-//! All examples run at once, and each must meet the KPI that it names.
+//! All examples run at once, and each must meet the key performance indicator (KPI) that it names.
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,8 @@ use codeco_protocol::api::{AppView, DecisionLevel, DecisionView, NodeView, Plann
 use codeco_tests::{Fleet, FleetShape, Lease, TestError};
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(all_six_examples_run_together_and_meet_their_kpis, 10)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(all_six_examples_run_together_and_meet_their_kpis, members: 10)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Short };
 /// Application name, manifest file, and number of replicas.
@@ -29,6 +30,7 @@ fn example(file: &str) -> String {
 /// The fleet's replicas, nodes and decisions at one time.
 struct FleetSnapshot {
     replicas: Vec<ReplicaView>,
+    // By cluster and node name. Such a pair is called a place below.
     nodes: BTreeMap<(String, String), NodeView>,
     decisions: Vec<DecisionView>,
 }
@@ -146,10 +148,12 @@ fn grid_meets_its_energy_limit_and_stays_in_its_region(snapshot: &FleetSnapshot)
         _ => 200.0,
     };
     let fleet_watts: f64 = snapshot.nodes.keys().map(watts).sum();
+    // The power of a service: each copy takes its share, `cores` out of four, of its node's power.
     let draw = |service: &str, cores: f64| -> f64 {
         snapshot.places("decentralised-grids", service).iter().map(|place| watts(place) * cores / 4.0).sum()
     };
     let app_watts = draw("meter", 0.01) + draw("balancer", 0.05);
+    // The example's limit is 5 % of the fleet's power.
     assert!(app_watts > 0.0 && app_watts <= 0.05 * fleet_watts, "{app_watts} W of {fleet_watts} W");
     let meters = snapshot.places("decentralised-grids", "meter");
     let balancers = snapshot.places("decentralised-grids", "balancer");
@@ -220,6 +224,7 @@ fn twin_follows_its_gateway(fleet: &Fleet) {
         let moved = moved.replace("position: stretch-1", &format!("position: {stretch}"));
         let file = fleet.write_manifest("moved", &moved).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
+        // The node at road section `stretch-N` is `node-N`.
         let wanted = (site.to_owned(), stretch.replace("stretch", "node"));
         fleet
             .until("the twin has followed", |fleet| {
@@ -240,7 +245,7 @@ fn twin_follows_its_gateway(fleet: &Fleet) {
     }
 }
 
-/// The highest step number that a copy has written to a log below `folder`.
+/// The highest step number that replica `index` of `automation` has written to a log below `folder`.
 fn highest_step(folder: &Path, index: usize) -> u64 {
     let mut highest = 0;
     let mut folders = vec![folder.to_path_buf()];
@@ -265,7 +270,7 @@ fn buildings_run_on_without_a_hub(fleet: &mut Fleet, snapshot: &FleetSnapshot) {
     assert_eq!(clusters, BTreeSet::from(["edge-1".to_owned(), "edge-2".to_owned()]));
     let pids: Vec<u32> = snapshot.copies("smart-buildings", "automation").filter_map(|r| r.pid).collect();
     // Kill the hub.
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     let agents = fleet.state().join("agents");
     let before = [highest_step(&agents, 0), highest_step(&agents, 1)];
     fleet

@@ -8,9 +8,11 @@ use codeco_protocol::api::ClusterView;
 use codeco_tests::{FENCED, Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(replica_resumes_from_its_checkpoint_despite_killed_members, 4)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(replica_resumes_from_its_checkpoint_despite_killed_members, members: 4)];
 
-/// An application that counts up from its checkpoint or from zero, and takes two seconds to stop.
+/// An application that counts up from its checkpoint or from zero, and takes two seconds to stop. It logs to
+/// the file `diary`: `began COUNT FRESH NODE`, `ending`, and `ended COUNT`.
 fn counter(diary: &str) -> String {
     format!(
         r#"apiVersion: codeco.he-codeco.eu/v1alpha1
@@ -56,8 +58,9 @@ impl CounterFleet {
         words.filter(|words| words[0] == kind).collect()
     }
 
-    /// Waits for the start of copy `number`. Returns the count that it resumed from, the checkpoint's
-    /// freshness, and its node.
+    /// Waits for the start of copy `number`, counted from 1. Returns the count that it resumed from, the
+    /// checkpoint's freshness, and its node. The freshness is `true` if the checkpoint is from the preceding
+    /// copy, `false` if it is older, and `first` if there is none.
     fn await_start(&self, number: usize) -> (u64, String, String) {
         let begun = self.fleet.until(&format!("copy {number} begins"), |_| {
             let begun = self.lines("began");
@@ -98,7 +101,7 @@ impl CounterFleet {
     }
 
     fn kill(&mut self, agent: usize) {
-        self.fleet.local.kill(Some(agent));
+        self.fleet.local.kill_agent(agent);
     }
 
     fn revive(&mut self, agent: usize) {
@@ -123,6 +126,7 @@ fn replica_resumes_from_its_checkpoint_despite_killed_members() {
     let (count, fresh, first_node) = counting.await_start(1);
     assert_eq!((count, fresh.as_str()), (0, "first"));
     counting.await_ready();
+    // The watch scans the process table for fenced replicas that run twice.
     let watch = Watch::start(counting.fleet.state());
 
     // Kill the agent while its copy stops: the restarted agent must find the checkpoint.

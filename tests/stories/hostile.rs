@@ -23,7 +23,7 @@ use crate::attacker::{authority, credentials, foreign_ca, loopback, node_role};
 use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(attacks_are_refused_logged_once_and_disturb_nothing, 5).in_first_tier()];
+    &[story!(attacks_are_refused_logged_once_and_disturb_nothing, members: 5).in_first_tier()];
 
 /// Repetitions of each attack, to check that repeats are counted but not logged again.
 const TIMES: u64 = 3;
@@ -45,6 +45,7 @@ fn attacks_are_refused_logged_once_and_disturb_nothing() {
     let (hub, peer) = (false_hub.to_string(), false_peer.to_string());
     // Keep the long default lease, so that a flooded node on a busy machine is not declared lost.
     let agent_args = ["--hub", &hub, "--peer", &peer].into_iter().map(OsString::from);
+    // Two clusters of two nodes. The closure runs before the agents start.
     let stage = Stage::with(2, 2, RuntimeKind::Simulated, agent_args.collect(), |fleet| {
         // Both impostors have valid certificates of this fleet, but for another role than they claim.
         let ca = authority(&fleet.hub_state());
@@ -58,6 +59,7 @@ fn attacks_are_refused_logged_once_and_disturb_nothing() {
     let attacked = AttackedFleet { stage, ca, runtime, tokens };
     assert_eq!(attacked.tokens.len(), 6, "{:?}", attacked.tokens);
 
+    // This token is created first, so that it expires while the other attacks run.
     let expiring = attacked.short_lived_token();
     attacked.impostor_is_never_accepted(false_hub, "a hub was expected");
     attacked.impostor_is_never_accepted(false_peer, "a node of cluster edge-");
@@ -117,6 +119,7 @@ impl AttackedFleet {
         for member in ["edge-1/node-1", "edge-2/node-2"] {
             // The attack is empty, because the agent's own dialling causes the refusals.
             self.assert_refused(member, "wrong_identity", "", || {});
+            // The event must have occurred at least twice.
             let event = self.stage.event(member, "ConnectionRefused", expected, 2);
             assert_eq!(event["object"]["name"], address.ip().to_string(), "{event}");
             self.assert_logged_once(member, &event);
@@ -163,6 +166,7 @@ impl AttackedFleet {
         };
         let recall = ControlMessage::Recall { epoch, mandate: MandateId(1), replica };
         let metric = "codeco_control_letters_total{result=\"refused\"}";
+        // Each case: the sender's cluster, the receiver, the message, and the text of the refusal.
         for (sender_cluster, to, message, text) in [
             ("edge-2", "edge-1/node-2", &fence, "a message for the ledger"),
             ("edge-1", "edge-1/node-2", &grant, "a message for the ledger"),
@@ -246,13 +250,15 @@ impl AttackedFleet {
         // Fetch the second node's facts from the first, then send altered versions back.
         let member = "edge-1/node-1";
         let to = self.stage.udp(member);
+        // A sealed delta holds changes to a member's facts, with that member's signatures (`seals`) and
+        // certificate `chain`.
         let genuine = self.runtime.block_on(attacker::fetch_relayed_facts(&forger, to));
         let owner = genuine.owner.clone();
         assert!(!genuine.delta.facts.is_empty() && !genuine.chain.is_empty(), "{genuine:?}");
         let forge = |change: &dyn Fn(&mut SealedDelta)| {
             let mut forged = genuine.clone();
             // Use a later incarnation, so that the delta is not skipped as old.
-            forged.delta.incarnation += 1_000_000;
+            forged.delta.life += 1_000_000;
             change(&mut forged);
             GossipMessage::Sealed(forged)
         };
@@ -279,7 +285,7 @@ impl AttackedFleet {
         let relayed =
             self.runtime.block_on(attacker::fetch_relayed_facts(&replayer, self.stage.udp("edge-1/node-1")));
         let mut earlier = relayed.clone();
-        earlier.delta.incarnation -= 1;
+        earlier.delta.life -= 1;
         for member in ["edge-1/node-1", "edge-1/node-2"] {
             let replayed = [relayed.clone(), earlier.clone()].map(GossipMessage::Sealed);
             let messages: Vec<GossipMessage> = std::iter::repeat_n(replayed, 20).flatten().collect();
@@ -306,6 +312,7 @@ impl AttackedFleet {
             self.runtime.block_on(attacker::flood_of_probes(&flooder, to, 5_000));
         });
         let rumor = Rumor::Accused { member: MemberId(7), life: Default::default() };
+        // 200 messages of 256 rumors each.
         let rumors = vec![GossipMessage::Rumors(vec![rumor; 256]); 200];
         let text = format!("{}: more rumors than a member has to tell are dropped", flooder.identity());
         self.assert_refused("edge-1/node-2", "flood", &text, || {
@@ -330,6 +337,7 @@ impl AttackedFleet {
             ("POST /api/v1/api-tokens", r#"{"name":"mine","role":"admin"}"#),
             ("POST /api/v1/faults/panic", r#"{"member":"hub","actor":"home","times":1}"#),
         ];
+        // Each case: the token, the HTTP status, the error code in the body, and the reason in the metric.
         for (token, status, code, reason) in [
             (None, 401, "unauthenticated", "no-token"),
             (Some("codeco-api.admin.AAAA"), 401, "unauthenticated", "bad-token"),
@@ -356,7 +364,7 @@ impl AttackedFleet {
             &["token", "create", "--cluster", "edge-1"],
             &["token", "create", "--api", "admin", "--name", "mine"],
         ] {
-            let stderr = self.stage.run(refused).failed(4);
+            let stderr = self.stage.run(refused).failed_with_exit_code(4);
             assert!(stderr.contains("token \"watcher\" is of role viewer, this needs "), "{stderr}");
             assert!(stderr.contains("next: "), "{stderr}");
         }

@@ -9,7 +9,7 @@ use codeco_transport::identity::{JoinToken, MemberKey, TrustClock};
 use codeco_transport::{JoinConfig, JoinError, join_fleet};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state, 5).in_first_tier()];
+    &[story!(fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state, members: 5).in_first_tier()];
 
 /// Cluster and token of each ready replica, as known to the member that answers.
 fn running(fleet: &Fleet) -> Result<BTreeMap<String, (String, String)>, String> {
@@ -53,15 +53,17 @@ fn try_token(fleet: &Fleet, text: &str) -> Result<(), JoinError> {
 
 fn fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
+    // Two fenced replicas and two autonomous ones.
     let before_file = fleet.write_manifest("before", &app("before", 2, 2)).unwrap();
     fleet.codeco(&["apply", "-f", &before_file]).unwrap();
     let before = until_ready(&fleet, &[("before", 4)]);
+    // Use up a join token now; the hub must still refuse it after losing its disk.
     let spent = fleet.codeco(&["token", "create", "--cluster", "edge-1"]).unwrap();
     let spent = spent.split_whitespace().find(|word| word.parse::<JoinToken>().is_ok()).unwrap().to_owned();
     try_token(&fleet, &spent).unwrap();
 
     // Kill the hub.
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     // An agent answers instead: it shows the applications that it is home of, and accepts new ones.
     let spread = "  placement:\n    spread: {maxPerCluster: 2}\n";
     let after = app("after", 1, 3).replace("  placement:\n", spread);
@@ -100,6 +102,7 @@ fn fleet_works_without_its_hub_and_an_empty_hub_relearns_the_state() {
     let began = Instant::now();
     let seen = until_ready(&fleet, &[("after", 4), ("before", 4)]);
     println!("the full picture took {:?} from when the hub was ready", began.elapsed());
+    // Each replica has the same cluster and token as before.
     for (replica, violations) in before.iter().chain(&after) {
         assert_eq!(seen.get(replica), Some(violations), "{replica} was touched");
     }

@@ -15,13 +15,13 @@ use serde_json::Value;
 use crate::stage::{Stage, until, workspace};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(cut_off_cluster_renews_its_own_certificates_and_keeps_working, 4),
-    story!(cluster_with_expired_certificates_restarts_without_a_hub, 3),
-    story!(node_with_an_expired_certificate_is_flagged_and_renews_on_return, 3),
-    story!(nodes_with_clocks_in_1970_work_and_are_flagged, 3),
-    story!(revoked_node_is_refused_by_all_members_even_after_restarts, 3),
-    story!(ca_rotation_loses_no_connection_or_replica, 5),
-    story!(node_with_a_cloned_disk_is_superseded_by_the_later_process, 3),
+    story!(cut_off_cluster_renews_its_own_certificates_and_keeps_working, members: 4),
+    story!(cluster_with_expired_certificates_restarts_without_a_hub, members: 3),
+    story!(node_with_an_expired_certificate_is_flagged_and_renews_on_return, members: 3),
+    story!(nodes_with_clocks_in_1970_work_and_are_flagged, members: 3),
+    story!(revoked_node_is_refused_by_all_members_even_after_restarts, members: 3),
+    story!(ca_rotation_loses_no_connection_or_replica, members: 5),
+    story!(node_with_a_cloned_disk_is_superseded_by_the_later_process, members: 3),
 ];
 
 /// Lifetime of short-lived certificates.
@@ -66,9 +66,11 @@ fn disconnects(stage: &Stage, member: &str) -> usize {
     stage.log(member).lines().filter(|line| line.contains("disconnected")).count()
 }
 
-/// The certificates of a cut-off cluster never expire. It keeps its lead, places replicas, and readmits an
-/// agent whose certificate had expired.
+/// The certificates of a cut-off cluster never expire, because its lead is an issuer: the hub lets it sign
+/// certificates for its cluster. The cluster keeps its lead, places replicas, and readmits an agent whose
+/// certificate had expired.
 fn cut_off_cluster_renews_its_own_certificates_and_keeps_working() {
+    // One cluster of three nodes.
     let mut stage = Stage::with_hub(1, 3, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let members = ["edge-1/node-1", "edge-1/node-2", "edge-1/node-3"];
@@ -94,6 +96,7 @@ fn cut_off_cluster_renews_its_own_certificates_and_keeps_working() {
     let after: Vec<usize> = members.iter().map(|member| disconnects(&stage, member)).collect();
     assert_eq!(after, before, "a connection ended");
 
+    // The agent with this index stays down until its certificate has expired.
     let away = 2;
     let expires = stored_credentials(&stage.fleet.agents()[away].state).validity().not_after;
     stage.fleet.kill(Some(away));
@@ -158,6 +161,7 @@ fn cut_off_cluster_renews_its_own_certificates_and_keeps_working() {
 fn cluster_with_expired_certificates_restarts_without_a_hub() {
     let mut stage = Stage::with_hub(1, 2, RuntimeKind::Simulated, Vec::new(), short_lived(), |_| {});
     stage.event("edge-1/node-1", "IssuerGranted", "while no hub can be reached", 1);
+    // Both agents, and the hub (`None`).
     for member in [Some(0), Some(1), None] {
         stage.fleet.kill(member);
     }
@@ -227,6 +231,7 @@ fn nodes_with_clocks_in_1970_work_and_are_flagged() {
     stage.fleet.wait_agent(1).unwrap();
     stage.nodes_ready();
     stage.replicas_ready();
+    // The accounts balance if the journals and the running processes correspond one to one.
     until("the accounts to balance", || {
         let (journals, violations) = audit(&state).unwrap();
         TestError::from_violations(violations).unwrap();
@@ -249,10 +254,10 @@ fn revoked_node_is_refused_by_all_members_even_after_restarts() {
     let mut stage = Stage::new(1, 3, RuntimeKind::Simulated);
     let operator_token = stage.run(&["token", "create", "--api", "operator", "--name", "op"]).ok();
     stage.run_with(&["context", "add", "op"], &operator_token).ok();
-    let printed = stage.run(&["cert", "revoke", "edge-1/node-3"]).failed(4);
+    let printed = stage.run(&["cert", "revoke", "edge-1/node-3"]).failed_with_exit_code(4);
     assert!(printed.contains("admin"), "{printed}");
     stage.run(&["context", "use", "admin"]).ok();
-    let printed = stage.run(&["cert", "revoke", "edge-1/node-9"]).failed(3);
+    let printed = stage.run(&["cert", "revoke", "edge-1/node-9"]).failed_with_exit_code(3);
     assert!(printed.contains("edge-1/node-9") && printed.contains("get certs"), "{printed}");
 
     let output = stage.run(&["cert", "revoke", "edge-1/node-3"]).ok();
@@ -318,6 +323,7 @@ fn ca_rotation_loses_no_connection_or_replica() {
         all.extend(["-o", "json"]);
         serde_json::from_str(&stage.run(&all).ok()).unwrap()
     };
+    // Here `handover` is the state of the change from one CA to the next.
     let old = ca(&stage, &["ca", "status"]);
     assert_eq!((old["handover"].as_str(), old["trusted"].as_array().unwrap().len()), (Some("none"), 1));
     let begun = ca(&stage, &["ca", "rotate"]);
@@ -405,6 +411,7 @@ fn node_with_a_cloned_disk_is_superseded_by_the_later_process() {
     TestError::from_violations(violations).unwrap();
     let (_, original_ledger) = journals.ledgers.iter().find(|(node, _)| node.ends_with("node-2")).unwrap();
     let mut cloned_ledger = LedgerJournal::read(&clone, "edge-1".to_owned()).unwrap();
+    // Keep only the records that the clone has written since it was made.
     let shared =
         original_ledger.records.iter().zip(&cloned_ledger.records).take_while(|(a, b)| a == b).count();
     cloned_ledger.records.drain(..shared);

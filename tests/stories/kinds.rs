@@ -10,8 +10,8 @@ use serde_json::json;
 use crate::stage::{Stage, scripts, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(finished_jobs_free_their_resources_and_schedules_need_no_hub, 4),
-    story!(per_node_and_per_cluster_replicas_honour_values_affinity_and_ports, 5),
+    story!(finished_jobs_free_their_resources_and_schedules_need_no_hub, members: 4),
+    story!(per_node_and_per_cluster_replicas_honour_values_affinity_and_ports, members: 5),
 ];
 
 fn line_count(file: &Path) -> usize {
@@ -19,6 +19,7 @@ fn line_count(file: &Path) -> usize {
 }
 
 fn finished_jobs_free_their_resources_and_schedules_need_no_hub() {
+    // One cluster of three nodes.
     let mut stage = Stage::new(1, 3, RuntimeKind::Process);
     stage.clusters_ready();
     let (sent, ticks) = (stage.folder().join("sent"), stage.folder().join("ticks"));
@@ -71,7 +72,9 @@ fn per_node_and_per_cluster_replicas_honour_values_affinity_and_ports() {
             if fits { Ok(replicas) } else { Err(format!("{replicas:#?}")) }
         })
     };
+    // A service: its name, its script, and further settings.
     let reader = ("read", "echo $CAMERA; exec sleep 1000", json!({}));
+    // Environment values by cluster or node; the more specific entry wins.
     let values = json!({"edge-2": {"CAMERA": "hall"}, "edge-2/node-2": {"CAMERA": "gate"}});
     stage.run(&["cordon", "edge-1/node-2"]).ok();
     stage.await_output(&["get", "nodes"], "Cordoned");
@@ -80,6 +83,7 @@ fn per_node_and_per_cluster_replicas_honour_values_affinity_and_ports() {
         std::slice::from_ref(&reader),
         &json!({"each": "node", "values": values}),
     ));
+    // The three replicas print no value, the cluster's, and the node's.
     for (replica, value) in await_places("reader", &["edge-1/node-1", "edge-2/node-1", "edge-2/node-2"])
         .iter()
         .zip(["\n", "hall\n", "gate\n"])

@@ -13,9 +13,10 @@ use codeco_tests::{FakeKepler, Fleet, FleetShape, Lease, cluster};
 use codeco_tests::{KUBERNETES, Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(api_server_rejects_invalid_manifests_with_precise_errors, 3).needs(&KUBERNETES),
-    story!(applications_from_kubectl_run_and_survive_an_api_server_outage, 10).needs(&KUBERNETES),
-    story!(replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts, 8).needs(&KUBERNETES),
+    story!(api_server_rejects_invalid_manifests_with_precise_errors, members: 3).needs(&KUBERNETES),
+    story!(applications_from_kubectl_run_and_survive_an_api_server_outage, members: 10).needs(&KUBERNETES),
+    story!(replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts, members: 8)
+        .needs(&KUBERNETES),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Long };
@@ -37,6 +38,7 @@ fn api_server_rejects_invalid_manifests_with_precise_errors() {
     let (_folder, cluster) = cluster();
     let valid = example("media-streaming");
     cluster.kubectl(&["apply", "--dry-run=server", "-f", "-"], &valid).unwrap();
+    // Each case: a text in the valid manifest, its replacement, and the expected error.
     for (from, to, expected) in [
         (
             "performanceProfile: Latency",
@@ -59,6 +61,7 @@ fn api_server_rejects_invalid_manifests_with_precise_errors() {
 fn applications_from_kubectl_run_and_survive_an_api_server_outage() {
     let (_folder, mut cluster) = cluster();
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
+    // The `false` leaves fault injection off.
     let fleet =
         Fleet::start_placed(SHAPE, false, |local| local.add_hub_arg(kubeconfig.clone().into())).unwrap();
     for name in EXAMPLES {
@@ -138,7 +141,7 @@ fn pods(cluster: &Cluster) -> Vec<(String, String, String)> {
     text.lines().filter_map(parse_line).collect()
 }
 
-/// The energy that the fake Kepler reports for each pod.
+/// The energy that the fake of Kepler, an exporter of energy counters, reports for each pod.
 const POD_MICROJOULES: u64 = 1_234_567;
 
 /// Starts a fake Kepler for a node, which reports the same energy for each of its pods.
@@ -157,6 +160,7 @@ fn kepler(cluster: Arc<Cluster>, node: String) -> FakeKepler {
 
 fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let (_folder, cluster) = cluster();
+    // The nodes are simulated by the tool kwok.
     let node = |number: u32| KwokNode {
         name: format!("node-{number}"),
         labels: Vec::new(),
@@ -200,12 +204,13 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let status = ["get", "codecoapp", "web", "-o=jsonpath={.status.energy}"];
     let reported = fleet.until("the object's status shows the energy", |_| {
         let energy_text = cluster.kubectl(&status, "").map_err(|e| e.to_string())?;
+        // Four pods of about 1.23 J each, as the status rounds it.
         if energy_text == "4.90 J" { Ok(()) } else { Err(energy_text) }
     });
     reported.unwrap();
 
     // An agent is killed and restarted: no pod is started or stopped.
-    fleet.local.kill(Some(1));
+    fleet.local.kill_agent(1);
     fleet.local.start_agent(1).unwrap();
     fleet.local.wait_agent(1).unwrap();
     cluster.kubectl(&wait, "").unwrap();
@@ -215,6 +220,7 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     cluster.kubectl(&["delete", "pod", &running[0].0], "").unwrap();
     let replaced = fleet.until("the pod is replaced", |_| {
         let now = pods(&cluster);
+        // Field 1 of a pod's tuple is its uid.
         let is_new = now.len() == 4 && !now.iter().any(|(_, uid, _)| *uid == running[0].1);
         if is_new { Ok(now) } else { Err(format!("{now:?}")) }
     });

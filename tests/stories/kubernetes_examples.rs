@@ -13,7 +13,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(examples_and_published_manifests_are_placed_and_reported_correctly, 12).needs(&CONTAINERS)];
+    &[story!(examples_and_published_manifests_are_placed_and_reported_correctly, members: 12)
+        .needs(&CONTAINERS)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 3, nodes: 3, lease: Lease::Long };
 
@@ -142,6 +143,7 @@ impl KubernetesStage {
             (1..=SHAPE.clusters).map(|number| start(&format!("edge-{number}"))).collect();
         edges.iter().for_each(|edge| edge.add_nodes(&nodes).unwrap());
         let containers = Containers::start(&folder.path().join("containers")).unwrap();
+        // The `false` leaves fault injection off.
         let fleet = Fleet::start_placed(SHAPE, false, |local| {
             edges.iter().for_each(|edge| local.run_pods(edge.name(), &edge.kubeconfig()));
             for agent in 0..local.agents().len() {
@@ -227,12 +229,14 @@ fn examples_and_published_manifests_are_placed_and_reported_correctly() {
         let pods = stage.await_status_matches_pods(app);
         let clusters: BTreeSet<&str> =
             pods.iter().filter_map(|(_, pod_place)| pod_place.split('/').next()).collect();
+        // Column 3 is `CLUSTERS`.
         assert_eq!(row[3].split(',').collect::<BTreeSet<_>>(), clusters, "{table}");
         for (service, place) in &pods {
             let (_, wanted) = places.iter().find(|(known, _)| known == service).unwrap();
             assert!(wanted.iter().any(|prefix| place.starts_with(prefix)), "{app}: {service} is on {place}");
         }
         let described = kubectl(&["describe", "codecoapp", app]);
+        // `pods[0].1` is the first pod's `CLUSTER/NODE`.
         for word in ["AllReplicasReady", "Accepted", "Scheduled", pods[0].1.split('/').next().unwrap()] {
             assert!(described.contains(word), "{word} is missing:\n{described}");
         }

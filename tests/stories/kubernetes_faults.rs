@@ -16,8 +16,8 @@ use kube::ResourceExt as _;
 use kube::api::{Api, ListParams};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(process_failures_during_placement_lose_no_pod, 8).needs(&KUBERNETES),
-    story!(cluster_and_spec_changes_during_placement_lose_no_pod, 8).needs(&KUBERNETES),
+    story!(process_failures_during_placement_lose_no_pod, members: 8).needs(&KUBERNETES),
+    story!(cluster_and_spec_changes_during_placement_lose_no_pod, members: 8).needs(&KUBERNETES),
 ];
 
 const NODES: u32 = 6;
@@ -130,7 +130,8 @@ impl Testbed {
         self.pods()
     }
 
-    /// Applies the application and waits until some of its pods are ready.
+    /// Applies the application in version `first`, and returns its ready pods once an eighth of them are
+    /// ready.
     fn start_app(&self) -> Vec<Pod> {
         self.cluster.kubectl(&["apply", "-f", "-"], &crowd("first")).unwrap();
         let ready_pods = self.fleet.until("some pods run", |_| {
@@ -180,6 +181,7 @@ impl Testbed {
     fn events_of(&self, pod: &Pod) -> String {
         let events = self.fleet.codeco(&["get", "events"]).unwrap_or_else(|error| error.to_string());
         let replica = format!("one-{} ", pod.replica);
+        // Keep the lines about this replica, and those about no replica of the service `one`.
         let is_relevant = |line: &&str| line.contains(&replica) || !line.contains("/one-");
         events.lines().filter(is_relevant).collect::<Vec<_>>().join("\n")
     }
@@ -210,7 +212,7 @@ impl Testbed {
     }
 
     fn restart_agent(&mut self, agent: usize) {
-        self.fleet.local.kill(Some(agent));
+        self.fleet.local.kill_agent(agent);
         self.fleet.local.start_agent(agent).unwrap();
         self.fleet.local.wait_agent(agent).unwrap();
     }
@@ -221,8 +223,8 @@ impl Testbed {
         std::thread::sleep(outage);
         self.cluster.start_component(part).unwrap();
         self.cluster.wait_ready().unwrap();
-        // A real kubelet retries status updates until they succeed, but kwok gives up on some pods after an
-        // error. Restart it, so that it processes all pods again.
+        // A real kubelet retries status updates until they succeed, but kwok, which simulates the kubelets,
+        // gives up on some pods after an error. Restart it, so that it processes all pods again.
         self.cluster.kill(KubernetesComponent::Kwok);
         self.cluster.start_component(KubernetesComponent::Kwok).unwrap();
     }
@@ -238,6 +240,7 @@ fn start_testbed() -> (tempfile::TempDir, Testbed) {
     cluster.add_nodes(&(1..=NODES).map(node).collect::<Vec<_>>()).unwrap();
     let kubeconfig = cluster.kubeconfig();
     let shape = FleetShape { clusters: 1, nodes: NODES, lease: Lease::Long };
+    // The `false` leaves fault injection off.
     let fleet = Fleet::start_placed(shape, false, |local| {
         local.run_pods("edge-1", &kubeconfig);
         local.add_hub_arg(format!("--kubeconfig={}", kubeconfig.display()).into());
@@ -269,7 +272,7 @@ fn process_failures_during_placement_lose_no_pod() {
         }),
         ("the hub is killed", |bed| {
             // `None` is the hub.
-            bed.fleet.local.kill(None);
+            bed.fleet.local.kill_hub();
             bed.fleet.local.start_hub().unwrap();
             bed.fleet.local.wait_hub().unwrap();
         }),

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(fenced_pods_need_a_guard_and_end_within_their_lease, 8).needs(&CONTAINERS)];
+    &[story!(fenced_pods_need_a_guard_and_end_within_their_lease, members: 8).needs(&CONTAINERS)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 /// Timeout of every wait, sized for a busy machine. It is not an assertion on timing.
@@ -95,7 +95,7 @@ impl GuardStage {
         cluster
             .add_nodes(&[KwokNode { name, labels: vec![], cpu: "4".into(), memory: "8Gi".into() }])
             .unwrap();
-        // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.
+        // Stop kwok, the kubelet simulator, which would otherwise take over the real nodes too.
         cluster.kill(KubernetesComponent::Kwok);
         let real = |name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap();
         let nodes = [real("node-2"), real("node-3")];
@@ -138,8 +138,8 @@ impl GuardStage {
         (token, agents.iter().position(|agent| node.ends_with(&agent.name)).unwrap())
     }
 
-    /// Polls until another copy runs, asserting that two never run at once. Returns the time until the first
-    /// copy ended.
+    /// Polls until another copy runs, asserting that two never run at once. Returns the time from `since`
+    /// until the old copy ended.
     fn watch_move(&self, app: &str, old_token: &str, since: Instant) -> Duration {
         let mut ended = None;
         loop {
@@ -160,7 +160,7 @@ impl GuardStage {
         Pid::from_raw(i32::try_from(self.fleet.local.agents()[agent].pid().unwrap()).unwrap()).unwrap()
     }
 
-    /// The process id of an agent's active guard.
+    /// The process id of an agent's active guard, as opposed to a standby guard, which waits to take over.
     fn guard_of(&self, agent: usize) -> Option<Pid> {
         let folder = self.fleet.local.agents()[agent].state.join("guard").display().to_string();
         let active_guard = |(pid, line): (u32, String)| {
@@ -208,6 +208,7 @@ fn fenced_pods_need_a_guard_and_end_within_their_lease() {
     let (_, agent) = stage.await_single_copy("patient");
     let node = stage.fleet.local.agents()[agent].name.clone();
     stage.cluster.kubectl(&["cordon", &node], "").unwrap();
+    // `first` holds the token and id of each process of the old pod.
     let (first, deleted_at) = (processes("patient"), Instant::now());
     let pod = ["-l", "app.kubernetes.io/name=patient"];
     stage
@@ -270,7 +271,7 @@ fn fenced_pods_need_a_guard_and_end_within_their_lease() {
         .unwrap();
     let fault_start = Instant::now();
     stage.nodes[second_agent - 1].containers().freeze(true);
-    stage.fleet.local.kill(Some(second_agent));
+    stage.fleet.local.kill_agent(second_agent);
     let ended = stage.watch_move("once", &second, fault_start);
     println!("agent killed, containerd stopped: its pod had ended after {ended:?} of {lease:?}");
     assert!(ended < lease);
@@ -295,7 +296,7 @@ fn fenced_pods_need_a_guard_and_end_within_their_lease() {
     let fault_start = Instant::now();
     kill_process(stage.guard_of(agent).unwrap(), Signal::KILL).unwrap();
     assert_eq!(processes("once"), before);
-    stage.fleet.local.kill(Some(agent));
+    stage.fleet.local.kill_agent(agent);
     let ended = stage.watch_move("once", &third, fault_start);
     println!("agent and guard killed: its pod had ended after {ended:?} of {lease:?}");
     assert!(ended < lease && ended > lease / 5, "the pod ends near the lease's expiry");
@@ -325,7 +326,7 @@ fn fenced_pods_need_a_guard_and_end_within_their_lease() {
     // Agent and runtime fail right after the restart, before the guard can have learned of the new processes.
     let fault_start = Instant::now();
     stage.nodes[agent - 1].containers().freeze(true);
-    stage.fleet.local.kill(Some(agent));
+    stage.fleet.local.kill_agent(agent);
     let ended = stage.watch_move("once", &fourth, fault_start);
     println!("the same faults right after a restart: its pod had ended after {ended:?} of {lease:?}");
     assert!(ended < lease);

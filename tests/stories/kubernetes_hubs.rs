@@ -13,7 +13,7 @@ use codeco_tests::{KUBERNETES, Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(second_hub_takes_over_new_applications_without_duplicates, 8).needs(&KUBERNETES)];
+    &[story!(second_hub_takes_over_new_applications_without_duplicates, members: 8).needs(&KUBERNETES)];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
 
@@ -82,7 +82,8 @@ fn wait_ready(cluster: &Cluster, name: &str) {
     cluster.kubectl(&["wait", "--for=condition=Ready", &name, "--timeout=90s"], "").unwrap();
 }
 
-/// The holder of the hubs' Kubernetes `Lease` object, and its number of transitions.
+/// The holder of the Kubernetes `Lease` object that selects the hub for new applications, and the number of
+/// times that the holder has changed.
 fn hub_lease(cluster: &Cluster) -> (String, String) {
     let template = "jsonpath={.spec.holderIdentity} {.spec.leaseTransitions}";
     let text = cluster.kubectl(&["get", "lease", "codeco-hub", "-o", template], "").unwrap();
@@ -98,6 +99,7 @@ fn tokens(fleet: &Fleet, app: &str) -> BTreeSet<String> {
 fn second_hub_takes_over_new_applications_without_duplicates() {
     let (folder, cluster) = cluster();
     let kubeconfig = format!("--kubeconfig={}", cluster.kubeconfig().display());
+    // The second hub's address. The agents are told of it before that hub starts.
     let udp = free_address().unwrap();
     let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
         local.add_hub_arg(kubeconfig.clone().into());
@@ -117,7 +119,7 @@ fn second_hub_takes_over_new_applications_without_duplicates() {
     assert_eq!(transitions, "0", "{first_hub} was there first");
 
     // Kill the first hub.
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     cluster.kubectl(&["apply", "-f", "-"], &app("next", 2)).unwrap();
     wait_ready(&cluster, "next");
     let (holder, transitions) = hub_lease(&cluster);

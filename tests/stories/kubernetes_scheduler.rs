@@ -16,9 +16,10 @@ use serde_json::{Value, json};
 use tokio::sync::{oneshot, watch};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(kube_scheduler_and_ours_agree_on_feasibility_and_reasons, 8).needs(&KUBERNETES),
-    story!(our_scheduler_runs_standard_workloads_and_reports_unschedulable_pods, 8).needs(&KUBERNETES),
-    story!(edge_cluster_authority_limits_the_scheduling_of_foreign_pods, 8).needs(&KUBERNETES),
+    story!(kube_scheduler_and_ours_agree_on_feasibility_and_reasons, members: 8).needs(&KUBERNETES),
+    story!(our_scheduler_runs_standard_workloads_and_reports_unschedulable_pods, members: 8)
+        .needs(&KUBERNETES),
+    story!(edge_cluster_authority_limits_the_scheduling_of_foreign_pods, members: 8).needs(&KUBERNETES),
 ];
 
 /// Number of random pods that both schedulers evaluate.
@@ -48,6 +49,7 @@ fn nodes() -> Vec<KwokNode> {
 struct RunningScheduler {
     runtime: tokio::runtime::Runtime,
     client: kube::Client,
+    // The comparison of kube-scheduler's decisions with those that ours would have made («in the shadow»).
     report: watch::Receiver<ShadowReport>,
     _stop: oneshot::Sender<()>,
 }
@@ -63,6 +65,7 @@ fn start_scheduler(cluster: &Cluster, authority: Authority) -> RunningScheduler 
     let options = SchedulerOptions { names, authority };
     let scheduler_client = client.clone();
     runtime.spawn(async move {
+        // A channel for `holds` that stays empty, because its sender is dropped at once.
         let (_, mut holds) = tokio::sync::mpsc::channel(1);
         let stopped = Box::pin(async { drop(stopped.await) });
         scheduler::run(scheduler_client, options, report, &mut holds, stopped).await;
@@ -155,6 +158,7 @@ fn kube_scheduler_and_ours_agree_on_feasibility_and_reasons() {
     for node in ["node-0", "node-8"] {
         cluster.kubectl(&["patch", "node", node, "--subresource=status", "-p", gpus], "").unwrap();
     }
+    // With the authority `Observe`, ours binds no pod and only compares.
     let running = start_scheduler(&cluster, Authority::Observe);
     cluster.start_component(KubernetesComponent::Scheduler).unwrap();
     let mut report = running.report.clone();
@@ -180,6 +184,7 @@ fn kube_scheduler_and_ours_agree_on_feasibility_and_reasons() {
         placed > RANDOM_PODS / 4 && report.refused_by_both > RANDOM_PODS / 8,
         "too easy, or too hard: {report:#?}"
     );
+    // The cases: only we refused a pod, only kube-scheduler did, or the reasons differ.
     let disagreements = (report.refused_by_us, report.refused_by_them, report.other_reasons);
     assert_eq!(disagreements, (0, 0, 0), "{report:#?}");
     // Pods that were first rejected and later placed count twice.
@@ -390,6 +395,8 @@ fn write_requests(cluster: &Cluster) -> BTreeSet<(String, String)> {
     writes.collect()
 }
 
+/// The `EdgeCluster` object grants an authority: `observe` only reports, `place` also binds pods, and `move`
+/// also preempts.
 fn edge_cluster_authority_limits_the_scheduling_of_foreign_pods() {
     let (_folder, mut cluster) = cluster();
     cluster.start_component(KubernetesComponent::Scheduler).unwrap();
@@ -424,6 +431,7 @@ fn edge_cluster_authority_limits_the_scheduling_of_foreign_pods() {
     assert_eq!(others, BTreeSet::new(), "an observer writes nothing else");
     let term = "jsonpath={.metadata.annotations.codeco\\.he-codeco\\.eu/term}";
     let term = cluster.kubectl(&["get", "lease", "codeco-lead-edge-1", "-o", term], "").unwrap();
+    // The term has the form `NUMBER/…`.
     assert!(term.split_once('/').is_some_and(|(number, _)| number.parse::<u64>().is_ok()), "{term}");
     let pending = || {
         let arguments = ["get", "pods", "-l", "app=ours", "--field-selector=spec.nodeName=", "-o", "name"];

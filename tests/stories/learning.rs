@@ -1,6 +1,7 @@
-//! The forecast model on a live fleet. It is really trained on the hub, evaluated in shadow mode and
-//! promoted. Its effect on a decision is explained, it is kept while the hub is down, and it is rolled back
-//! when the load turns to noise. With learning off, decisions equal the heuristic's.
+//! The forecast model on a live fleet. It is really trained on the hub, evaluated in shadow mode (scored, but
+//! not used) and promoted to active use. Its effect on a decision is explained, it is kept while the hub is
+//! down, and it is rolled back when the load turns to noise. With learning off, decisions equal those of the
+//! heuristic, the scoring without a model.
 //!
 //! Load steps last 240 ms instead of five minutes, and the nodes' loads are replayed from files, so that a
 //! day of learning takes a minute.
@@ -13,7 +14,8 @@ use codeco_console::local::RuntimeKind;
 use codeco_tests::{Story, story};
 use serde_json::Value;
 
-pub(crate) const STORIES: &[Story] = &[story!(learner_model_is_trained_promoted_used_and_rolled_back, 8)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(learner_model_is_trained_promoted_used_and_rolled_back, members: 8)];
 
 const STEP_MS: &str = "240";
 
@@ -25,6 +27,7 @@ fn wave(middle: f64, amplitude: f64) -> String {
         let mut noise = || 0.04 * (rng.f64() - 0.5);
         format!("{:.3} {:.3}\n", middle + amplitude * sine + noise(), 0.33 + 0.1 * sine + noise())
     };
+    // 31 periods, one line per step.
     (0..16 * 31).map(&mut line).collect()
 }
 
@@ -232,6 +235,7 @@ fn learner_model_is_trained_promoted_used_and_rolled_back() {
     println!("without hub: {model}");
     assert!(model.starts_with("load-forecast/"), "the model is kept: {hubless_decision:#}");
     let with_advice = hubless_decision["candidates"].as_array().unwrap().iter().filter_map(advice).count();
+    // An active model advises on both remaining nodes.
     assert_eq!(with_advice, if model.ends_with(", active") { 2 } else { 0 }, "{hubless_decision:#}");
     stage.fleet.start_hub().unwrap();
     stage.fleet.wait_hub().unwrap();
@@ -246,6 +250,7 @@ fn learner_model_is_trained_promoted_used_and_rolled_back() {
     write_loads(&loads, |_| noise());
     let rollback_event = until("the model to be rolled back", || {
         let events = stage.list(&["get", "events"]);
+        // Only a rollback after the switch to noise counts.
         let found = events.iter().find(|event| {
             let dead_agent = u128::from(event["at"].as_u64().unwrap());
             event["reason"] == "ModelRolledBack" && dead_agent > before
@@ -259,5 +264,6 @@ fn learner_model_is_trained_promoted_used_and_rolled_back() {
     let last = apply_and_get_decision(&stage, "probe");
     let with_advice = last["candidates"].as_array().unwrap().iter().filter_map(advice).count();
     let is_active = last["model"].as_str().unwrap().ends_with(", active");
+    // An active model advises on all three nodes.
     assert_eq!(with_advice, if is_active { 3 } else { 0 }, "{last:#}");
 }

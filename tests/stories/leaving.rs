@@ -8,7 +8,7 @@ use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once, 4)];
+    &[story!(restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once, members: 4)];
 
 /// Index of the agent that stops and leaves: node-3.
 const LAST: usize = 2;
@@ -26,10 +26,12 @@ fn event_messages(fleet: &Fleet, reason: &str) -> Vec<String> {
 
 fn restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once() {
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }).unwrap();
+    // Three fenced replicas and three autonomous ones.
     let file = fleet.write_manifest("alpha", &app("alpha", 3, 3)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     let wanted = [("alpha".to_owned(), 6)];
     fleet.settle(&wanted).unwrap();
+    // The watch scans the process table for fenced replicas that run twice.
     let watch = Watch::start(fleet.state());
 
     // Stop the agent as for an upgrade: it announces its departure, is never declared dead, and stays a
@@ -59,6 +61,7 @@ fn restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once() {
         refused.contains("[node-not-left]") && refused.contains("codeco drain edge-1/node-3"),
         "{refused}"
     );
+    // `reap` lists the members that have exited.
     assert!(fleet.local.reap().is_empty(), "nothing was changed");
     fleet.codeco(&["drain", "edge-1/node-3"]).unwrap();
     let printed = fleet.codeco(&["node", "leave", "edge-1/node-3"]).unwrap();

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::stage::{Stage, until};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(version_with_a_failing_probe_replaces_nothing_and_commands_can_wait, 3),
-    story!(replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown, 4),
+    story!(version_with_a_failing_probe_replaces_nothing_and_commands_can_wait, members: 3),
+    story!(replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown, members: 4),
 ];
 
 fn manifest(container: &Value, placement: &Value) -> String {
@@ -47,7 +47,9 @@ fn serving(stage: &Stage) -> Vec<String> {
 }
 
 fn version_with_a_failing_probe_replaces_nothing_and_commands_can_wait() {
+    // One cluster of two nodes.
     let stage = Stage::new(1, 2, RuntimeKind::Process);
+    // The good version probes a folder that exists, the bad one a path that never does.
     let (good, bad) = (probed_by(stage.folder()), probed_by(&stage.folder().join("never")));
     let apply = ["apply", "-f", "-", "--wait"];
     assert!(stage.run_with(&apply, &good).ok().ends_with("app/shop ready\n"));
@@ -55,7 +57,8 @@ fn version_with_a_failing_probe_replaces_nothing_and_commands_can_wait() {
     assert_eq!(first.len(), 3);
 
     until("the failing probe to be reported", || {
-        let printed = stage.run_with(&[&apply[..], &["--timeout", "2s"]].concat(), &bad).failed(7);
+        let printed =
+            stage.run_with(&[&apply[..], &["--timeout", "2s"]].concat(), &bad).failed_with_exit_code(7);
         if printed.contains("its readinessProbe fails: test ended with exit status: 1") {
             Ok(())
         } else {
@@ -81,6 +84,7 @@ fn version_with_a_failing_probe_replaces_nothing_and_commands_can_wait() {
 fn replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown() {
     let stage = Stage::new(1, 3, RuntimeKind::Process);
     stage.clusters_ready();
+    // Only node-2 has the secret `db`.
     let secret = stage.folder().join("fleet/agents/edge-1-node-2/secrets/default/db");
     std::fs::create_dir_all(&secret).unwrap();
     std::fs::write(secret.join("KEY"), "it\n").unwrap();
@@ -93,6 +97,7 @@ fn replica_moves_off_a_node_without_its_secret_and_maintenance_is_shown() {
     let container = json!({"envFrom": [{"secretRef": {"name": "db"}}], "lifecycle": {"preStop": {"sleep": {"seconds": 1}}}});
     let applied = stage.run_with(&["apply", "-f", "-"], &manifest(&container, &json!({})));
     assert!(applied.stderr.contains("containers[0].lifecycle has no effect"), "{applied:?}");
+    // With the other nodes closed, the replica lands on node-1, which lacks the secret.
     stage.event("edge-1/node-1", "Unhealthy", "envFrom[0]: this node has no ", 1);
     stage.run(&["uncordon", "edge-1/node-2"]).ok();
     assert!(stage.replicas_ready()["shop/web-0"].starts_with("edge-1/node-2 "));

@@ -6,7 +6,7 @@ use codeco_console::local::RuntimeKind;
 use codeco_tests::{Story, story};
 use serde_json::Value;
 
-pub(crate) const STORIES: &[Story] = &[story!(diagnostics_show_links_and_find_network_faults, 5)];
+pub(crate) const STORIES: &[Story] = &[story!(diagnostics_show_links_and_find_network_faults, members: 5)];
 
 fn links(stage: &Stage, arguments: &[&str]) -> Vec<Value> {
     stage.list(&[&["get", "links"], arguments].concat())
@@ -17,6 +17,7 @@ fn link<'a>(links: &'a [Value], from: &str, to: &str) -> Option<&'a Value> {
 }
 
 fn diagnostics_show_links_and_find_network_faults() {
+    // Two clusters of two nodes; every agent declares a data source.
     let stage = Stage::with(
         2,
         2,
@@ -69,6 +70,7 @@ fn nodes_are_selected_by_host_facts(stage: &Stage) {
     });
     assert_eq!(count(&format!("kubernetes.io/arch={arch},data-source/camera-1,fact/runtime=simulated")), 4);
     assert_eq!(count("kubernetes.io/arch in (amd64,arm64)"), 4);
+    // Each of the two clusters has a `node-1` and a `node-2`.
     assert_eq!(count("kubernetes.io/hostname in (node-1,node-9)"), 2);
     assert_eq!(count("kubernetes.io/hostname!=node-1,!missing"), 2);
     assert_eq!(count("data-source/camera-1!=rtsp://10.0.0.9/1"), 0);
@@ -76,7 +78,7 @@ fn nodes_are_selected_by_host_facts(stage: &Stage) {
     for word in ["Facts:", "kernel", "boot-id", "data-source/camera-1", "(declared, at most", "images"] {
         assert!(text.contains(word), "{word}: {text}");
     }
-    stage.run(&["get", "nodes", "-l", "a in b"]).failed(2);
+    stage.run(&["get", "nodes", "-l", "a in b"]).failed_with_exit_code(2);
 }
 
 fn doctor_finds_nothing_wrong(stage: &Stage) {
@@ -109,6 +111,7 @@ fn delay_shows_where_it_was_injected(stage: &Stage) {
         .ok();
     until("the delay to be seen from both ends", || {
         let links = links(stage, &[]);
+        // The round-trip time is in microseconds; 80 ms were injected.
         let is_delayed = |from, to| rtt(&links, from, to) > 60_000;
         let both =
             is_delayed("edge-1/node-1", "edge-1/node-2") && is_delayed("edge-1/node-2", "edge-1/node-1");
@@ -154,7 +157,7 @@ fn blocked_port_is_found(stage: &Stage) {
 }
 
 fn dead_member_is_down(stage: &Stage) {
-    let alive = stage.run(&["node", "forget", "edge-2/node-2", "--force"]).failed(1);
+    let alive = stage.run(&["node", "forget", "edge-2/node-2", "--force"]).failed_with_exit_code(1);
     assert!(alive.contains("it still answers") && alive.contains("[node-not-forgotten]"), "{alive}");
     stage.run(&["fault", "kill", "edge-2/node-2"]).ok();
     until("the link to the dead node to be down", || {
@@ -194,7 +197,7 @@ fn dead_member_is_forgotten(stage: &Stage) {
         if gone { Ok(()) } else { Err(format!("{:?} {cluster:#?} {its_links:#?}", nodes())) }
     });
     stage.event("edge-2/node-1", "NodeForgotten", "edge-2/node-2", 1);
-    stage.run(&["node", "forget", "edge-2/node-2"]).failed(3);
+    stage.run(&["node", "forget", "edge-2/node-2"]).failed_with_exit_code(3);
     until("doctor to ignore the forgotten node", || {
         let result = stage.run(&["doctor", "--cluster", "edge-2"]);
         if result.code == 0 { Ok(()) } else { Err(result.stdout) }

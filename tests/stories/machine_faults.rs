@@ -20,10 +20,10 @@ use codeco_tests::{NETWORKS, Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(paused_agent_loses_its_fenced_copies_and_recovers, 4),
-    story!(paused_machine_wakes_with_lower_tokens_and_ends_expired_copies, 4),
-    story!(node_that_lost_its_disk_rejoins_as_new_and_repeats_no_promise, 4),
-    story!(offline_node_keeps_autonomous_copies_reports_the_cut_and_recovers, 4).needs(&NETWORKS),
+    story!(paused_agent_loses_its_fenced_copies_and_recovers, members: 4),
+    story!(paused_machine_wakes_with_lower_tokens_and_ends_expired_copies, members: 4),
+    story!(node_that_lost_its_disk_rejoins_as_new_and_repeats_no_promise, members: 4),
+    story!(offline_node_keeps_autonomous_copies_reports_the_cut_and_recovers, members: 4).needs(&NETWORKS),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Short };
@@ -48,6 +48,7 @@ fn is_fenced(process: &WorkloadProcess) -> bool {
 /// replicas.
 struct FaultScene {
     fleet: Fleet,
+    // Scans the process table for fenced replicas that run twice.
     watch: Watch,
     journals_before: FleetJournals,
     // The index of that node's agent.
@@ -59,7 +60,7 @@ struct FaultScene {
 }
 
 impl FaultScene {
-    /// Applies the application and picks the node `which`, or any suitable node.
+    /// Applies the application and picks the victim: the agent with index `which`, or any suitable one.
     fn new(fleet: Fleet, which: Option<usize>) -> Self {
         let lead = fleet
             .until("three voters and a lead", |fleet| {
@@ -103,6 +104,7 @@ impl FaultScene {
         Self { fleet, watch, journals_before, victim, name, on_victim, elsewhere }
     }
 
+    /// The victim's fenced processes for `true`, its autonomous ones for `false`.
     fn of_kind(&self, fenced: bool) -> impl Iterator<Item = &WorkloadProcess> {
         self.on_victim.iter().filter(move |process| is_fenced(process) == fenced)
     }
@@ -237,6 +239,7 @@ fn paused_machine_wakes_with_lower_tokens_and_ends_expired_copies() {
     let mut scene = FaultScene::new(Fleet::start(SHAPE).unwrap(), None);
     let began = Instant::now();
     let victim_guard = scene.on_victim[0].guard.clone();
+    // Pause the agent, its guard and the guard's children.
     let mut paused: Vec<u32> = std::iter::once(scene.agent_pid()).chain(scene.guards()).collect();
     paused.extend(scene.guards().into_iter().flat_map(codeco_tests::children));
     paused.iter().for_each(|pid| signal(*pid, Signal::STOP));
@@ -287,7 +290,7 @@ fn token_parts(token: &str) -> Vec<u64> {
 fn node_that_lost_its_disk_rejoins_as_new_and_repeats_no_promise() {
     let mut scene = FaultScene::new(Fleet::start(SHAPE).unwrap(), None);
     let guards = scene.guards();
-    scene.fleet.local.kill(Some(scene.victim));
+    scene.fleet.local.kill_agent(scene.victim);
     // The machine is switched off, so none of its processes survives.
     guards.iter().for_each(|guard| signal(*guard, Signal::KILL));
     let gone = || {
@@ -368,6 +371,7 @@ fn ip(arguments: &[&str]) {
 
 fn offline_node_keeps_autonomous_copies_reports_the_cut_and_recovers() {
     let wire = VethNamespace::new();
+    // The index of the agent that runs in the namespace.
     let last = 2;
     let fleet = Fleet::start_placed(SHAPE, false, |local| {
         local.set_host(wire.outside);

@@ -12,8 +12,9 @@ use codeco_tests::{PROMETHEUS, Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(prometheus_rules_pass_their_tests_and_match_the_operator_manifest, 1).needs(&PROMETHEUS),
-    story!(prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node, 4).needs(&PROMETHEUS),
+    story!(prometheus_rules_pass_their_tests_and_match_the_operator_manifest, members: 1).needs(&PROMETHEUS),
+    story!(prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node, members: 4)
+        .needs(&PROMETHEUS),
 ];
 
 fn monitoring(file: &str) -> PathBuf {
@@ -40,6 +41,7 @@ fn prometheus_rules_pass_their_tests_and_match_the_operator_manifest() {
     promtool(&["test", "rules", monitoring("rules.test.yaml").to_str().unwrap()], "");
     let read = |file| std::fs::read_to_string(monitoring(file)).unwrap();
     let (plain, operator) = (read("rules.yaml"), read("prometheus-operator.yaml"));
+    // The lines from `groups:` on, without their indentation.
     let groups = |text: &str, indent: &str| -> Vec<String> {
         let lines = text.lines().skip_while(|line| !line.starts_with(&format!("{indent}groups:")));
         lines.map(|line| line.strip_prefix(indent).unwrap_or(line).to_owned()).collect()
@@ -149,7 +151,8 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
             && labels["cluster"] == "edge-1"
             && labels["lost_node"] == "node-3"
     };
-    fleet.local.kill(Some(2));
+    // Agent 2 is node-3.
+    fleet.local.kill_agent(2);
     let fires = fleet.until("the alert to fire", |_| {
         let firing = prometheus.firing()?;
         if firing.iter().any(is_node_lost_alert) { Ok(()) } else { Err(format!("{firing:?}")) }
@@ -164,6 +167,7 @@ fn prometheus_sees_every_member_and_an_alert_comes_and_goes_with_a_node() {
     // The recording rules sum up the power that the nodes declare.
     let power = fleet.until("the cluster's power to be known", |_| {
         let data = prometheus.query("/api/v1/query?query=cluster:codeco_node_power_watts:sum")?;
+        // Prometheus gives a value as a pair of timestamp and text.
         let watts = data["result"][0]["value"][1].as_str().and_then(|text| text.parse::<f64>().ok());
         watts.filter(|watts| *watts >= 120.0).ok_or_else(|| data.to_string())
     });

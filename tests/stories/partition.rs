@@ -8,7 +8,7 @@ use codeco_tests::{Fleet, FleetJournals, FleetShape, Lease, Watch, app, never, w
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(partitioned_cluster_keeps_autonomous_copies_and_stops_fenced_ones_in_time, 3)];
+    &[story!(partitioned_cluster_keeps_autonomous_copies_and_stops_fenced_ones_in_time, members: 3)];
 
 fn key(row: &ReplicaView) -> String {
     format!("{}/{}-{}", row.app, row.service, row.index)
@@ -52,8 +52,11 @@ fn processes(fleet: &Fleet, service: &str) -> Vec<(String, u32)> {
 }
 
 fn partitioned_cluster_keeps_autonomous_copies_and_stops_fenced_ones_in_time() {
+    // The `true` enables fault injection.
     let mut fleet =
         Fleet::start_with(FleetShape { clusters: 2, nodes: 1, lease: Lease::Short }, true).unwrap();
+    // Two replicas each of `single` (fenced) and `free` (autonomous). With `lostAfter`, they are replaced if
+    // their cluster stays silent; those of `keep` are not.
     let mut manifest = app("cut", 2, 2);
     let lost_after = format!("lostAfter: {}s", 2 * fleet.lease().as_secs());
     manifest = manifest.replace("partitionPolicy: fence", &format!("partitionPolicy: fence, {lost_after}"));
@@ -121,6 +124,7 @@ fn partitioned_cluster_keeps_autonomous_copies_and_stops_fenced_ones_in_time() {
             if found.len() == wanted { Ok(()) } else { Err(format!("{found:?}, expected {wanted}")) }
         })
         .unwrap();
+    // Four replicas each of `cut` and `keep`, and two of `inside`.
     let after = settled(&fleet, "every replica is ready again", 10);
     for (replica, (cluster, token, pid)) in &before {
         // Cluster, token and process id.

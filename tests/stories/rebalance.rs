@@ -8,10 +8,10 @@ use codeco_tests::{Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(rebalance_spreads_crowded_replicas_without_downtime, 4).in_first_tier(),
-    story!(replicas_move_to_make_room_for_a_large_one, 3),
-    story!(higher_class_preempts_a_lower_one_if_no_move_makes_room, 2),
-    story!(cluster_rebalances_automatically_and_reports_why, 4),
+    story!(rebalance_spreads_crowded_replicas_without_downtime, members: 4).in_first_tier(),
+    story!(replicas_move_to_make_room_for_a_large_one, members: 3),
+    story!(higher_class_preempts_a_lower_one_if_no_move_makes_room, members: 2),
+    story!(cluster_rebalances_automatically_and_reports_why, members: 4),
 ];
 
 /// Number of replicas on each node.
@@ -38,6 +38,8 @@ fn crowd_first_node(fleet: &Fleet, history_file: &std::path::Path) {
     for node in ["edge-1/node-2", "edge-1/node-3"] {
         fleet.codeco(&["cordon", node]).unwrap();
     }
+    // The application `rolled`: three replicas each of `single` (fenced) and `free` (autonomous), which log
+    // their starts and ends to `history_file`.
     let file = fleet.write_manifest("crowded", &app(history_file, 1)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
@@ -89,6 +91,7 @@ fn rebalance_spreads_crowded_replicas_without_downtime() {
     assert_eq!(again["moves"], serde_json::json!([]), "a second plan moves nothing: {again:#}");
 }
 
+/// A manifest whose replicas request `cpu` cores each, and only sleep.
 fn sleeper(name: &str, replicas: u32, cpu: u32) -> String {
     format!(
         "apiVersion: codeco.he-codeco.eu/v1alpha1
@@ -117,6 +120,7 @@ fn replicas_move_to_make_room_for_a_large_one() {
     apply("small", 4, 1);
     fleet.settle(&[("small".to_owned(), 4)]).unwrap();
     assert_eq!(counts(&fleet), [("node-1".to_owned(), 2), ("node-2".to_owned(), 2)].into());
+    // One replica of three cores, which fits only after a small one has moved.
     apply("large", 1, 3);
     fleet.settle(&[("large".to_owned(), 1), ("small".to_owned(), 4)]).unwrap();
     let events = fleet.codeco(&["get", "events", "-o", "json"]).unwrap();
@@ -131,6 +135,7 @@ fn higher_class_preempts_a_lower_one_if_no_move_makes_room() {
         let file = fleet.write_manifest(name, &text).unwrap();
         fleet.spawn_codeco(&["apply", "-f", &file]).unwrap().wait_with_output().unwrap();
     };
+    // Three and two cores do not fit together on the node's four.
     apply("low", "BestEffort", 3);
     fleet.settle(&[("low".to_owned(), 1)]).unwrap();
     apply("high", "Gold", 2);

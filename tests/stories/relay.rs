@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(members_that_reach_only_the_hub_connect_through_its_relay, 4).needs(&NETWORKS),
-    story!(direct_path_replaces_the_relay_once_it_opens, 4).needs(&NETWORKS),
+    story!(members_that_reach_only_the_hub_connect_through_its_relay, members: 4).needs(&NETWORKS),
+    story!(direct_path_replaces_the_relay_once_it_opens, members: 4).needs(&NETWORKS),
 ];
 
 /// Node name and cluster of each site.
@@ -270,14 +270,17 @@ fn members_that_reach_only_the_hub_connect_through_its_relay() {
     assert!(relay_check.found.contains("west/b via hub"), "{relay_check:?}");
 
     // The hub forwards packets, but is an endpoint only of its own three connections.
+    // Ports 7301 and 7401 serve the metrics of the hub and of an agent. Site `0` is that of `a`.
     fleet.await_metric("hub", 7301, "codeco_relay_packets_total{result=\"forwarded\"}", 51.0..);
     fleet.await_metric("hub", 7301, "codeco_links", 3.0..=3.0);
     fleet.await_metric("0", 7401, "codeco_links_relayed", 2.0..);
+    // Port 7402 is the agent's API.
     let explained = fleet.codeco_in("0", "https://127.0.0.1:7402", &["explain", "app/none"]);
     let printed = String::from_utf8_lossy(&explained.stderr).into_owned();
     assert!(!printed.contains("can only dial out"), "{printed}");
 
     // Without the hub there is no relay between the sites.
+    // The first process is the hub.
     fleet.processes[0].kill().unwrap();
     fleet.processes[0].wait().unwrap();
     let printed = fleet.until("node a reports its limited reach", || {
@@ -300,6 +303,7 @@ fn direct_path_replaces_the_relay_once_it_opens() {
     let link = fleet.until("members of one cluster are linked", || fleet.link("west/a", "west/b"));
     assert_eq!(link.via.as_deref(), Some("hub"));
     let relayed = "codeco_relay_packets_total{result=\"sent\"}";
+    // Wait until `a` (site `0`, metrics on port 7401) has sent more than ten packets through the relay.
     fleet.await_metric("0", 7401, relayed, 11.0..);
 
     fleet.sites.forward(true).unwrap();

@@ -1,5 +1,6 @@
 //! Promises to users of a released version: its stored state opens, its routes and metrics answer, and its
-//! agents form one cluster with today's. `tests/released/README.md` describes the files.
+//! agents form one cluster with today's. A release is named by its commit, such as `9b392f5`.
+//! `tests/released/README.md` describes the files.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -21,9 +22,10 @@ use serde_json::Value;
 use crate::stage::workspace;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one, 7).needs(&RELEASED_AGENT),
-    story!(fleet_stored_by_9b392f5_opens_whole, 7).in_first_tier(),
-    story!(routes_and_metrics_of_9b392f5_answer, 2).in_first_tier(),
+    story!(agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one, members: 7)
+        .needs(&RELEASED_AGENT),
+    story!(fleet_stored_by_9b392f5_opens_whole, members: 7).in_first_tier(),
+    story!(routes_and_metrics_of_9b392f5_answer, members: 2).in_first_tier(),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Long };
@@ -41,7 +43,8 @@ fn fields(list: &str, names: &[&str]) -> BTreeSet<String> {
 }
 
 fn unpack_stored_fleet(local: &mut LocalFleet) {
-    // The story keeps the ports that it was given: other fleets run beside it.
+    // Unpack only the state of hub and agents. The story keeps its own ports, because other fleets run beside
+    // it.
     let mut tar = Command::new("tar");
     tar.args(["--strip-components=1", "--no-same-owner", "-xzf"]);
     tar.arg(workspace("tests/released/9b392f5/state.tgz")).args(["s/hub", "s/agents"]);
@@ -56,6 +59,7 @@ fn fleet_stored_by_9b392f5_opens_whole() {
     })
     .unwrap();
     let get = |kind: &str| fleet.codeco(&["get", kind, "--all-namespaces", "-o", "json"]).unwrap();
+    // Each kind of object, with the fields that must equal the stored ones.
     for (kind, names) in [
         ("apps", &["namespace", "name", "uid", "generation", "replicasWanted", "replicasReady"][..]),
         ("replicas", &["namespace", "app", "service", "index", "cluster", "mandate", "generation", "ready"]),
@@ -144,6 +148,7 @@ fn settle(fleet: &Fleet, replicas: u32) {
     fleet.settle(&[("alpha".to_owned(), replicas)]).unwrap();
 }
 
+/// Applies `alpha` with `fenced` replicas of policy `fence` and `free` autonomous ones, and waits for it.
 fn scale(fleet: &Fleet, fenced: u32, free: u32) {
     let file = fleet.write_manifest("alpha", &app("alpha", fenced, free)).unwrap();
     fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -156,7 +161,8 @@ fn restart(fleet: &mut Fleet, agent: usize) {
 }
 
 fn agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one() {
-    // The first node of a cluster leads it: an old agent in edge-1, and one of today in edge-2.
+    // Agents 0 to 2 are in edge-1, 3 to 5 in edge-2. The first of each cluster leads it: an old agent in
+    // edge-1, and one of today in edge-2.
     let (old_agents, first_leads) = ([0, 2, 4], [0, 3]);
     let runs_old_program = |fleet: &Fleet, agent: usize| {
         let program = std::fs::read_link(format!("/proc/{}/exe", fleet.local.agents()[agent].pid().unwrap()));
@@ -179,7 +185,7 @@ fn agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one() {
 
     // Each cluster is left with one voter of each version, and needs both to elect a lead.
     for lead in first_leads {
-        fleet.local.kill(Some(lead));
+        fleet.local.kill_agent(lead);
     }
     let moved = fleet.until("all replicas to be ready on the other nodes", |fleet| {
         let replicas = fleet.replicas().map_err(|e| e.to_string())?;
@@ -194,7 +200,7 @@ fn agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one() {
     scale(&fleet, 7, 12);
 
     for agent in old_agents {
-        fleet.local.kill(Some(agent));
+        fleet.local.kill_agent(agent);
         fleet.local.set_agent_launcher(agent, Vec::new(), host());
         restart(&mut fleet, agent);
         assert!(!runs_old_program(&fleet, agent));

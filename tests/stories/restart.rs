@@ -8,8 +8,8 @@ use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(killed_members_come_back_to_the_same_state, 5).in_first_tier(),
-    story!(agents_restart_their_replicas_when_their_guards_are_killed, 5),
+    story!(killed_members_come_back_to_the_same_state, members: 5).in_first_tier(),
+    story!(agents_restart_their_replicas_when_their_guards_are_killed, members: 5),
 ];
 
 /// The state that must survive a restart.
@@ -85,6 +85,8 @@ fn settled_state(fleet: &mut Fleet) -> State {
 
 fn killed_members_come_back_to_the_same_state() {
     let mut fleet = Fleet::start(FleetShape { clusters: 2, nodes: 2, lease: Lease::Long }).unwrap();
+    // Each size is the number of fenced and of autonomous replicas. `alpha` is applied twice, to reach
+    // generation 2.
     for (name, size) in [("alpha", (2, 2)), ("alpha", (3, 3)), ("beta", (1, 1))] {
         let file = fleet.write_manifest(name, &app(name, size.0, size.1)).unwrap();
         fleet.codeco(&["apply", "-f", &file]).unwrap();
@@ -95,23 +97,24 @@ fn killed_members_come_back_to_the_same_state() {
         "{before:?}"
     );
     assert!(before.replicas.keys().any(|name| name.contains(FENCED)), "{before:?}");
+    // The watch scans the process table for fenced replicas that run twice.
     let watch = Watch::start(fleet.state());
 
     // `None` is the hub.
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     assert_eq!(come_back(&mut fleet), before, "after the hub was killed");
 
     let leads: Vec<usize> = (0..fleet.local.agents().len())
         .filter(|agent| fleet.local.agents()[*agent].name == "node-1")
         .collect();
     for lead in &leads {
-        fleet.local.kill(Some(*lead));
+        fleet.local.kill_agent(*lead);
     }
     assert_eq!(come_back(&mut fleet), before, "after the leads were killed");
 
     let others: Vec<usize> = (0..fleet.local.agents().len()).filter(|agent| !leads.contains(agent)).collect();
     for other in others {
-        fleet.local.kill(Some(other));
+        fleet.local.kill_agent(other);
     }
     assert_eq!(come_back(&mut fleet), before, "after the other agents were killed");
 
@@ -124,6 +127,7 @@ fn killed_members_come_back_to_the_same_state() {
     assert_eq!((&after.apps, after.replicas.len()), (&before.apps, before.replicas.len()));
     let numbers = |token: &str| token.split('.').map(|part| part.parse().unwrap()).collect::<Vec<u64>>();
     for (replica, (cluster, node, mandate, token)) in &after.replicas {
+        // Cluster, node, mandate and token before the kills.
         let old = &before.replicas[replica];
         assert_eq!(
             (cluster, node, mandate),
@@ -179,8 +183,8 @@ fn agents_restart_their_replicas_when_their_guards_are_killed() {
 }
 
 fn kill_all_members(fleet: &mut Fleet) {
-    fleet.local.kill(None);
+    fleet.local.kill_hub();
     for agent in 0..fleet.local.agents().len() {
-        fleet.local.kill(Some(agent));
+        fleet.local.kill_agent(agent);
     }
 }

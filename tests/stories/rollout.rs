@@ -8,8 +8,8 @@ use codeco_tests::{Fleet, FleetShape, Lease, Watch, never};
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(rollout_and_drain_respect_the_disruption_budget, 4).in_first_tier(),
-    story!(unplaceable_application_gets_a_reason_and_a_remedy, 4),
+    story!(rollout_and_drain_respect_the_disruption_budget, members: 4).in_first_tier(),
+    story!(unplaceable_application_gets_a_reason_and_a_remedy, members: 4),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Long };
@@ -28,6 +28,8 @@ fn rollout_and_drain_respect_the_disruption_budget() {
     let mut fleet = Fleet::start(SHAPE).unwrap();
     let watch = Watch::start(fleet.state());
     let history_file = fleet.state().join("history");
+    // Version 1 of the application `rolled`: three replicas each of `single` (fenced) and `free`
+    // (autonomous).
     let first = fleet.write_manifest("first", &app(&history_file, 1)).unwrap();
     let planned = fleet.plan(&first).unwrap();
     assert!(planned.changes);
@@ -71,6 +73,7 @@ fn rollout_and_drain_respect_the_disruption_budget() {
         .unwrap();
     let placed = settled(&fleet);
 
+    // Drain the node of `free-0`.
     let node = placed[&("free".to_owned(), 0)].1.clone();
     let name = fleet.nodes().unwrap().into_iter().find(|n| n.name.as_str() == node).unwrap();
     let name = format!("{}/{}", name.cluster, name.name);
@@ -83,6 +86,7 @@ fn rollout_and_drain_respect_the_disruption_budget() {
     never("two copies of what may run once", &watch.end().doubles);
     let lines = history(&history_file).unwrap();
     for service in ["single", "free"] {
+        // The fewest replicas that ran at once, and the most copies of one replica.
         let (fewest, most) = extremes(&lines, service);
         assert!(fewest >= 2, "{service}: {fewest} of 3 at one time, the budget is 1: {lines:#?}");
         if service == "single" {

@@ -58,7 +58,7 @@ impl CommandOutput {
     /// Asserts the exit code `code` and returns the standard error. `ExitClass` in the console defines the
     /// codes.
     #[track_caller]
-    pub(crate) fn failed(self, code: i32) -> String {
+    pub(crate) fn failed_with_exit_code(self, code: i32) -> String {
         assert_eq!(self.code, code, "{}{}", self.stdout, self.stderr);
         self.stderr
     }
@@ -86,7 +86,8 @@ pub(crate) fn codeco(contexts: &Path, arguments: &[&str], stdin: &str) -> Comman
     }
 }
 
-/// A running fleet, which is stopped and removed on drop.
+/// A running fleet, which is stopped and removed on drop. Its methods name a member as `hub` or
+/// `CLUSTER/NODE`.
 pub(crate) struct Stage {
     pub(crate) fleet: LocalFleet,
     api: Api,
@@ -246,7 +247,7 @@ impl Stage {
         });
     }
 
-    /// Waits until every wanted replica is ready, and returns their tokens by name.
+    /// Waits until every wanted replica is ready, and returns `CLUSTER/NODE TOKEN` of each, by name.
     pub(crate) fn replicas_ready(&self) -> BTreeMap<String, String> {
         until("all replicas to be ready", || {
             let apps = self.list(&["get", "apps"]);

@@ -9,8 +9,8 @@ use codeco_tests::{Story, story};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, 5).in_first_tier(),
-    story!(actor_that_keeps_panicking_makes_its_process_not_ready, 5),
+    story!(actor_that_panics_once_is_restarted_without_disturbing_replicas, members: 5).in_first_tier(),
+    story!(actor_that_keeps_panicking_makes_its_process_not_ready, members: 5),
 ];
 
 /// An actor's row in `codeco get actors`. Fails if its member is unreachable, as it is after a restart of its
@@ -40,9 +40,11 @@ fn await_actor_state(stage: &Stage, member: &str, name: &str, state: &str, resta
 }
 
 fn actor_that_panics_once_is_restarted_without_disturbing_replicas() {
+    // Two clusters of two nodes.
     let stage = Stage::new(2, 2, RuntimeKind::Simulated);
     stage.apply(&workspace("deploy/examples/media-streaming.yaml"));
     let tokens = stage.tokens();
+    // Each pair: a member, and one of its actors. `netma` monitors the network, and `mdm` collects metadata.
     for (member, name) in [
         ("edge-1/node-2", "ledger"),
         ("edge-1/node-2", "workloads"),
@@ -86,6 +88,7 @@ fn actor_that_keeps_panicking_makes_its_process_not_ready() {
     stage.run_with(&["apply", "-f", "-"], &text).ok();
     stage.replicas_ready();
     let before = stage.tokens();
+    // Each value of `before` is `CLUSTER/NODE TOKEN`.
     let nodes: BTreeSet<&str> = before.values().map(|place| place.split_once(' ').unwrap().0).collect();
     let (without_netma, without_ledger) = (*nodes.first().unwrap(), *nodes.last().unwrap());
     assert_ne!(without_netma, without_ledger, "replicas run on several nodes: {before:#?}");
@@ -129,6 +132,7 @@ fn actor_that_keeps_panicking_makes_its_process_not_ready() {
 fn panic_until_given_up(stage: &Stage, member: &str, name: &str) {
     let object = format!("actor/{name}");
     stage.run(&["fault", "panic", &object, "--member", member, "--times", "1000"]).ok();
+    // The supervisor restarts the actor five times, and gives up at the sixth failure.
     let found = await_actor_state(stage, member, name, "GivenUp", 5);
     let path = found["name"].as_str().unwrap();
     let event = stage.event(member, "ActorGivenUp", path, 1);

@@ -20,8 +20,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(pod_service_answers_every_request_despite_changes_and_a_lost_node, 10).needs(&CONTAINERS),
-    story!(process_service_answers_every_request_despite_changes_and_a_lost_node, 4).needs(&BUSYBOX),
+    story!(pod_service_answers_every_request_despite_changes_and_a_lost_node, members: 10).needs(&CONTAINERS),
+    story!(process_service_answers_every_request_despite_changes_and_a_lost_node, members: 4).needs(&BUSYBOX),
 ];
 
 static BUSYBOX: Need = Need::without_preparation(|| {
@@ -97,6 +97,7 @@ impl Balancer {
     /// Sends one request, to the ready copies in round-robin order by `turn`.
     fn request(&self, replicas: Vec<Value>, turn: usize) -> Result<(), String> {
         let ready: Vec<&Value> = replicas.iter().filter(|replica| replica["ready"] == true).collect();
+        // Try each ready copy at most once, starting with the one whose turn it is.
         for copy in ready.iter().cycle().skip(turn % ready.len().max(1)).take(ready.len()) {
             let node = copy["node"].as_str().unwrap();
             let port = format!("180{}{}", node.trim_start_matches("node-"), copy["index"]).parse().unwrap();
@@ -195,7 +196,8 @@ fn run_steps(mut fleet: Fleet, kill: impl FnOnce(&Fleet)) {
     balancer.assert_no_request_failed(&fleet, "a rebalance");
 
     balancer.killed.set("node-3".to_owned()).unwrap();
-    fleet.local.kill(Some(2));
+    // Agent 2 runs on node-3.
+    fleet.local.kill_agent(2);
     kill(&fleet);
     settled(&fleet, |nodes| !has_third(nodes));
     balancer.assert_no_request_failed(&fleet, "the loss of a node");
@@ -216,11 +218,12 @@ fn process_service_answers_every_request_despite_changes_and_a_lost_node() {
 fn pod_service_answers_every_request_despite_changes_and_a_lost_node() {
     let (tools, folder) = (kubernetes(), codeco_tests::folder("codeco-traffic-").unwrap());
     let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
-    // Stop kwok, which would otherwise simulate the kubelets of the real nodes too.
+    // Stop kwok, the kubelet simulator, which would otherwise take over the real nodes too.
     cluster.kill(KubernetesComponent::Kwok);
     let [_first, _second, third] = ["node-1", "node-2", "node-3"]
         .map(|name| RealNode::start(&tools, &cluster, folder.path(), name).unwrap());
     let fleet =
         Fleet::start_placed(SHAPE, false, |local| local.run_pods("edge-1", &cluster.kubeconfig())).unwrap();
+    // Dropping the third node ends its kubelet and containers.
     run_steps(fleet, |_| drop(third));
 }

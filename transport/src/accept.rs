@@ -26,7 +26,7 @@ pub(super) async fn run(endpoint: Endpoint, shared: Arc<Shared>, deliver: mpsc::
 }
 
 /// Screens a first packet before spending resources on it: refuses it, sends a Retry, or begins the
-/// handshake.
+/// handshake. A begun handshake holds one permit of the budget for concurrent handshakes.
 fn screen(
     incoming: Incoming,
     open_connections: usize,
@@ -41,6 +41,7 @@ fn screen(
         return None;
     }
     let under_way = limits.handshakes_max.saturating_sub(shared.handshakes.available_permits());
+    // Under load, a sender must first prove its address by answering a Retry.
     if under_way >= limits.retry_from && !incoming.remote_address_validated() && incoming.may_retry() {
         shared.meter.retries.fetch_add(1, Ordering::Relaxed);
         // Fails only if `may_retry` is false, which was just checked.
@@ -82,7 +83,8 @@ async fn serve(
     };
     let protocol = protocol_of(&connection);
     let is_join = protocol == ALPN_JOIN;
-    // Joins use a separate budget, so that unauthenticated clients cannot lock members out.
+    // A join, the request of a new member without a certificate, uses a separate budget, so that
+    // unauthenticated clients cannot lock members out.
     let permit = if is_join {
         drop(permit);
         let Ok(permit) = shared.joins.clone().try_acquire_owned() else {
@@ -135,6 +137,8 @@ fn peer_certificate(
         .map_err(|detail| (RefusalReason::WrongIdentity, detail))
 }
 
+/// Checks a member's certificate for expiry, answers its hello (the first exchange of a connection), and
+/// delivers the connection.
 async fn serve_member(
     connection: &Connection,
     shared: &Shared,
@@ -159,7 +163,8 @@ async fn serve_member(
         shared.meter.clone(),
     )
     .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;
-    // If the connection is not accepted before the deadline, it is closed as a handshake timeout.
+    // If the application does not take the connection before the deadline, the caller closes it as a
+    // handshake timeout.
     if deliver.send(peer).await.is_ok() {
         shared.meter.accepted.fetch_add(1, Ordering::Relaxed);
     }

@@ -22,7 +22,7 @@ pub enum CloseReason {
     Unneeded,
     /// The peer was ordered to leave, or is no longer a member.
     Removed,
-    /// The join has finished, successfully or not.
+    /// The join, a new member's request for its certificate, has finished, successfully or not.
     JoinDone,
     /// The peer is not acceptable.
     Refused(RefusalReason),

@@ -12,11 +12,12 @@ use crate::identity::{ExpectedPeer, JoinHandler, RenewHandler, Trust, TrustClock
 
 /// Resource limits and timeouts of the transport.
 ///
-/// Memory is allocated on demand: an idle connection costs about 37 KiB (resident, measured with 550 pairs in
-/// one process) regardless of the windows. A peer that sends faster than we read costs at most
-/// `receive_window_bytes` plus the datagram receive buffer. A peer that does not read costs at most
-/// `send_window_bytes` plus the datagram send buffer. The worst case is `connections_max` times their sum:
-/// 576 MiB with the defaults.
+/// Memory is allocated on demand: an idle connection costs about 37 KiB, regardless of the windows (resident,
+/// measured with 550 pairs in one process).
+///
+/// A peer that sends faster than we read costs at most `receive_window_bytes` plus the datagram receive
+/// buffer. A peer that does not read costs at most `send_window_bytes` plus the datagram send buffer. The
+/// worst case is `connections_max` times their sum: 576 MiB with the defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum open connections, in both directions. Further incoming connections are refused; dialling is
@@ -24,12 +25,14 @@ pub struct Limits {
     pub connections_max: usize,
     /// Maximum concurrent handshakes. Further ones are refused, and the peer backs off. Default: 256.
     pub handshakes_max: usize,
-    /// Number of concurrent handshakes from which unvalidated addresses must answer a QUIC Retry (RFC 9000
-    /// §8.1.2). That costs one more round trip, but spoofed addresses then use no memory. Default: 32.
+    /// Once this many handshakes are under way, an unvalidated address must first answer a QUIC Retry (RFC
+    /// 9000 §8.1.2). That costs one more round trip, but spoofed addresses then use no memory. Default: 32.
     pub retry_from: usize,
-    /// Maximum concurrent joins. Further ones are refused, and the joining side retries. Default: 32.
+    /// Maximum concurrent joins, the requests of new members for a certificate. Further ones are refused, and
+    /// the joining side retries. Default: 32.
     pub joins_max: usize,
-    /// Deadline for the handshake and hello together, or for a whole join. Default: 5 s.
+    /// Deadline for the handshake together with the hello, a connection's first exchange, or for a whole
+    /// join. Default: 5 s.
     pub handshake_deadline: Duration,
     /// Idle time after which a connection is lost. The failure detector reacts much earlier; this longer
     /// timeout lets connections survive short partitions. Default: 10 s.

@@ -20,10 +20,12 @@ use super::relay::Tag;
 use super::stream::StreamKind;
 use crate::identity::{ChainSummary, ExpectedPeer, SpiffeId, TrustDomain};
 
-/// Label of the TLS exporter (RFC 8446 §7.5) that bindings are derived with.
+/// Label of the TLS exporter (RFC 8446 §7.5) for the binding: a secret that ties other state to this
+/// connection.
 const BINDING_LABEL: &[u8] = b"EXPORTER-codeco-binding-1";
 
-/// Exporter label for the tags of relayed packets.
+/// Exporter label for the relay tags. A tag proves that a relayed packet comes from the other end of this
+/// connection.
 const TAG_LABEL: &[u8] = b"EXPORTER-codeco-relay-1";
 
 /// The way in which a connection ended.
@@ -332,6 +334,7 @@ impl PeerConnection {
             let read = timeout_at(pending.deadline, pending.receive.read(&mut kind_byte)).await;
             let Some(PendingStream { send, receive, .. }) = slot.take() else { continue };
             let problem = match read {
+                // `Some(1)`: the one byte was read.
                 Ok(Ok(Some(1))) => match StreamKind::of_byte(kind_byte[0]) {
                     // Joins and renewals use connections of their own.
                     Some(kind) if !matches!(kind, StreamKind::Join | StreamKind::Renew) => {

@@ -120,9 +120,10 @@ impl ConnectError {
     }
 }
 
-/// State shared by the accept and dial paths.
+/// State shared by the accept and dial paths. Most fields come from `TransportConfig`.
 #[derive(Debug)]
 pub(super) struct Shared {
+    // The credentials in use, which a renewal replaces.
     pub(super) slot: Arc<CredentialsSlot>,
     pub(super) life: u64,
     pub(super) clock: TrustClock,
@@ -131,8 +132,10 @@ pub(super) struct Shared {
     pub(super) join: Option<Arc<dyn JoinHandler>>,
     pub(super) renew: Option<Arc<dyn RenewHandler>>,
     pub(super) trust: Trust,
+    // Counts connections and refusals.
     pub(super) meter: Arc<Meter>,
     pub(super) quic: Arc<quinn::TransportConfig>,
+    // The rules of fault injection.
     pub(super) impairments: Arc<Impairments>,
     pub(super) relaying: Relaying,
     /// One permit per handshake under way.
@@ -174,6 +177,7 @@ impl Transport {
             Some(trust) => trust,
             None => Trust::of(credentials)?,
         };
+        // The port seeds the random packet loss of fault injection.
         let impairments = Impairments::new(faults, u64::from(listen.port()));
         let quic = limits.quic().map_err(|name| BindError::Limit { name })?;
         let slot = CredentialsSlot::new(credentials.clone());
@@ -181,10 +185,10 @@ impl Transport {
         let tls = member_server_config(slot.clone(), trust.clone(), clock.clone(), admits.clone())?;
         let reset_key = credentials.reset_key();
         let server = server_config(tls, &limits, quic.clone())?;
-        let mut key = [0; 16];
-        fill_random(&mut key);
+        let mut relay_key = [0; 16];
+        fill_random(&mut relay_key);
         let own_id = credentials.identity().id;
-        let relaying = Relaying::new(own_id, u128::from_le_bytes(key), listen.is_ipv6());
+        let relaying = Relaying::new(own_id, u128::from_le_bytes(relay_key), listen.is_ipv6());
         let filter = |socket, cid_generator| {
             FilteredSocket::new(
                 socket,
@@ -306,6 +310,8 @@ impl Transport {
         let local_error = |detail: String| ConnectError::Local { addr, detail };
         let (quic, certificate) = self.handshake(addr, &expected, ALPN_MEMBER).await?;
         let deadline = shared.limits.handshake_deadline;
+        // The hello is the first exchange of a connection. If it fails because the connection was closed,
+        // report that reason; otherwise we refuse the peer.
         let negotiated =
             hello::initiate(&quic, shared.life, deadline).await.map_err(|e| match quic.close_reason() {
                 Some(closed) => ConnectError::classify(addr, &closed),

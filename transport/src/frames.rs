@@ -36,6 +36,7 @@ pub async fn read_frame<M: WireMessage>(stream: &mut RecvStream, deadline: Durat
 }
 
 async fn read_frame_inner<M: WireMessage>(stream: &mut RecvStream) -> Result<M, WireError> {
+    // Builds the error mapping for a read after which the frame should have `expected` bytes.
     let to_wire_error = |expected| {
         move |error: ReadExactError| match error {
             ReadExactError::FinishedEarly(found) => WireError::Truncated { found, expected },

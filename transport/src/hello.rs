@@ -43,7 +43,7 @@ impl WireMessage for Welcome {
     codeco_protocol::codec!();
 }
 
-/// Follows [`Hello`] and [`Welcome`]: the start of the sender's life. It distinguishes a member from a
+/// Follows [`Hello`] and [`Welcome`]: the start time of the sender's life. It distinguishes a member from a
 /// process that runs on a clone of its disk.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 struct LifeAnnouncement {
@@ -141,6 +141,7 @@ pub(super) async fn answer(
         return Err(HelloError::NotControl);
     }
     let hello: Hello = read_frame(&mut receive, deadline).await?;
+    // Choose the newest version that both support; there is none if it is below either minimum.
     let protocol = hello.protocol_max.min(PROTOCOL_MAX);
     if protocol < hello.protocol_min.max(PROTOCOL_MIN) {
         let Hello { protocol_min: theirs_min, protocol_max: theirs_max } = hello;
@@ -166,6 +167,7 @@ pub(super) async fn read_kind(receive: &mut quinn::RecvStream) -> Result<Option<
     match receive.read(&mut kind_byte).await {
         Ok(Some(1)) => Ok(StreamKind::of_byte(kind_byte[0])),
         Ok(_) => Ok(None),
+        // 0 is no stream kind: it has not been read.
         Err(e) => Err(WireError::Stream { kind: 0, detail: e.to_string() }),
     }
 }

@@ -1,5 +1,6 @@
-//! Network fault injection for drills and tests: cuts, loss and delay. It has no effect and no cost unless
-//! the process was started with faults enabled.
+//! Network fault injection, for tests and for drills in a running fleet: cuts, loss and delay. A rule applies
+//! such faults to some peers for a limited time. Injection has no effect and no cost unless the process was
+//! started with faults enabled.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,7 +21,7 @@ pub const DELAY_MAX: Micros = Micros::from_secs(10);
 /// Maximum lifetime of a rule, so that a forgotten drill ends by itself.
 pub const RULE_LIFE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of delayed packets. Further packets are dropped, as in a router.
-const WAITING_MAX: usize = 16_384;
+const DELAYED_PACKETS_MAX: usize = 16_384;
 const MILLION: u32 = 1_000_000;
 
 /// The peers that a rule applies to.
@@ -149,6 +150,7 @@ struct State {
 }
 
 impl State {
+    /// Applies all rules for `peer`: any of them can drop the packet, and their delays add up.
     fn action_for(&mut self, peer: SocketAddr, direction: Direction, now: Instant) -> PacketAction {
         self.rules.retain(|rule| rule.until > now);
         let mut delay = Micros(0);
@@ -262,7 +264,7 @@ impl Impairments {
             PacketAction::Drop => return true,
             PacketAction::Delay(wait) => wait,
         };
-        if self.delayed_packets.fetch_add(1, Ordering::Relaxed) >= WAITING_MAX {
+        if self.delayed_packets.fetch_add(1, Ordering::Relaxed) >= DELAYED_PACKETS_MAX {
             self.delayed_packets.fetch_sub(1, Ordering::Relaxed);
             return true;
         }
@@ -290,6 +292,7 @@ mod tests {
 
     #[test]
     fn cut_affects_only_its_peers_until_healed() {
+        // Faults are enabled, and the seed is 1.
         let net = Impairments::new(true, 1);
         net.add(Peers::AllBut(vec![A]), Impairment::CUT, MINUTE).unwrap();
         assert!(net.drops_inbound(B) && !net.drops_inbound(A));

@@ -1,4 +1,5 @@
-//! Joining: both sides of the application protocol `codeco-join/1`.
+//! Joining: both sides of the application protocol `codeco-join/1`. A new member presents a join token to a
+//! hub, here called the issuer, and is granted its first certificate.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -92,7 +93,8 @@ pub enum JoinError {
 
 /// Joins a fleet: presents the token to the issuer and gets a certificate for `key`.
 ///
-/// The token's secret is only sent to a hub whose certificate comes from the authority that the token pins.
+/// The token's secret is only sent to a hub whose certificate comes from the authority that the token names
+/// by its key hash.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -124,6 +126,7 @@ pub async fn join_or_found(config: &JoinConfig, key: &MemberKey) -> Result<(Cred
             }
             let credentials = Credentials::new(key, &grant.certificate, &grant.ca)
                 .map_err(|e: CredentialsError| bad(e.to_string()))?;
+            // The token's scope is the role that it grants.
             if credentials.identity().role != config.token.scope {
                 return Err(bad(format!(
                     "it names {}, which is outside the token's scope",

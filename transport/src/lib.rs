@@ -1,9 +1,10 @@
 //! QUIC between members: one UDP port and one endpoint per process, which dials and accepts.
 //!
 //! Every connection is mutually authenticated before the caller sees it. [`Transport::connect`] and
-//! [`Transport::accept`] return [`PeerConnection`]s whose identity comes from a verified certificate, and
-//! only after the hello exchange. The hello is needed because in TLS 1.3 the client finishes first and learns
-//! of a rejected certificate only afterwards; the peer's first answer proves acceptance.
+//! [`Transport::accept`] return [`PeerConnection`]s whose identity comes from a verified certificate.
+//!
+//! Both return only after the hello, a connection's first exchange. In TLS 1.3 the client finishes first and
+//! learns of a rejected certificate only afterwards, so only the peer's answer proves acceptance.
 //!
 //! The same port also serves clients without a certificate, under a separate application protocol:
 //! [`join_fleet`].

@@ -78,6 +78,7 @@ pub async fn probe_udp(address: SocketAddr, within: Duration) -> Result<Duration
 
 /// Builds the probe: a long header with the reserved version and both ids, padded with zeros.
 fn probe_packet(ids: &[u8; 2 * CID_LEN]) -> Vec<u8> {
+    // 0xc0 marks a long header, with the fixed bit set.
     let mut datagram = vec![0xc0];
     datagram.extend(RESERVED_VERSION.to_be_bytes());
     for id in ids.chunks(CID_LEN) {
@@ -97,6 +98,7 @@ fn is_answer(datagram: &[u8], ids: &[u8; 2 * CID_LEN]) -> bool {
     expected.extend(theirs);
     expected.push(8);
     expected.extend(ours);
+    // 0x80 in the first byte marks a long header.
     datagram.first().is_some_and(|first| first & 0x80 != 0) && datagram[1..].starts_with(&expected)
 }
 
@@ -126,7 +128,9 @@ mod tests {
         server.send_to(&buffer[..len], from).await.unwrap();
         server.send_to(&[], from).await.unwrap();
         assert!(!probe.is_finished());
-        // A version negotiation packet: the probe's two ids swapped, then the supported version 1.
+        // A version negotiation packet: long header, version 0, the probe's two ids swapped, then the
+        // supported version 1. In the probe, the ids are bytes 6..14 and 15..23; each has its length, 8,
+        // before it.
         let answer =
             [&[0x80, 0, 0, 0, 0, 8][..], &buffer[15..23], &[8], &buffer[6..14], &[0, 0, 0, 1]].concat();
         server.send_to(&answer, from).await.unwrap();

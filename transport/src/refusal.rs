@@ -68,7 +68,7 @@ reasons! {
     Malformed = "malformed",
     /// A stream has an unknown kind.
     UnknownStreamKind = "unknown_stream_kind",
-    /// The handshake, the hello or the request did not come in time.
+    /// The handshake, the hello (a connection's first exchange) or the request did not come in time.
     HandshakeTimeout = "handshake_timeout",
     /// The handshake failed in some other way.
     HandshakeFailed = "handshake_failed",
@@ -139,12 +139,16 @@ impl RefusalReason {
         }
     }
 
-    /// QUIC carries TLS alerts (RFC 8446 §6.2) as 0x100 + alert (RFC 9001 §4.8). The verifiers in `identity`
-    /// report an unexpected identity as alert 46, because rustls has no specific alert for it.
+    /// Maps a QUIC error code to a refusal reason. QUIC carries TLS alerts (RFC 8446 §6.2) as 0x100 + alert
+    /// (RFC 9001 §4.8). The verifiers in `identity` report an unexpected identity as alert 46 (0x12e),
+    /// because rustls has no specific alert for it.
     fn of_alert(code: TransportErrorCode) -> Self {
         match u64::from(code) {
             // Not an alert: QUIC's own CONNECTION_REFUSED.
             0x02 => Self::TooManyConnections,
+            // The alerts, in order: `bad_certificate`, `unsupported_certificate`, `certificate_revoked`,
+            // `certificate_expired`, `certificate_unknown`, `unknown_ca`, `certificate_required`,
+            // `no_application_protocol`.
             0x12a | 0x12b => Self::BadCertificate,
             0x12c => Self::Revoked,
             0x12d => Self::CertificateExpired,
@@ -322,6 +326,7 @@ mod tests {
             meter.record_garbage(peer());
         }
         assert_eq!(meter.snapshot().refused(RefusalReason::UnknownDatagram), 1_000);
+        // One report at each power of two from 1 to 512.
         assert_eq!(std::iter::from_fn(|| log.try_recv().ok()).count(), 10);
     }
 }

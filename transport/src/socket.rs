@@ -1,4 +1,6 @@
-//! A UDP socket wrapper that counts and drops non-QUIC datagrams before quinn sees them.
+//! A UDP socket wrapper that counts and drops non-QUIC datagrams before quinn sees them. It also applies
+//! injected faults (`Impairments`) and handles relayed packets. To quinn, a relayed peer appears at a virtual
+//! address, which exists only in this process.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -23,8 +25,8 @@ const CID_LEN: usize = NONCE_LEN + TAG_LEN;
 /// QUIC version 1 (RFC 9000 §15), and 0 for version negotiation packets.
 const KNOWN_VERSIONS: [u32; 2] = [1, 0];
 
-/// Generates recognisable connection ids: a nonce and a keyed tag of it. The tag is a filter, not
-/// authentication.
+/// Generates connection ids that this endpoint can recognise: a nonce and a keyed hash of it, the tag. The
+/// tag is a filter, not authentication.
 #[derive(Clone, Copy)]
 pub(super) struct CidGenerator {
     key: u128,
@@ -98,8 +100,8 @@ fn classify(datagram: &[u8], cid_generator: CidGenerator) -> DatagramClass {
         [first, v @ .., _] if first & LONG_HEADER != 0 && v.len() >= 4 => {
             let version = u32::from_be_bytes([v[0], v[1], v[2], v[3]]);
             if version == super::reach::RESERVED_VERSION {
-                // A reachability probe. quinn's answer is shorter than the probe, so there is no
-                // amplification.
+                // A reachability probe, which has this version on purpose. quinn's answer is shorter than the
+                // probe, so there is no amplification.
                 DatagramClass::Good
             } else if !KNOWN_VERSIONS.contains(&version) {
                 DatagramClass::Unknown
@@ -323,6 +325,7 @@ mod tests {
     #[test]
     fn datagrams_are_classified_by_their_first_bytes() {
         let mut cid_generator = CidGenerator { key: 1 };
+        // A first byte of 0x40 starts a short header; 0xc0 starts a long one, followed by the version.
         let short = [&[0x40][..], &cid_generator.generate_cid(), &[7; 20]].concat();
         let initial = [&[0xc0, 0, 0, 0, 1][..], &[7; 40]].concat();
         assert_eq!(classify(&short, cid_generator), DatagramClass::Good);

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum StreamKind {
-    /// The hello of a connection, and later control messages between the same members.
+    /// The hello, a connection's first exchange, and later control messages between the same members.
     Control = 1,
     /// Gossip: membership and state.
     Gossip = 2,

@@ -68,6 +68,7 @@ pub fn token_sync_child(
                 let write = tokio::task::spawn_blocking(move || {
                     received.iter().try_for_each(|(hub, facts)| tokens.set_hub_tokens(*hub, facts))
                 });
+                // The first error is a failure of the task, the second a failure of the write.
                 write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
                 *last_stored.lock().unwrap_or_else(PoisonError::into_inner) = published;
                 Ok(())

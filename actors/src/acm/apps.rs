@@ -14,9 +14,9 @@ const PAGE_BYTES: usize = 768 << 10;
 /// Maximum number of pages read from one home.
 const PAGES_MAX: usize = 64;
 
-/// An application as its home stores it: its records and the last reports on its copies.
+/// One application of a page, as its home stores it: its records and the last reports on its copies.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
-pub struct AppPage {
+pub struct PagedApp {
     /// The application's uid.
     pub uid: AppUid,
     /// The journal records that describe the application.
@@ -31,7 +31,7 @@ pub struct AppPage {
 #[derive(Debug, Clone, PartialEq, Default, Encode, Decode)]
 pub struct AppPages {
     /// The applications.
-    pub apps: Vec<AppPage>,
+    pub apps: Vec<PagedApp>,
     /// True if more applications follow.
     pub more: bool,
 }
@@ -53,7 +53,7 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
     uids.sort_unstable();
     uids.dedup();
     for uid in uids.into_iter().filter(|uid| after.is_none_or(|after| *uid > after)) {
-        let owned = home.apps().find(|(other, _)| *other == uid).map(|(_, app)| AppPage {
+        let owned = home.apps().find(|(other, _)| *other == uid).map(|(_, app)| PagedApp {
             uid,
             records: home.records_of(uid),
             reports: app.reported_copies(),
@@ -62,10 +62,11 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
         let from_backup = || {
             let (_, backup) = home.backups().find(|(other, _)| *other == uid)?;
             let AppRecords(records) = wire::decode(&backup.records).ok()?;
-            Some(AppPage { uid, records, reports: Vec::new(), keepers: Vec::new() })
+            Some(PagedApp { uid, records, reports: Vec::new(), keepers: Vec::new() })
         };
-        let Some(page) = owned.or_else(from_backup) else { continue };
-        let single = AppPages { apps: vec![page], more: false };
+        let Some(app) = owned.or_else(from_backup) else { continue };
+        // Encoding the application alone measures its size.
+        let single = AppPages { apps: vec![app], more: false };
         // An application that alone exceeds the size of a response is skipped.
         let Ok(bytes) = wire::encode(&single) else { continue };
         if !pages.apps.is_empty() && size + bytes.len() > PAGE_BYTES {
@@ -78,7 +79,7 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
     pages
 }
 
-impl AppPage {
+impl PagedApp {
     /// Rebuilds the application; `None` if the records do not describe one.
     #[must_use]
     pub fn app(&self) -> Option<App> {
@@ -136,11 +137,13 @@ mod tests {
             generation: 1,
             deleting: false,
         };
+        // The home owns "web", and only keeps a backup of "copied".
         let facts = [fact("web", home), fact("copied", MemberId(2))];
         let missed = |app: Option<&str>| {
             let filter = Filter { app: app.map(name), ..Filter::default() };
             owned_by(&filter, home, &facts).count()
         };
+        // The applications missing for each filter by name; `None` is no filter.
         assert_eq!([None, Some("web"), Some("copied"), Some("other")].map(missed), [1, 1, 0, 0]);
     }
 }

@@ -16,8 +16,9 @@ use crate::swm::actor::CoreMessage;
 
 impl PeerConnectivity for SharedState {
     fn has_session(&self, other: &Identity) -> bool {
-        // The connection of a revoked member stays open for up to a second. If a revoked lead counted as
-        // reachable until then, its cluster would be recorded as founded again right after `cluster lost`.
+        // The connection of a revoked member stays open for up to a second. A revoked lead must not count as
+        // reachable meanwhile: right after `cluster lost`, the home would record again that the cluster has
+        // an electorate.
         self.sessions.is_up(other) && !self.transport.trust().is_member_revoked(other.id)
     }
 
@@ -29,7 +30,7 @@ impl PeerConnectivity for SharedState {
         self.link(other).map(|link| link.rtt().into())
     }
 
-    fn point(&self, other: MemberId) -> Option<Coordinate> {
+    fn coordinate(&self, other: MemberId) -> Option<Coordinate> {
         SharedState::point(self, other)
     }
 }
@@ -42,6 +43,7 @@ pub fn update_home(shared_state: &SharedState, home: &HomeRef) {
         HomeInput::Keepers(keepers(shared_state)),
         HomeInput::Peers(others(shared_state)),
     ];
+    // The list of all nodes is built only if the home has asked for it.
     let nodes =
         shared_state.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(shared_state)));
     for input in inputs.into_iter().chain(nodes) {
@@ -79,7 +81,8 @@ pub fn keepers(shared_state: &SharedState) -> Vec<MemberId> {
     keepers_of(&shared_state.own, connected, shared_state)
 }
 
-/// The other members, and their applications.
+/// Returns an overview of the other members and their applications, and of members that an operator has
+/// removed ("forgotten").
 #[must_use]
 pub fn others(shared_state: &SharedState) -> PeerOverview {
     let forgotten = shared_state.forgotten();

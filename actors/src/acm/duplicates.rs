@@ -25,7 +25,7 @@ const SCAN_INTERVAL: Micros = Micros::from_secs(1);
 /// the old copy's end may arrive later than that of the new copy.
 const CONFIRM_AFTER: Micros = Micros::from_secs(4);
 
-/// A replica by name.
+/// A replica by name: namespace, application, service and index.
 type Name = (Namespace, AppName, ServiceName, u32);
 
 #[derive(Debug)]
@@ -97,13 +97,13 @@ impl DuplicateReplicas {
     /// Returns a metric with one sample for each duplicate.
     pub fn metric(&self) -> Metric {
         let state = self.state();
-        let counted = state.1.iter().filter(|(_, double)| double.since.is_some());
-        let samples = counted.map(|((namespace, app, service, index), double)| {
+        let counted = state.1.iter().filter(|(_, duplicate)| duplicate.since.is_some());
+        let samples = counted.map(|((namespace, app, service, index), duplicate)| {
             let labels = vec![
                 ("app_namespace", namespace.to_string()),
                 ("app", app.to_string()),
                 ("app_replica", format!("{service}-{index}")),
-                ("copies", double.copies.clone()),
+                ("copies", duplicate.copies.clone()),
             ];
             (labels, 1.0)
         });
@@ -119,7 +119,8 @@ fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
 fn fenced_twice(shared_state: &SharedState, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
     let owned: BTreeMap<_, _> =
         home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
-    // A hub has views of all nodes, so it also checks applications whose home is an agent.
+    // On a hub, backups of `fence` applications count too: a hub has views of all nodes, so it can check for
+    // a home that is an agent.
     let backups: BTreeMap<_, _> =
         home.backups().filter(|(_, backup)| backup.adoption.fenced && shared_state.own.is_hub()).collect();
     if owned.is_empty() && backups.is_empty() {
@@ -136,6 +137,7 @@ fn fenced_twice(shared_state: &SharedState, home: &Home, now: BootTime) -> BTree
     let own_view = shared_state.own_view(now);
     shared_state.with_views(|views| {
         let is_alive = |view: &&View| shared_state.liveness(view.identity.id) == Some(Liveness::Alive);
+        // The ready copies of each replica name, on living nodes whose reports can be trusted.
         let mut running: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for view in
             views.iter().filter(is_alive).chain([&own_view]).filter(|view| !has_tracking_failure(view))
@@ -162,6 +164,7 @@ fn fenced_twice(shared_state: &SharedState, home: &Home, now: BootTime) -> BTree
     })
 }
 
+/// Returns `true` if the node has lost the actors that track its copies, so that its report on them is stale.
 fn has_tracking_failure(view: &View) -> bool {
     view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?)).is_some()
 }

@@ -140,8 +140,8 @@ pub trait Fleet: Send + Sync + 'static {
     /// Accepts an operator's assertion that nothing runs in a cluster any more. Returns the number of this
     /// home's replicas that may now start elsewhere.
     async fn cluster_lost(&self, cluster: ClusterName) -> Result<u64, ApiError>;
-    /// Accepts an operator's assertion that missing nodes of a cluster, or the missing cluster itself, are
-    /// gone.
+    /// Releases the brakes of a cluster's lead and of this home: an operator asserts that the missing nodes,
+    /// or the missing cluster itself, are gone.
     async fn release_brake(&self, cluster: ClusterName) -> Result<BrakeView, ApiError>;
     /// Plans at most `moves` moves of a cluster's copies to better nodes, and starts them if `apply` is set.
     async fn rebalance(
@@ -174,15 +174,16 @@ pub trait Fleet: Send + Sync + 'static {
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError>;
     /// A log, as raw bytes.
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError>;
-    /// Reads a log from a mark on. Returns a line with the next mark, then the bytes.
+    /// Reads a log from the position `after` on. Returns a line with the next such position (a "mark"), then
+    /// the bytes.
     async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError>;
-    /// Runs one step of a command in a replica.
+    /// Starts a command in a replica, or continues with one that was started, as `step` says.
     async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError>;
     /// Declares a cluster lost and removes its nodes; refused while any of them answers. Returns a warning
     /// for each member that may still list them.
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError>;
-    /// Creates a join token for a hub or for nodes of a cluster. The invitation may let the first node found
-    /// the electorate.
+    /// Creates a join token for a hub or for nodes of a cluster. The invitation may make the first node that
+    /// joins the first voter of a new electorate.
     async fn create_token(
         &self,
         scope: Role,
@@ -194,7 +195,7 @@ pub trait Fleet: Send + Sync + 'static {
     /// Revokes a member, named as `CLUSTER/NODE` or by its id, or one certificate, named by its serial
     /// number.
     async fn revoke(&self, target: String) -> Result<RevokedView, ApiError>;
-    /// Begins a hand-over to a new authority.
+    /// Begins a hand-over of the fleet to a new certificate authority.
     async fn rotate_ca(&self) -> Result<CaView, ApiError>;
     /// Returns the authority and the progress of a hand-over.
     async fn ca(&self) -> Result<CaView, ApiError>;

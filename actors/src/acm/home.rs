@@ -22,7 +22,8 @@ use crate::swm::actor::{CoreMessage, Effects, Restore, RestoredCore, WRITER, cor
 /// The home's actor.
 pub type HomeRef = ChildRef<CoreMessage<Home>>;
 
-/// The home of `member` as a supervised child, with its journal in the folder `state`.
+/// Returns the home of `member` as a supervised child, with its journal in the folder `state`. `seed` seeds
+/// its random choices, and `policy` governs its restarts.
 #[must_use]
 pub fn home_child(state: &Path, member: &Arc<Member>, seed: u64, policy: Policy) -> (ChildSpec, HomeRef) {
     let effects = Arc::new(HomeEffects::new(Arc::clone(member)));
@@ -36,7 +37,8 @@ fn restore_home(state: &Path, member: &Arc<Member>, seed: u64) -> Restore<Home> 
     home_config.remembers_clusters = member.shared_state.own.is_hub();
     Arc::new(move || {
         let path = path.clone();
-        // Revisions start from the wall clock, so that they exceed those of earlier lives.
+        // Revisions, which order the home's backups, start from the wall clock so that they exceed those of
+        // earlier lives. The shift leaves room for 65,536 per millisecond.
         let home_config = HomeConfig { first_revision: wall_now().0 << 16, ..home_config.clone() };
         async move {
             let opened = tokio::task::spawn_blocking(move || Journal::open(&path, WRITER))
@@ -77,6 +79,7 @@ impl HomeEffects {
             return;
         }
         self.member.shared_state.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
+        // Records whether this member is the home of any application.
         self.member.shared_state.set_home(home.apps().next().is_some());
         self.member.shared_state.publish(|state| {
             for uid in published.keys().filter(|uid| !apps.contains_key(uid)) {
@@ -112,7 +115,7 @@ impl Effects<Home> for HomeEffects {
 }
 
 impl HomeEffects {
-    /// Converts a note of the home to an event for users.
+    /// Converts a note, the home's record of something that happened, to an event for users.
     fn event_of(&self, note: HomeNote) -> NewEvent {
         use EventType::{Normal, Warning};
         let replica = |kind, reason, replica: &codeco_protocol::ids::ReplicaId, message| NewEvent {

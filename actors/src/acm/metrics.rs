@@ -30,6 +30,7 @@ pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
     metrics
 }
 
+/// Returns the metrics of each cluster whose lead is among `views`; only a lead publishes a cluster fact.
 fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> Vec<Metric> {
     // If two members claim to lead, the higher term wins.
     let mut leads: BTreeMap<&ClusterName, &View> = BTreeMap::new();
@@ -72,6 +73,7 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
 pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metric> {
     // A restarting home does not answer for a moment: export no samples rather than zeros.
     let counts = runtime.block_on(ask(home, |home, _, _| counts(home))).unwrap_or_default();
+    // `read` picks one number of the pair (wanted, ready).
     let gauge = |spec: MetricSpec, read: fn(&(u32, u32)) -> u32| {
         spec.with(
             counts
@@ -89,7 +91,7 @@ pub fn app_metrics(runtime: &tokio::runtime::Handle, home: &HomeRef) -> Vec<Metr
     ]
 }
 
-/// Replicas wanted and ready, by namespace and name.
+/// Returns the numbers of wanted and of ready replicas, by namespace and application name.
 fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
     let ready = |app: &App| {
         let wanted = app.replicas.iter().filter(|((service, index), _)| app.wants(service, *index));

@@ -14,7 +14,8 @@ use super::fleet::Fleet;
 use crate::evidence::NewEvent;
 use crate::process::{Member, Metric, catalog};
 
-/// Serves the API on `listener` until `stop` becomes true. Each refusal is counted and becomes an event.
+/// Serves the API on `listener` until `stop` becomes true. `slot` holds the member's current certificate.
+/// Each refusal (a request or connection that is turned away) is counted and becomes an event.
 ///
 /// # Errors
 /// If TLS cannot be set up, which is a bug.
@@ -72,6 +73,7 @@ async fn report_api_refusals(
         tokio::select! {
             refusal = reports.recv() => match refusal {
                 Some(refusal) => {
+                    // This refusal, and the earlier ones that were not reported.
                     let times = refusal.unreported + 1;
                     emit(refusal, times);
                 }

@@ -30,6 +30,7 @@ mod tests {
 
     #[test]
     fn counter_decrease_means_a_restart_or_a_wrap_around() {
+        // The arguments are the kind, the last reading and the current one.
         let grown =
             |kind, last, now| increase(kind, MicroJoules(last), MicroJoules(now)).map(|energy| energy.0);
         assert_eq!(grown(CounterKind::FromZero, 100, 130), Some(30));
@@ -37,6 +38,7 @@ mod tests {
         let register = CounterKind::Register(Some(MicroJoules(1_000)));
         assert_eq!(grown(register, 990, 30), Some(40));
         assert_eq!(grown(CounterKind::Register(None), 990, 30), None, "unknown, not 30");
+        // The last reading is above the register's maximum.
         assert_eq!(grown(register, 2_000, 30), None, "it cannot have been there");
     }
 }

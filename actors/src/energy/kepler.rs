@@ -1,4 +1,5 @@
-//! Parser for Kepler's node and pod metrics in the Prometheus text format.
+//! Parser for the node and pod metrics of Kepler, an energy exporter for Kubernetes, in the Prometheus text
+//! format.
 //!
 //! Kepler has two generations of metrics. Both are parsed into the same result:
 //!
@@ -7,8 +8,8 @@
 //! | from 0.10 | `kepler_node_cpu_joules_total`, by `zone`: a register of the hardware | `kepler_pod_cpu_joules_total`, by `zone` |
 //! | before | `kepler_node_{package,dram,other,gpu}_joules_total`, by `mode` | `kepler_container_joules_total`, `mode="dynamic"` |
 //!
-//! Zones overlap: `psys` covers everything the CPU can measure, and `core` and `uncore` are parts of
-//! `package`.
+//! A zone is a part of the hardware with its own energy counter. Zones overlap: `psys` covers everything the
+//! CPU can measure, and `core` and `uncore` are parts of `package`.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -30,6 +31,7 @@ const COUNTERS_MAX: usize = 128;
 const NODE: &str = "kepler_node_cpu_joules_total";
 const POD: &str = "kepler_pod_cpu_joules_total";
 const LEGACY_CONTAINER: &str = "kepler_container_joules_total";
+/// The node metrics of Kepler before 0.10 ("legacy"), each with its zone.
 const LEGACY_NODE: [(&str, &str); 4] = [
     ("kepler_node_package_joules_total", "package"),
     ("kepler_node_dram_joules_total", "dram"),
@@ -81,7 +83,8 @@ pub fn read_kepler(
     largest: impl Fn(&str) -> Option<MicroJoules>,
 ) -> Result<Exposition, KeplerError> {
     let mut found = Exposition::default();
-    // Keys of both maps: the zone type, then a name that is unique within the pod or node.
+    // The keys of a pod's counters and of `zones` are pairs: the zone type, then a name that is unique within
+    // the pod or node.
     let mut pods: BTreeMap<PodName, BTreeMap<(String, String), MicroJoules>> = BTreeMap::new();
     let mut zones: BTreeMap<(String, String), Zone> = BTreeMap::new();
     let mut bytes = Vec::new();
@@ -91,11 +94,11 @@ pub fn read_kepler(
         if read == 0 {
             break;
         }
-        let line_error = |line_error: String| KeplerError::Line { line, problem: line_error };
+        let error_here = |line_error: String| KeplerError::Line { line, problem: line_error };
         if read as u64 == LINE_MAX {
-            return Err(line_error(format!("longer than {LINE_MAX} bytes")));
+            return Err(error_here(format!("longer than {LINE_MAX} bytes")));
         }
-        let Some(sample) = Sample::read(&bytes).map_err(line_error)? else { continue };
+        let Some(sample) = Sample::read(&bytes).map_err(error_here)? else { continue };
         match sample.name {
             NODE => {
                 let (zone, path) = (sample.label("zone"), sample.label("path"));
@@ -120,7 +123,7 @@ pub fn read_kepler(
                 let highest = counters.entry((zone_type(&zone), zone + &container)).or_default();
                 *highest = sample.value.max(*highest);
                 if counters.len() > COUNTERS_MAX {
-                    return Err(line_error(format!("more than {COUNTERS_MAX} counters of one pod")));
+                    return Err(error_here(format!("more than {COUNTERS_MAX} counters of one pod")));
                 }
             }
             _ => {
@@ -133,7 +136,7 @@ pub fn read_kepler(
             }
         }
         if zones.len() > COUNTERS_MAX {
-            return Err(line_error(format!("more than {COUNTERS_MAX} zones of the node")));
+            return Err(error_here(format!("more than {COUNTERS_MAX} zones of the node")));
         }
     }
     if zones.is_empty() {
@@ -144,8 +147,8 @@ pub fn read_kepler(
     let has_psys = zones.keys().any(|(part, _)| part == "psys");
     let is_included = |part: &str| match part {
         "psys" => true,
-        // Container counters before 0.10 have no zone.
         "package" | "dram" | "other" | "gpu" => !has_psys,
+        // Container counters before 0.10 have no zone, and always count.
         other => other.is_empty(),
     };
     found.zones =
@@ -247,6 +250,7 @@ fn quoted(text: &str) -> Option<(String, &str)> {
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 fn joules(text: &str) -> Option<MicroJoules> {
     let value: f64 = text.parse().ok()?;
+    // Values from 1e13 joules on are refused, so that the microjoules fit into a `u64`.
     (0.0..1e13).contains(&value).then(|| MicroJoules((value * 1e6).round() as u64))
 }
 
@@ -283,6 +287,7 @@ kepler_pod_cpu_joules_total{node_name="n",pod_id="2",pod_name="dns",pod_namespac
         let zones: Vec<(u64, CounterKind)> =
             found.zones.iter().map(|zone| (zone.value.0, zone.kind)).collect();
         let package = CounterKind::Register(Some(MicroJoules(262_143_328_850)));
+        // `dram`, then `package`; `core` is part of the latter.
         assert_eq!(zones, [(2_500_000, CounterKind::Register(None)), (1_234_567_890_123, package)]);
         let counted: Vec<u64> = found.pods[&pod("web")].values().map(|energy| energy.0).collect();
         assert_eq!(counted, [2_000_000, 10_000_001], "to the microjoule, and an ended pod once");
@@ -312,6 +317,7 @@ kepler_container_joules_total{container_id="b",container_name="d",container_name
 "#,
         )
         .unwrap();
+        // `package` (10 and 20), `dram` (3) and `other` (1) count; `core` and `platform` do not.
         assert_eq!(found.zones.iter().map(|zone| zone.value.0).sum::<u64>(), 34_000_000);
         assert_eq!(found.pods[&pod("web")].values().map(|energy| energy.0).sum::<u64>(), 3_500_000);
     }

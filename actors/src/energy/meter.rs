@@ -1,5 +1,8 @@
 //! Energy accounting for a node and for each application on it.
 //!
+//! A source is the origin of the figures: the exporter Kepler, the CPU's energy registers (RAPL), or a model
+//! that gives power. A zone is a part of the hardware with its own counter.
+//!
 //! Counters are cumulative, so a missed, late or duplicate reading does no harm: the next one makes up for
 //! it. The totals are persisted together with the counter values they include, so a killed agent can resume
 //! from any older saved state without counting anything twice.
@@ -111,9 +114,12 @@ pub struct Meter {
     boot: String,
     source: Option<EnergySource>,
     last_read_at: Option<BootTime>,
+    // The last value of each zone's counter.
     zones: BTreeMap<String, MicroJoules>,
     pods: BTreeMap<PodName, Pod>,
+    // Number of readings so far; it serves as their sequence number.
     readings: u64,
+    // Number of intervals for which the energy used is unknown.
     gaps: u64,
     node: BTreeMap<EnergySource, MicroJoules>,
     apps: BTreeMap<(AppUid, EnergySource), AppAccount>,
@@ -243,7 +249,7 @@ impl Meter {
     /// The share of unrequested CPU goes to no application.
     fn split_by_cpu_request(&mut self, reading: &Reading, used: MicroJoules) {
         // A share computed here is labelled `Rapl` even if the source is Kepler, whose node counters are the
-        // CPU's RAPL registers. Other sources keep their label.
+        // CPU's RAPL registers. `Kepler` sorts before `Rapl`, so `max` changes no other source.
         let source = reading.source.max(EnergySource::Rapl);
         for replica in reading.replicas.iter().filter(|replica| replica.pod.is_none()) {
             let share = u128::from(used.0) * u128::from(replica.cpu.0.min(reading.capacity.0));

@@ -1,4 +1,5 @@
-//! Power when idle and at full load, learnt from measurements of power and load.
+//! Power when idle and at full load, learnt from measurements of power and load. Load is the CPU's
+//! utilisation, from 0 to 1.
 
 use codeco_protocol::units::MilliWatts;
 
@@ -35,7 +36,7 @@ struct Bin {
 #[derive(Debug, Clone, Default)]
 pub struct PowerRange {
     bins: [Bin; BINS],
-    // Idle and full-load power in watts, as last returned by `estimate`.
+    // Idle and full-load power in watts, as `estimate` last adopted them.
     published: Option<(f64, f64)>,
 }
 
@@ -78,6 +79,7 @@ impl PowerRange {
                 return Some((idle, idle + slope));
             }
         }
+        // The fallback: the line through the mean whose idle power is `IDLE_SHARE` of its full-load power.
         let full = mean_watts / (IDLE_SHARE + (1.0 - IDLE_SHARE) * mean_load);
         Some((IDLE_SHARE * full, full))
     }
@@ -94,7 +96,8 @@ impl PowerRange {
     ) -> Option<(MilliWatts, MilliWatts)> {
         let (idle, full) = self.fit()?;
         let has_moved = |old: f64, now: f64| (old - now).abs() > CHANGE_MIN * old;
-        let still_valid = self.published.filter(|told| !has_moved(told.0, idle) && !has_moved(told.1, full));
+        let still_valid =
+            self.published.filter(|old_range| !has_moved(old_range.0, idle) && !has_moved(old_range.1, full));
         let (idle, full) = *self.published.insert(still_valid.unwrap_or((idle, full)));
         let milliwatts = |watts: f64| MilliWatts((watts * 1e3).round() as u64);
         let idle_known = declared.map_or(milliwatts(idle), |(idle, _)| idle);
@@ -114,12 +117,14 @@ mod tests {
     fn range_follows_from_power_at_different_loads() {
         let mut range = PowerRange::default();
         assert_eq!(range.estimate(None), None, "nothing measured");
+        // The points lie on the line from 20 W when idle to 120 W at full load.
         for (load, power) in [(0.1, 30), (0.5, 70), (0.9, 110), (0.5, 70)] {
             range.learn(load, watts(power));
         }
         let (idle, full) = range.estimate(None).unwrap();
         assert!(idle.0.abs_diff(20_000) < 10 && full.0.abs_diff(120_000) < 10, "{idle:?} {full:?}");
-        // The counters do not cover the rest of the machine.
+        // With a declared idle power of 60 W, the measured increase of 100 W is added to it; the declared
+        // full-load power is ignored.
         let (idle, full) = range.estimate(Some((watts(60), watts(100)))).unwrap();
         assert!(idle == watts(60) && full.0.abs_diff(160_000) < 10, "{idle:?} {full:?}");
     }
@@ -128,6 +133,7 @@ mod tests {
     fn range_at_constant_load_assumes_the_typical_idle_share() {
         let mut range = PowerRange::default();
         range.learn(0.2, watts(40));
+        // 40 W at load 0.2 lies on the line from 25 W to 100 W.
         assert_eq!(range.estimate(None), Some((watts(25), watts(100))));
     }
 

@@ -30,6 +30,8 @@ impl EnergyThrottle {
     }
 }
 
+/// Returns `true` if the source, problem or range has changed, power has become known or unknown, the set of
+/// applications has changed, or a counter has grown by a tenth.
 fn differs_significantly(published: &EnergyFact, fact: &EnergyFact) -> bool {
     let published_energy: BTreeMap<_, _> =
         published.apps.iter().map(|app| ((app.app, app.source), app.energy)).collect();
@@ -50,6 +52,7 @@ mod tests {
     #[test]
     fn updates_become_rarer_as_counters_grow() {
         let mut throttle = EnergyThrottle::default();
+        // The fact of a node that has drawn 50 W for `second` seconds.
         let steady =
             |second: u64| EnergyFact { node: MicroJoules(second * 50_000_000), ..EnergyFact::default() };
         let count_published = |throttle: &mut EnergyThrottle, seconds: std::ops::Range<u64>| {

@@ -1,4 +1,7 @@
 //! Human-readable views of placement decisions, and the bounded log that stores them.
+//!
+//! A decision ranks candidates, which are clusters or nodes. Filters exclude some; the others are feasible,
+//! and get a score that is a weighted sum of parts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -29,6 +32,8 @@ pub fn decision_view(decision: &Decision) -> DecisionView {
     let ranking = &decision.ranking;
     let feasible: Vec<&score::Candidate> =
         ranking.candidates.iter().filter(|candidate| candidate.filter_reason.is_none()).collect();
+    // The runner-up is the best feasible candidate besides the chosen one; there is none if nothing was
+    // chosen.
     let others = decision.chosen.iter().flat_map(|chosen| feasible.iter().filter(move |c| c.name != *chosen));
     let runner_up = others.map(|candidate| candidate.name.clone()).next();
     DecisionView {
@@ -141,6 +146,7 @@ fn reason(decision: &Decision, feasible: &[&score::Candidate]) -> String {
             let contribution = |name: &str, candidate: &score::Candidate| {
                 candidate.parts.iter().find(|part| part.name == name).map_or(0.0, |part| part.contribution)
             };
+            // Yields the part's name and the winner's gain in it.
             let widest = first
                 .parts
                 .iter()
@@ -175,6 +181,7 @@ pub fn profile_of(profile: Profile) -> api::Profile {
 /// The decisions of one member. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct DecisionLog {
+    // The decisions in memory, oldest first, and their file.
     inner: Arc<Mutex<(VecDeque<DecisionView>, RingFile)>>,
 }
 

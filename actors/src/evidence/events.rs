@@ -46,7 +46,7 @@ struct Inner {
     file: RingFile,
 }
 
-/// Events by sequence number, oldest first, each with a digest of its content.
+/// Events by sequence number, oldest first, each with a digest: a hash of its reason, object and message.
 #[derive(Debug, Default)]
 struct Events {
     by_number: BTreeMap<u64, (u64, EventView)>,
@@ -125,7 +125,7 @@ impl EventLog {
             event.at = now;
             event
         } else {
-            // Log only the first occurrence; repeats just increase the count.
+            // Only the first occurrence goes to the process's log; repeats just increase the count.
             match new_event.kind {
                 EventType::Normal => {
                     tracing::info!(reason = new_event.reason, object = %object, "{}", new_event.message);
@@ -199,6 +199,7 @@ mod tests {
         log.record_at(WallTime(1_000), new_event("a"), 1);
         log.record_at(WallTime(2_000), new_event("b"), 1);
         log.record_at(WallTime(3_000), new_event("a"), 1);
+        // Too long after the last "a" to count as a repeat.
         log.record_at(WallTime(3_000 + REPEAT_MS), new_event("a"), 1);
         let seen = |log: &EventLog| -> Vec<(String, u64)> {
             log.list().into_iter().map(|event| (event.message, event.count)).collect()
@@ -219,6 +220,7 @@ mod tests {
         for number in 0..=EVENTS_MAX {
             log.record_at(WallTime(1), new_event(&number.to_string()), 1);
         }
+        // One event too many has evicted "0", while "2" is still there.
         for again in ["0", "2"] {
             log.record_at(WallTime(2), new_event(again), 1);
         }

@@ -1,7 +1,7 @@
 //! A ring of JSON lines on disk: two segments, the older one dropped when the newer one is full.
 //!
-//! This is not a journal and nothing depends on it: writes are not synced, torn lines are skipped, and an
-//! error only loses history.
+//! This is not a journal and nothing depends on it: writes are not synced, torn (half-written) lines are
+//! skipped if they do not parse, and an error only loses history.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -102,6 +102,7 @@ mod tests {
             ring.push(&Number(n));
         }
         drop(ring);
+        // A torn line. It happens to parse as the number 10, so 1,099 is the last item but one.
         OpenOptions::new().append(true).open(&path).unwrap().write_all(b"10").unwrap();
         let (_, kept) = RingFile::open::<u32>(&path, 100);
         assert_eq!(*kept.iter().rev().nth(1).unwrap(), 1_099, "{kept:?}");

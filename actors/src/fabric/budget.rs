@@ -4,7 +4,7 @@
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// A token bucket (Turner 1986): filled at a steady rate up to a depth.
+/// A token bucket (Turner 1986): filled with `per_second` tokens each second, up to its capacity `depth`.
 #[derive(Debug, Clone)]
 pub(super) struct Budget {
     per_second: u64,
@@ -68,6 +68,7 @@ mod tests {
 
     #[test]
     fn empty_budget_refuses_until_it_refills() {
+        // 10 tokens per second, which is one every 100,000 µs, and a depth of 20.
         let mut budget = Budget::new(10, 20, BootTime(0));
         let taken = (0..100).filter(|_| budget.try_consume(BootTime(0), 1)).count();
         assert_eq!(taken, 20);
@@ -83,6 +84,7 @@ mod tests {
 
     #[test]
     fn budget_delays_to_keep_the_rate() {
+        // 1,000 tokens per second, and a depth of 1,000.
         let mut budget = Budget::new(1_000, 1_000, BootTime(0));
         assert_eq!(budget.consume_or_delay(BootTime(0), 1_000), None);
         assert_eq!(budget.consume_or_delay(BootTime(0), 500), Some(Micros(500_000)));

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use codeco_protocol::gossip::GossipMessage;
 
-/// Kinds of gossip, as metrics name them.
+/// Kinds of gossip, as metrics name them. Hints are addresses of members, offers announce which facts a
+/// member has, points are network coordinates, and requests ask for newer facts.
 const KINDS: [&str; 7] = ["facts", "hints", "offers", "points", "probes", "requests", "rumors"];
 
 /// Messages sent since the process started.

@@ -22,6 +22,7 @@ const ECHO_TIMEOUT: Micros = Micros::from_secs(3);
 /// Pending echoes, and measured round trips that have not been collected yet.
 #[derive(Debug, Default)]
 pub(super) struct Echoes {
+    // The nonce and the send time of each member's pending echo.
     pending: BTreeMap<MemberId, (u32, BootTime)>,
     round_trips: BTreeMap<MemberId, Micros>,
 }
@@ -90,9 +91,11 @@ mod tests {
     #[test]
     fn echoes_go_one_at_a_time_and_yield_the_shortest_round_trip() {
         let mut echoes = Echoes::default();
+        // 7, 8 and 9 are nonces.
         assert!(echoes.try_start(A, 7, BootTime(0)));
         assert!(!echoes.try_start(A, 8, BootTime(MILLI)), "an answer is under way");
         echoes.on_reply(A, 7, BootTime(2 * MILLI));
+        // A duplicate of the reply.
         echoes.on_reply(A, 7, BootTime(9 * MILLI));
         assert!(echoes.try_start(A, 9, BootTime(10 * MILLI)));
         echoes.on_reply(A, 9, BootTime(15 * MILLI));

@@ -1,9 +1,11 @@
 //! Connections to other clusters, so that homes and leads reach each other without a hub.
 //!
 //! A lead, and any member that is the home of an application, keeps a connection to the lead of each known
-//! cluster. The addresses come from hubs, from members of the own cluster, and from members of the other
-//! cluster that may no longer lead it. They are only hints: a peer's certificate proves its identity, and
-//! only its own facts, sent over its own connection, show that it leads.
+//! cluster. "Foreign" here means of another cluster.
+//!
+//! The addresses come from hubs, from members of the own cluster, and from members of the other cluster that
+//! may no longer lead it. They are only hints, that is, unverified pairs of member and address. A peer's
+//! certificate proves its identity, and only its own facts, sent over its own connection, show that it leads.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -71,16 +73,18 @@ impl SharedState {
         let is_in_other_cluster =
             |identity: &Identity| identity.cluster().is_some() && identity.cluster() != peer.cluster();
         let mut hints: BTreeMap<MemberId, Hint> = self.with_views(|views| {
+            // Only a lead publishes the fact that `view.cluster()` returns.
             let leads =
                 views.iter().filter(|view| view.cluster().is_some() && is_in_other_cluster(&view.identity));
             leads
                 .filter_map(|view| {
                     let id = view.identity.id;
                     let observed = links.get(&id).map(|linked| linked.connection.remote_addr());
-                    // Prefer the observed address, unless the lead declares that it cannot be dialled.
-                    let observed =
-                        observed.filter(|observed| !is_relayed(*observed) && !view.dials_out_only());
-                    let address = observed.or_else(|| self.dialable(view, peer.cluster()))?;
+                    // Prefer the address that the lead's connection comes from, unless it is relayed or the
+                    // lead declares that it cannot be dialled. Otherwise use the address that the lead
+                    // publishes.
+                    let usable = observed.filter(|observed| !is_relayed(*observed) && !view.dials_out_only());
+                    let address = usable.or_else(|| self.dialable(view, peer.cluster()))?;
                     Some((id, Hint { identity: view.identity.clone(), address }))
                 })
                 .take(CLUSTERS_MAX)

@@ -48,7 +48,7 @@ pub enum InspectRequest {
     Fault(Fault),
     /// Cordons, drains or uncordons the node. Answered once the change is persisted.
     Maintenance(codeco_placement::ledger::Maintenance),
-    /// Asks the lead to remove a node from its cluster. Answered once the change is persisted.
+    /// Asks the lead to remove ("unenrol") a node from its cluster. Answered once the change is persisted.
     Unenrol {
         /// The node.
         node: MemberId,
@@ -93,7 +93,7 @@ pub enum InspectRequest {
         /// Maximum number of moves.
         moves: u32,
     },
-    /// A container's log from a mark on: a line with the next mark, then the bytes.
+    /// A container's log from a mark (a position in it) on: a line with the next mark, then the bytes.
     FollowLogs {
         /// The replica.
         replica: ReplicaId,
@@ -104,8 +104,8 @@ pub enum InspectRequest {
         /// The end of the last answer.
         after: Option<LogMark>,
     },
-    /// A step of a command in a replica; answered with an [`ExecView`](codeco_protocol::api::ExecView) in
-    /// JSON.
+    /// Starts a command in a replica, or fetches more of its output; answered with an
+    /// [`ExecView`](codeco_protocol::api::ExecView) in JSON.
     Exec(ReplicaId, ExecStep),
 }
 

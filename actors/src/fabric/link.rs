@@ -1,4 +1,8 @@
 //! The tasks of one connection: sending and receiving gossip, probes, and incoming streams.
+//!
+//! An actor session is the stream that carries messages between the actors of two members. The facts of one
+//! member, their owner, form a versioned map. `Sealed` facts carry their owner's signature, and hints are
+//! addresses of other members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +53,8 @@ pub(super) enum SessionRole {
     Wait,
 }
 
-/// Runs a connection until it ends.
+/// Runs a connection until it ends. `outbox` queues gossip for this peer; the receiving tasks put their
+/// answers there.
 pub(super) async fn run(
     shared_state: Arc<SharedState>,
     connection: Arc<PeerConnection>,
@@ -148,6 +153,7 @@ async fn receive_probes(
     links: ChildRef<LinksMessage>,
 ) {
     let from = connection.identity().id;
+    // A budget is a token bucket; its arguments are the rate and the largest burst.
     let mut budget = Budget::new(PROBES_PER_SECOND, 2 * PROBES_PER_SECOND, boot_now());
     while let Ok(datagram) = connection.read_datagram().await {
         if !budget.try_consume(boot_now(), 1) {
@@ -333,9 +339,9 @@ async fn receive_gossip(
     }
 }
 
-/// Applies facts that the peer forwards. Either records the peer's version of the owner's map of facts, or
-/// requests the map from the local version on. Facts without a valid signature of their owner are counted and
-/// reported, and change nothing.
+/// Applies facts that the peer forwards, and returns the input for the gossip sender, if any: `PeerHas`
+/// records the peer's version of the owner's map, and `Ask` requests the map from a version on. Facts without
+/// a valid signature of their owner are counted and reported, and change nothing.
 fn handle_forwarded_facts(
     shared_state: &SharedState,
     connection: &PeerConnection,
@@ -343,11 +349,12 @@ fn handle_forwarded_facts(
     sealed: SealedDelta,
 ) -> Option<Outgoing> {
     let (owner, delta) = (sealed.owner.clone(), &sealed.delta);
-    let peer_version = MapVersion { incarnation: delta.incarnation, version: delta.to };
+    let peer_version = MapVersion { life: delta.life, version: delta.to };
     if shared_state.is_forgotten(owner.id) {
         // Record the version as if the facts were stored, so that they are not forwarded again.
         return Some(Outgoing::PeerHas(vec![(owner.id, peer_version)]));
     }
+    // `false`: the facts do not come from their owner itself.
     match shared_state.learn_sealed(boot_now(), sealed, false) {
         Ok(()) => {
             shared_state.on_map_delivered(owner.id);
@@ -371,13 +378,14 @@ fn handle_forwarded_facts(
             }
             tracing::debug!(peer = %connection.identity(), %owner, ?error, "asked for facts from the beginning");
             last_resync.insert(owner.id, now);
-            Some(Outgoing::Ask(owner.id, MapVersion { incarnation: peer_version.incarnation, version: 0 }))
+            Some(Outgoing::Ask(owner.id, MapVersion { life: peer_version.life, version: 0 }))
         }
     }
 }
 
 async fn open_session(shared_state: Arc<SharedState>, connection: Arc<PeerConnection>) {
     let Ok((send, recv)) = connection.open_bi(StreamKind::ActorSession).await else { return };
+    // `false`: the side that opens the stream is the session's client.
     join_session(&shared_state, &connection, send, recv, false).await;
 }
 
@@ -418,7 +426,7 @@ async fn answer_inspection(
     let answer = match shared_state.inspector.get() {
         // Any member may ask these two, even while this one is still starting.
         _ if request == InspectRequest::Trust => trust_list(shared_state),
-        _ if request == InspectRequest::Life => Ok(shared_state.incarnation().to_le_bytes().to_vec()),
+        _ if request == InspectRequest::Life => Ok(shared_state.life().to_le_bytes().to_vec()),
         Some(inspector) => inspector.answer(from, request).await,
         None => Err("this member is still starting".to_owned()),
     };

@@ -1,4 +1,9 @@
 //! The `links` actor, which maintains this member's connections and drives the membership core.
+//!
+//! A session is the stream that carries messages between the actors of two members. Ring neighbours are the
+//! members of the cluster that the membership core has this one probe. A target is an address to dial, and a
+//! hint is an address that another member reports. A life is identified by its start, so a later life
+//! compares greater.
 
 mod dialling;
 
@@ -226,8 +231,8 @@ impl Actor for LinksActor {
         for relay in &self.config.relays {
             targets.entry(*relay).or_insert_with(|| Target::new(ExpectedPeer::Any, now)).pinned = true;
         }
-        let (own, incarnation) = (self.shared_state.own.clone(), self.shared_state.incarnation());
-        let mut membership = Ring::new(self.config.membership, own, incarnation, self.config.seed, now);
+        let (own, life) = (self.shared_state.own.clone(), self.shared_state.life());
+        let mut membership = Ring::new(self.config.membership, own, life, self.config.seed, now);
         // After a restart of this actor the connections are still there.
         for linked in self.shared_state.links().values() {
             let identity = linked.connection.identity().clone();
@@ -346,9 +351,9 @@ impl LinksActor {
     /// of its disk.
     fn refuse_if_superseded(&self, connection: &PeerConnection) -> Result<(), ConnectError> {
         let member = connection.identity().id;
-        let gossiped_life = self.shared_state.map_version(member).map(|mark| mark.incarnation);
-        let present = self.shared_state.link(member).map(|present| present.life());
-        if Some(connection.life()) >= gossiped_life.max(present) {
+        let gossiped_life = self.shared_state.map_version(member).map(|version| version.life);
+        let connected_life = self.shared_state.link(member).map(|present| present.life());
+        if Some(connection.life()) >= gossiped_life.max(connected_life) {
             return Ok(());
         }
         let detail = "another process with this identity has begun a later life: is one a copy of the other's disk? Stop one, \
@@ -359,7 +364,8 @@ impl LinksActor {
     }
 
     /// Handles being refused by a peer's [`Self::refuse_if_superseded`]. Only a hub or the own cluster is
-    /// trusted here, because being superseded ends this node's leases.
+    /// trusted here, because being superseded ends this node's leases. `supersede` returns `true` only the
+    /// first time.
     fn on_refused(&self, peer: &Role, reason: RefusalReason) {
         let is_trusted = *peer == Role::Hub || *peer == self.shared_state.own.role;
         if reason == RefusalReason::Superseded && is_trusted && self.shared_state.router.supersede() {
@@ -367,8 +373,9 @@ impl LinksActor {
         }
     }
 
-    /// Registers a new connection. If the same lives of two members have two connections, both sides keep the
-    /// direct one, or else the one dialled by the lower id, so that they agree without negotiation.
+    /// Registers a new connection. Two members may end up with two connections without either having
+    /// restarted. Both sides then keep the direct one, or else the one dialled by the lower id, so that they
+    /// agree without negotiation.
     fn on_connected(&self, now: BootTime, connection: PeerConnection, state: &mut LinksState) {
         let connection = Arc::new(connection);
         let identity = connection.identity().clone();
@@ -457,22 +464,24 @@ impl LinksActor {
     }
 
     /// Opens missing sessions: those between voters, and those that were lost while their connection stayed
-    /// up. The member with the lower id opens a session; the other does so only if that fails to happen.
+    /// up. The lead, or the member with the lower id, opens a session; the other waits longer before it does.
     fn find_missing_sessions(&self, now: BootTime, state: &mut LinksState) {
         let lead = self.config.observer.lead();
         let is_lead = lead == Some(self.shared_state.own.id);
         let pinned = self.config.observer.pinned_members();
         let links = self.shared_state.links();
+        // A session is missing if it is not up, and the peer is either a pinned member of this cluster or,
+        // for a lead, a hub.
         let wanted = links.iter().filter(|(member, linked)| {
             let peer = linked.connection.identity();
             let in_own_cluster = peer.cluster() == self.shared_state.own.cluster();
             ((in_own_cluster && pinned.contains(member)) || (is_lead && peer.is_hub()))
                 && !self.shared_state.sessions.is_up(peer)
         });
-        let wanted: BTreeMap<MemberId, Arc<PeerConnection>> =
+        let sessionless: BTreeMap<MemberId, Arc<PeerConnection>> =
             wanted.map(|(member, linked)| (*member, Arc::clone(&linked.connection))).collect();
-        state.missing.retain(|member, _| wanted.contains_key(member));
-        for (member, connection) in wanted {
+        state.missing.retain(|member, _| sessionless.contains_key(member));
+        for (member, connection) in sessionless {
             let missing = state.missing.entry(member).or_insert(MissingSession { since: now, tries: 0 });
             if self.shared_state.sessions.is_opening(connection.identity()) {
                 // A new attempt would abort the one in progress, and be aborted by the next in turn.
@@ -589,7 +598,8 @@ impl LinksActor {
         self.update_relays(now, state);
     }
 
-    /// Closes a connection that the membership core no longer needs, unless a session needs it.
+    /// Closes a connection that the membership core no longer needs. A lead keeps all its connections, and
+    /// any member keeps those to pinned members.
     fn release_connection(&self, member: MemberId) {
         let lead = self.config.observer.lead();
         if lead == Some(self.shared_state.own.id) || self.config.observer.pinned_members().contains(&member) {

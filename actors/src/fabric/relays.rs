@@ -3,6 +3,9 @@
 //! Hubs and leads relay for every member that is connected to them. A member prefers its configured relays,
 //! then hubs, then its lead. It accepts relayed packets from these, and from members that claim to lead their
 //! cluster. The usable relays follow from the current connections.
+//!
+//! A virtual address stands for a member that is reached through a relay. It is valid only in this process,
+//! and `is_relayed` recognises it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -49,6 +52,7 @@ impl SharedState {
             let peer = linked.connection.identity();
             let is_relay = self.is_relay(peer, lead, configured);
             relaying.admit(&linked.connection, is_relay);
+            // A lower rank is preferred: configured relays, then hubs, then leads.
             let rank = match (configured.contains(&peer.id), peer.is_hub()) {
                 (true, _) => 0,
                 (false, true) => 1,
@@ -76,8 +80,8 @@ impl SharedState {
     }
 
     /// Returns the address at which members of `from_cluster` can dial the owner of `view`: the address it
-    /// publishes, or the observed one if it listens on all addresses. [`NOWHERE`] if no address was observed,
-    /// or if only its own cluster can dial it.
+    /// publishes, or, if it listens on all addresses, the one that its connection comes from. Returns the
+    /// placeholder [`NOWHERE`] if there is no such address, or if only its own cluster can dial it.
     pub(super) fn dialable(&self, view: &View, from_cluster: Option<&ClusterName>) -> Option<SocketAddr> {
         let published = view.member()?.address;
         if view.dials_out_only() && view.identity.cluster() != from_cluster {
@@ -90,8 +94,8 @@ impl SharedState {
         Some(observed.filter(|observed| !is_relayed(*observed)).unwrap_or(NOWHERE))
     }
 
-    /// Translates received hints to local addresses: a member that cannot be dialled gets its virtual
-    /// address.
+    /// Translates received hints (addresses of members, as another member reports them) to local addresses: a
+    /// member that cannot be dialled gets its virtual address.
     pub(super) fn read_hints(&self, hints: Vec<Hint>) -> Vec<Hint> {
         // Another member's virtual address means nothing here.
         let usable = hints.into_iter().filter(|hint| !is_relayed(hint.address));

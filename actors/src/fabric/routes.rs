@@ -1,10 +1,11 @@
 //! Chooses between dialling a member directly and through a relay.
 //!
 //! The direct route is tried first. After two failures in a row the routes alternate, the one with fewer
-//! failures first, and a route that works stays in use. While a member is connected through a relay, the
-//! direct route is retried after a minute, then at doubling intervals of up to an hour. If the direct route
-//! has never been tried, the first attempt follows at once: a member that cannot be dialled from outside its
-//! site may still be able to dial out.
+//! failures first, and a route that works stays in use.
+//!
+//! While a member is connected through a relay, the direct route is retried (an "upgrade") after a minute,
+//! then at doubling intervals of up to an hour. If the direct route has never been tried, the first attempt
+//! follows at once: a member that cannot be dialled from outside its site may still be able to dial out.
 //!
 //! A member that accepts the connection and then refuses it is retried with a growing back-off, because it is
 //! unlikely to decide differently soon.
@@ -24,13 +25,13 @@ pub(super) const RELAYS_PER_TRY: usize = 2;
 /// Delay from opening a relayed connection to the first direct attempt, if there was none before.
 const UPGRADE_SOON: Micros = Micros::from_millis(500);
 /// Shortest interval between direct attempts while a relayed connection is up.
-const UPGRADE_FIRST: Micros = Micros::from_secs(60);
+const UPGRADE_INTERVAL_MIN: Micros = Micros::from_secs(60);
 /// Longest interval between direct attempts while a relayed connection is up.
-const UPGRADE_LAST: Micros = Micros::from_secs(3_600);
+const UPGRADE_INTERVAL_MAX: Micros = Micros::from_secs(3_600);
 /// Initial back-off after a member has refused this one.
-const REFUSED_FIRST: Micros = Micros::from_millis(500);
+const REFUSED_WAIT_MIN: Micros = Micros::from_millis(500);
 /// Maximum back-off after a member has refused this one.
-const REFUSED_LAST: Micros = Micros::from_secs(30);
+const REFUSED_WAIT_MAX: Micros = Micros::from_secs(30);
 /// Maximum number of members tracked. An evicted member is tried directly first.
 const MEMBERS_MAX: usize = codeco_membership::MEMBERS_MAX;
 
@@ -111,8 +112,8 @@ impl Routes {
     /// messages.
     pub(super) fn refused(&mut self, now: BootTime, member: MemberId) {
         // The back-off doubles if the previous one ended recently; otherwise it starts afresh.
-        let recent = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_LAST);
-        let wait = recent.map_or(REFUSED_FIRST, |(_, wait)| Micros((wait.0 * 2).min(REFUSED_LAST.0)));
+        let recent = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_WAIT_MAX);
+        let wait = recent.map_or(REFUSED_WAIT_MIN, |(_, wait)| Micros((wait.0 * 2).min(REFUSED_WAIT_MAX.0)));
         if self.refused.len() >= MEMBERS_MAX && !self.refused.contains_key(&member) {
             self.refused.clear();
         }
@@ -133,8 +134,8 @@ impl Routes {
         let route = self.route(member);
         route.relay_failures = 0;
         if route.upgrade.is_none() {
-            let wait = if route.direct_failures == 0 { UPGRADE_SOON } else { UPGRADE_FIRST };
-            route.upgrade = Some((now + wait, UPGRADE_FIRST));
+            let wait = if route.direct_failures == 0 { UPGRADE_SOON } else { UPGRADE_INTERVAL_MIN };
+            route.upgrade = Some((now + wait, UPGRADE_INTERVAL_MIN));
         }
     }
 
@@ -144,7 +145,7 @@ impl Routes {
         let Some(route) = self.members.get_mut(&member) else { return false };
         let Some((due, interval)) = route.upgrade.filter(|(due, _)| *due <= now) else { return false };
         debug_assert!(due <= now);
-        route.upgrade = Some((now + interval, Micros((interval.0 * 2).min(UPGRADE_LAST.0))));
+        route.upgrade = Some((now + interval, Micros((interval.0 * 2).min(UPGRADE_INTERVAL_MAX.0))));
         true
     }
 
@@ -159,19 +160,22 @@ impl Routes {
 mod tests {
     use super::*;
 
+    /// The member to reach.
     const M: MemberId = MemberId(1);
-    const R: [MemberId; 3] = [MemberId(11), MemberId(12), MemberId(13)];
+    const RELAYS: [MemberId; 3] = [MemberId(11), MemberId(12), MemberId(13)];
 
     #[test]
     fn routes_alternate_after_two_direct_failures() {
         let mut routes = Routes::default();
         let mut ways = Vec::new();
         for _ in 0..8 {
+            // The arguments after the member: its address is known, and there is one relay.
             let way = routes.choose(M, true, 1).unwrap();
             ways.push(way);
             routes.failed(M, way);
         }
         use RouteKind::{Direct as D, Relayed as R};
+        // `D` is the direct route, and `R` the relayed one.
         assert_eq!(ways, [D, D, R, R, D, R, D, R]);
         assert_eq!(routes.choose(M, true, 0), Some(D), "no relay");
         assert_eq!(routes.choose(M, false, 1), Some(R), "nobody knows where it is");
@@ -206,8 +210,10 @@ mod tests {
             }
             now = now + Micros::from_millis(500);
         }
+        // In seconds: one attempt at once, then intervals that double from a minute up to an hour.
         assert_eq!(tries, [0, 60, 180, 420, 900, 1_860, 3_780, 7_380, 10_980]);
 
+        // After a direct failure, the first retry waits a minute.
         let mut failed = Routes::default();
         failed.failed(M, RouteKind::Direct);
         failed.connected(BootTime(0), M, RouteKind::Relayed);
@@ -228,23 +234,23 @@ mod tests {
             now = next;
         }
         assert_eq!(waits, [5, 10, 20, 40, 80, 160, 300, 300], "tenths of a second");
-        assert!(!routes.is_backing_off(BootTime(0), R[0]), "others are dialled");
-        now = now + REFUSED_LAST;
+        assert!(!routes.is_backing_off(BootTime(0), RELAYS[0]), "others are dialled");
+        now = now + REFUSED_WAIT_MAX;
         routes.refused(now, M);
-        assert_eq!(first_try(&routes, now).since(now), REFUSED_FIRST);
+        assert_eq!(first_try(&routes, now).since(now), REFUSED_WAIT_MIN);
     }
 
     #[test]
     fn relays_are_tried_in_rotation_best_first() {
         let mut routes = Routes::default();
-        assert_eq!(routes.pick(M, &R), [R[0], R[1]]);
+        assert_eq!(routes.pick(M, &RELAYS), [RELAYS[0], RELAYS[1]]);
         routes.failed(M, RouteKind::Relayed);
-        assert_eq!(routes.pick(M, &R), [R[2], R[0]]);
-        assert_eq!(routes.pick(M, &R[..1]), [R[0]]);
+        assert_eq!(routes.pick(M, &RELAYS), [RELAYS[2], RELAYS[0]]);
+        assert_eq!(routes.pick(M, &RELAYS[..1]), [RELAYS[0]]);
         assert!(routes.pick(M, &[]).is_empty());
         for _ in 0..100 {
             routes.failed(M, RouteKind::Relayed);
-            assert_eq!(routes.pick(M, &R).len(), 2);
+            assert_eq!(routes.pick(M, &RELAYS).len(), 2);
         }
     }
 

@@ -1,5 +1,10 @@
 //! The state of the fleet that the actors of a process share. Locks are small, held briefly, and never held
 //! across an await.
+//!
+//! The facts of one member, their owner, form a versioned map. A delta is the change between two versions,
+//! and is "sealed" if the owner has signed it. A flush releases this member's new facts for sending. A point
+//! is a network coordinate, from which delays are estimated. A hint is a member's address as another member
+//! reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -55,6 +60,7 @@ pub struct SharedState {
     pub inspector: OnceLock<Arc<dyn Inspector>>,
     /// Counters of the gossip sent to other members.
     pub sent: GossipCounters,
+    // This member's own facts.
     state: Mutex<OwnState>,
     /// Latest version of this member's own facts.
     written_version: watch::Sender<u64>,
@@ -65,8 +71,7 @@ pub struct SharedState {
     views: RwLock<Views>,
     /// Sequence number of the latest change to a view of a member of this cluster.
     cluster_view_changes: watch::Sender<u64>,
-    /// Log of the changes to the fact maps of this cluster's members. A member's map holds all facts that it
-    /// has published.
+    /// Log of the changes to the fact maps of this cluster's members.
     map_change_log: Mutex<maps::MapChangeLog>,
     // Counts possible changes of the addresses at which members can be dialled.
     address_changes: watch::Sender<u64>,
@@ -128,14 +133,10 @@ impl std::fmt::Debug for SharedState {
 }
 
 impl SharedState {
-    /// Creates an empty state. `incarnation` must be higher than in any earlier life of this member.
+    /// Creates an empty state. `life` identifies this run of the process, and must be higher than in any
+    /// earlier one.
     #[must_use]
-    pub fn new(
-        transport: Transport,
-        router: Arc<ControlRouter>,
-        sessions: Sessions,
-        incarnation: u64,
-    ) -> Arc<Self> {
+    pub fn new(transport: Transport, router: Arc<ControlRouter>, sessions: Sessions, life: u64) -> Arc<Self> {
         let (own, credentials) = (transport.identity(), transport.credentials());
         let signer = Signer {
             domain: transport.trust().domain().to_string(),
@@ -149,7 +150,7 @@ impl SharedState {
             sessions,
             inspector: OnceLock::new(),
             sent: GossipCounters::default(),
-            state: Mutex::new(OwnState::signed(incarnation, signer)),
+            state: Mutex::new(OwnState::signed(life, signer)),
             written_version: watch::Sender::new(0),
             urgent_flush_pacing: Mutex::default(),
             flushed_version: watch::Sender::new(0),
@@ -174,9 +175,9 @@ impl SharedState {
         })
     }
 
-    /// Returns the incarnation of this member's own fact map.
-    pub(super) fn incarnation(&self) -> u64 {
-        self.state().map_version().incarnation
+    /// Returns the number that identifies this member's current life.
+    pub(super) fn life(&self) -> u64 {
+        self.state().map_version().life
     }
 
     fn state(&self) -> MutexGuard<'_, OwnState> {
@@ -270,9 +271,10 @@ impl SharedState {
             if is_new {
                 views.apply_sealed(now, sealed, from_owner)
             } else {
-                // A heartbeat or a duplicate. It comes from the owner, so the owner's view is fresh.
-                let Delta { incarnation, from, to, .. } = sealed.delta;
-                views.apply(now, &owner, Delta { incarnation, from, to: to.min(from), facts: Vec::new() })
+                // A heartbeat or a duplicate, from the owner itself. An empty delta marks the view as fresh
+                // without advancing its version.
+                let Delta { life, from, to, .. } = sealed.delta;
+                views.apply(now, &owner, Delta { life, from, to: to.min(from), facts: Vec::new() })
             }
         };
         self.change_view(&owner, concerns_fleet, apply).map_err(LearnError::State)
@@ -320,6 +322,7 @@ impl SharedState {
         if has_changed && concerns_fleet {
             self.notify_fleet_change();
         }
+        // Only changes to maps of this member's own cluster are logged.
         if let Some(version) = version_of(&views).filter(|_| has_changed)
             && owner.cluster().is_some()
             && owner.cluster() == self.own.cluster()
@@ -527,7 +530,8 @@ impl SharedState {
         if let Some(previous) = &previous {
             relaying.withdraw(member, previous.connection.stable_id());
         }
-        // Only hubs count as relays at once; the next relay check decides for other members.
+        // A direct connection becomes usable for relaying. Only a hub is accepted as a relay at once; for
+        // other members, the next `update_relays` decides.
         if let Some(new_connection) = new_connection.filter(|new_connection| !new_connection.is_relayed()) {
             relaying.admit(&new_connection, new_connection.identity().is_hub());
         }
@@ -558,6 +562,7 @@ impl SharedState {
     pub(super) fn hints_for(&self, peer: &Identity) -> Vec<Hint> {
         let Some(cluster) = peer.cluster() else { return Vec::new() };
         let mut hints = self.foreign_hints(peer);
+        // At most 512 members of the peer's cluster are named.
         hints.extend(self.with_views(|views| {
             views
                 .iter()
@@ -642,8 +647,8 @@ impl GossipSource for &SharedState {
         SharedState::map_version(self, owner)
     }
 
-    fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool {
-        SharedState::is_news(self, owner, mark)
+    fn is_news(&self, owner: MemberId, version: MapVersion) -> bool {
+        SharedState::is_news(self, owner, version)
     }
 
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {

@@ -78,6 +78,7 @@ fn journal_drops_a_partly_zeroed_last_batch() {
     let two = format::batch(&[line("two"), line("three")]).unwrap();
     let mut whole = format::header("test").to_vec();
     let path = Path::new("journal");
+    // First the header: its first `torn` bytes reached the disk, and the rest is zeros.
     for torn in 1..HEADER_LEN {
         let bytes = [&whole[..torn], &vec![0; HEADER_LEN - torn][..]].concat();
         let (records, _) = format::read::<Line>(path, &bytes).unwrap();
@@ -85,6 +86,7 @@ fn journal_drops_a_partly_zeroed_last_batch() {
     }
     whole.extend(one);
     let first_batch_end = whole.len();
+    // Then the same for the second batch, after an intact header and first batch.
     for torn in 0..two.len() {
         let bytes = [&whole[..], &two[..torn], &vec![0; two.len() - torn][..]].concat();
         let read = format::read::<Line>(path, &bytes);

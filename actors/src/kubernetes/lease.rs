@@ -6,9 +6,9 @@
 //! *requested* its last renewal. A machine that is paused in between may still act once afterwards, and users
 //! of the Lease must tolerate that.
 //!
-//! A candidate that won an election elsewhere has a term. A higher term takes the Lease at once, and a lower
-//! term never takes it from a holder that keeps renewing. So the Kubernetes cluster also records the current
-//! lead, and a deposed lead learns of its successor here.
+//! A candidate that is the lead of a CODECO cluster has the term in which it was elected. A higher term takes
+//! the Lease at once, and a lower term never takes it from a holder that keeps renewing. So the Kubernetes
+//! cluster also records the current lead, and a deposed lead learns of its successor here.
 
 use std::time::Duration;
 
@@ -65,14 +65,16 @@ impl Candidacy {
         Duration::from_secs(u64::try_from(self.duration_seconds).unwrap_or(0)) / 5
     }
 
-    /// A holder that could not renew the Lease for this long has lost it.
+    /// Returns two thirds of the Lease's duration: a holder that could not renew it for this long has lost
+    /// it.
     fn renew_within(&self) -> Micros {
         Micros::from_secs(u64::try_from(self.duration_seconds).unwrap_or(0) * 2 / 3)
     }
 }
 
 impl Candidate {
-    /// Returns the spec to write, if any: a renewal or a takeover.
+    /// Returns the spec to write, if any: a renewal or a takeover. `found` is the Lease's current record, if
+    /// it exists.
     fn next_spec(&mut self, found: Option<&Record>, now: BootTime, wall: Timestamp) -> Option<LeaseSpec> {
         let time = Some(MicroTime(wall));
         let takeover_spec = |transitions| LeaseSpec {
@@ -88,6 +90,7 @@ impl Candidate {
         if holder == self.candidacy.holder && found.term == self.candidacy.term {
             return Some(LeaseSpec { renew_time: time, ..found.spec.clone() });
         }
+        // The time since which another holder's record has been seen unchanged.
         let since = match &self.observed {
             Some((seen, since)) if seen == found => *since,
             _ => {
@@ -146,6 +149,7 @@ async fn write(
 }
 
 /// Acquires and renews the Lease whenever it is available, and releases it once `stopped` becomes true.
+/// `held` receives the time until which this process holds it.
 pub async fn keep(
     client: Client,
     candidacy: Candidacy,
@@ -190,7 +194,7 @@ async fn step(
     last_written: &mut Option<Lease>,
     held: &watch::Sender<Option<BootTime>>,
 ) -> Result<(), String> {
-    let now = boot_now();
+    let requested_at = boot_now();
     let found = match last_written.take() {
         Some(written) => Some(written),
         None => with_timeout(api.get_opt(&candidate.candidacy.name)).await?,
@@ -201,7 +205,7 @@ async fn step(
         return Ok(());
     };
     *last_written = Some(write(api, &candidate.candidacy, found, spec).await?);
-    if held.send_replace(Some(now + candidate.candidacy.renew_within())).is_none() {
+    if held.send_replace(Some(requested_at + candidate.candidacy.renew_within())).is_none() {
         tracing::info!("holds the Lease {}", candidate.candidacy.name);
     }
     Ok(())
@@ -246,6 +250,8 @@ mod tests {
     #[test]
     fn lease_is_taken_over_once_unchanged_for_its_duration() {
         let wall = Timestamp::UNIX_EPOCH;
+        // Each candidate has its own clock, so the times of `one` and `two` are unrelated. The Lease lasts 15
+        // s.
         let (mut one, mut two) = (candidate("one", None), candidate("two", None));
         let first = one.next_spec(None, at(0), wall).unwrap();
         assert_eq!((first.holder_identity.as_deref(), first.lease_transitions), (Some("one"), Some(0)));
@@ -259,6 +265,7 @@ mod tests {
         let found = record(&renewed, None);
         assert_eq!(two.next_spec(Some(&found), at(114), wall), None, "renewed");
         assert_eq!(two.next_spec(Some(&found), at(128), wall), None);
+        // The record has been unchanged for 15 s, since 114.
         let taken = two.next_spec(Some(&found), at(129), wall).unwrap();
         assert_eq!((taken.holder_identity.as_deref(), taken.lease_transitions), (Some("two"), Some(1)));
         assert_eq!(one.next_spec(Some(&record(&taken, None)), at(30), wall), None, "it has lost it");
@@ -275,7 +282,8 @@ mod tests {
         let first = record(&old.next_spec(None, at(0), wall).unwrap(), term(4));
         let taken = record(&new.next_spec(Some(&first), at(1), wall).unwrap(), term(5));
         assert_eq!(old.next_spec(Some(&taken), at(2), wall), None, "it hears of its successor");
-        // Terms start over when the agents are reinstalled.
+        // A lower term takes the Lease after 15 s without a renewal. This is needed because terms start over
+        // when the agents are reinstalled.
         assert!(old.next_spec(Some(&taken), at(17), wall).is_some());
         let mut reelected = candidate("old", term(6));
         let spec = reelected.next_spec(Some(&first), at(1), wall).unwrap();

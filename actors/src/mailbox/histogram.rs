@@ -23,6 +23,7 @@ impl WaitHistogram {
     /// Counts one wait.
     pub fn record(&self, wait: Duration) {
         let micros = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
+        // The number of significant bits is the index of the bucket.
         let magnitude = (u64::BITS - micros.leading_zeros()) as usize;
         self.buckets[magnitude.min(BUCKETS - 1)].fetch_add(1, Relaxed);
     }
@@ -59,6 +60,8 @@ mod tests {
         }
         histogram.record(Duration::from_micros(900));
         histogram.record(Duration::from_secs(100_000));
+        // Quantiles are in thousandths: 5 µs rounds up to 8, 900 µs to 1,024, and the longest wait is in the
+        // last bucket.
         assert_eq!(histogram.quantile_us(500), Some(8));
         assert_eq!(histogram.quantile_us(990), Some(1_024));
         assert_eq!(histogram.quantile_us(1_000), Some(1 << (BUCKETS - 1)));

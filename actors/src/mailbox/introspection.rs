@@ -36,6 +36,7 @@ pub enum ActorState {
 /// decisions.
 #[derive(Debug, Default)]
 pub struct Counters {
+    // The fields are described at `CountersSnapshot`.
     depth: AtomicU64,
     depth_max: AtomicU64,
     handled: AtomicU64,
@@ -46,8 +47,8 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Counts a message as queued. Returns `false`, and counts it as shed, if more than `limit` would be
-    /// queued.
+    /// Counts a message as queued. Returns `false`, and counts it as shed (refused), if more than `limit`
+    /// would be queued.
     pub(super) fn admit(&self, limit: u64) -> bool {
         // Increment before checking, so that concurrent senders cannot exceed the limit together.
         let depth = self.depth.fetch_add(1, Relaxed) + 1;
@@ -309,9 +310,11 @@ mod tests {
         let born = Instant::now();
         let at = |seconds: f64| born + Duration::from_secs_f64(seconds);
         let mut rate = Rate { born, previous_sample: None, last_rate: 0.0 };
+        // The arguments are the time and the total of handled messages: 50 in 10 s, then 200 more in 2 s.
         assert!((rate.sample(at(10.0), 50) - 5.0).abs() < 1e-9);
         assert!((rate.sample(at(12.0), 250) - 100.0).abs() < 1e-9);
         assert!((rate.sample(at(12.1), 9_999) - 100.0).abs() < 1e-9, "too soon to tell anything new");
+        // The previous sample is over a minute old, so the rate is 400 in 200 s.
         assert!((rate.sample(at(200.0), 400) - 2.0).abs() < 1e-9);
     }
 

@@ -1,4 +1,5 @@
-//! Timestamped messages, and actor references that count them and enforce a mailbox limit.
+//! Timestamped messages, and actor references that count them and enforce a mailbox limit. A message beyond
+//! the limit is "shed": refused, counted and returned to its sender.
 
 use std::fmt;
 use std::sync::Arc;

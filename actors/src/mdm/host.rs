@@ -89,8 +89,8 @@ fn virtualisation(cpuinfo: &str, readings: &Readings) -> String {
     }
 }
 
-/// Returns the disk's free share in percent. Keeps the last published value until it is off by five or more,
-/// so that the fact rarely changes and does not flap at a boundary.
+/// Returns the free share of `disk` (total and free size) in percent. Keeps the last published value until it
+/// is off by five or more, so that the fact rarely changes and does not flap at a boundary.
 #[must_use]
 pub(crate) fn free_percent(disk: Option<(Bytes, Bytes)>, published: Option<u64>) -> Option<u64> {
     let (total, free) = disk?;

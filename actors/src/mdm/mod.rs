@@ -1,8 +1,8 @@
 //! Meta Data Manager: discovered and declared facts about this node, each with its age.
 //!
-//! The facts are gossiped as one entry of the node's map ([`HostFact`]), and republished only on a change.
-//! The node scans its host every [`SCAN_SECONDS`], and its heartbeat shows that it is alive. So a fact is at
-//! most as old as that heartbeat plus one scan interval.
+//! The facts are gossiped together, as one [`HostFact`], and republished only on a change. The node scans its
+//! host every [`SCAN_SECONDS`], and its heartbeat shows that it is alive. So a fact is at most as old as that
+//! heartbeat plus one scan interval.
 //!
 //! | file | concept |
 //! |---|---|

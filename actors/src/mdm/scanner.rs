@@ -18,11 +18,11 @@ const FILE_MAX: usize = 64 << 10;
 pub struct HostScanner {
     /// The state directory, whose file system is measured.
     pub state: PathBuf,
-    /// Name of the runtime.
+    /// Name of the runtime, which is the way this node runs copies, such as `process`.
     pub runtime: String,
     /// True if the `process` runtime can set CPU and memory limits on this host.
     pub limits: bool,
-    /// Data sources declared by the operator.
+    /// Data sources that the operator declares for this node; they are published as they are.
     pub data_sources: Vec<(String, String)>,
     /// Last published free share of the disk, in percent.
     pub published_free: Mutex<Option<u64>>,

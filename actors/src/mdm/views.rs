@@ -10,7 +10,8 @@ use codeco_protocol::units::{BootTime, MilliWatts};
 /// Maximum length of a displayed error text, in characters.
 const VALUE_MAX: usize = 300;
 
-/// Returns all facts of a node, each with its source and maximum age.
+/// Returns all facts of a node, each with its maximum age and its source: discovered by the node, or declared
+/// by an operator.
 #[must_use]
 pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
     let heartbeat_age_ms = view.age(now).0 / 1_000;
@@ -35,6 +36,7 @@ pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
     for (name, value) in view.energy().into_iter().flat_map(energy_facts) {
         add(name, value, FactSource::Discovered, heartbeat_age_ms);
     }
+    // The measured range is a pair: the idle power, if it was measured, and the power at full load.
     let measured = view.energy().and_then(|energy| energy.range);
     if let Some(node) = view.member().and_then(|member| member.node.as_ref()) {
         for (name, value) in declared_facts(node) {
@@ -97,13 +99,16 @@ impl std::fmt::Display for Thousandths {
 #[must_use]
 pub fn is_selected(node: &NodeView, selector: &Selector) -> bool {
     let text = selector.to_string();
-    // An architecture has two names; compare the node's under the name that the selector uses.
+    // An architecture has two names, such as `amd64` and `x86_64`; compare the node's under the name that the
+    // selector uses.
     let selector_spelling = |node_architecture: &str| {
         text.split([',', '=', '(', ')', ' '])
             .find(|word| architecture(word) == architecture(node_architecture))
     };
     selector.matches(|key| {
         let label = node.labels.get(key).map(String::as_str);
+        // The value of a key is, in this order: the architecture as the selector spells it, the node's label,
+        // or a fact.
         label.filter(|_| key == ARCH_LABEL).and_then(selector_spelling).or(label).or_else(|| {
             let name =
                 key.strip_prefix("fact/").or_else(|| key.starts_with("data-source/").then_some(key))?;
@@ -140,6 +145,7 @@ mod tests {
         };
         let facts = fact_views(&view(host), BootTime(2_000_000));
         let age = |name: &str| facts.iter().find(|fact| fact.name == name).map(|fact| fact.age_ms);
+        // The heartbeat is 2 s old, and the scan interval is 30 s.
         assert_eq!(age("os"), Some(32_000));
         assert_eq!(age("data-source/camera"), Some(2_000), "declared facts need no scan");
         let images = facts.iter().find(|fact| fact.name == "images").unwrap();
@@ -156,6 +162,7 @@ mod tests {
             scan_interval_seconds: u32::MAX,
         };
         let facts = fact_views(&view(host), BootTime(1));
+        // The discovered facts and the data sources are each cut to the limit; the images are one fact.
         assert_eq!(facts.len(), 2 * HOST_ITEMS_MAX + 1);
         assert!(facts.iter().all(|fact| fact.value.len() < 1_000));
     }

@@ -1,4 +1,8 @@
-//! The shell of [`Netma`]: feeds it the connections and views of this process, and publishes its outputs.
+//! The shell of [`Netma`], the core that measures the network: feeds it the connections and views of this
+//! process, and publishes its outputs.
+//!
+//! A network coordinate (or point) places a member so that distances estimate round-trip times. An echo is a
+//! datagram that the peer sends back, to time one round trip.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,6 +49,7 @@ impl NetworkMonitor {
     /// Creates a monitor without measurements.
     #[must_use]
     pub fn new(shared_state: Arc<SharedState>) -> Arc<Self> {
+        // The seed is the lower half of the member's id.
         let seed = u64::try_from(shared_state.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
         Arc::new(Self { shared_state, core: Mutex::new(Netma::new(seed, boot_now())) })
     }

@@ -1,5 +1,5 @@
-//! Network Management and Adaptation (NetMA): the actor around [`codeco_membership::network`], and its API
-//! views.
+//! Network Management and Adaptation (NetMA), which measures round trips between members: the actor around
+//! [`codeco_membership::network`], and its API views.
 
 mod actor;
 mod views;

@@ -1,4 +1,6 @@
-//! API views of links: measured ones, and estimates between members that were never connected.
+//! API views of links: measured ones, and estimates between members that were never connected. An estimate is
+//! the distance between two network coordinates, which members choose so that distances match round-trip
+//! times.
 
 use std::collections::BTreeSet;
 
@@ -137,6 +139,7 @@ mod tests {
     use super::*;
 
     fn location(name: &str, wanted: bool) -> MemberLocation {
+        // All points coincide, so an estimate is the sum of the two heights: 4,000 µs.
         let point = Coordinate { position: [0; 3], height: 2_000, error_permille: 100 };
         MemberLocation { name: name.into(), point: Some(point), age_ms: 7, wanted }
     }
@@ -150,6 +153,7 @@ mod tests {
 
     #[test]
     fn estimates_cover_unmeasured_pairs_and_mark_unknown_ones() {
+        // Only a and b are wanted, b has no coordinate, and the pair of c and a counts as measured.
         let mut places =
             vec![location("a", true), location("b", true), location("c", false), location("d", false)];
         places[1].point = None;

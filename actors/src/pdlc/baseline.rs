@@ -1,4 +1,7 @@
 //! Baseline forecasts that need no training and that a model has to beat.
+//!
+//! A step is the time unit of load data. A forecast sees a window of the last `WINDOW` steps, and gives the
+//! median (P50) and the 95th percentile (P95) for each of the next `HORIZON` steps.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -7,7 +10,8 @@ use codeco_protocol::gossip::{HORIZON, WINDOW};
 use super::input::ForecastInput;
 use super::loss::{Forecast, quantile};
 
-/// Names, in the order of [`baselines`].
+/// Names, in the order of [`baselines`]: the last value, the long-term mean, the moving average, and the
+/// values of one season (by default a day) ago.
 pub const BASELINES: [&str; 4] = ["last", "mean", "ewma", "seasonal"];
 
 /// Returns the baselines' forecasts. A baseline that lacks its input gives `None`, not a forecast of zero.

@@ -1,9 +1,14 @@
 //! The lead's forecast evaluator: forecasts each node's load, compares the forecasts with the actual load,
 //! and decides whether placement may use them.
 //!
-//! It holds at most two models: the active one and one on trial. It stores each forecast's input and
-//! recomputes the forecast once the outcome is known. A model is evaluated only on forecasts from steps after
-//! it arrived. A step is the time unit of load data; a round is all forecasts made in one step.
+//! A step is the time unit of load data. Each node publishes a summary of its last steps, and a forecast
+//! covers the next `HORIZON` steps. A round is all forecasts made in one step, and a loss is a forecast's
+//! error. Baselines are simple forecasts that need no training. The gate lets placement use a model only
+//! while it beats them.
+//!
+//! The evaluator holds at most two models: the active one and one on trial. It stores each forecast's input
+//! and recomputes the forecast once the outcome is known. A model is evaluated only on forecasts from steps
+//! after it arrived.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -107,7 +112,9 @@ pub struct ForecastEvaluator {
     nodes: BTreeMap<MemberId, Node>,
     /// Nodes whose latest summary was invalid.
     distrusted: BTreeSet<MemberId>,
+    // Time at which `set_reason` last changed the reason.
     since: WallTime,
+    // The explanation of the gate's state, for operators.
     reason: String,
 }
 
@@ -161,6 +168,7 @@ impl ForecastEvaluator {
     fn handle_model(&mut self, now: WallTime, step: u64, fact: &ModelFact, notes: &mut Notes) {
         // A newer model replaces the one on trial only after that one has had enough rounds.
         let is_trial_evaluated = self.trial.as_ref().is_none_or(|trial| trial.record.len() >= ROUNDS_MIN);
+        // Ignore a model that was already tried, has no weights (`artefact`), or must wait for the trial.
         if fact.version <= self.highest_tried || fact.artefact.is_empty() || !is_trial_evaluated {
             return;
         }
@@ -265,6 +273,7 @@ impl ForecastEvaluator {
 
     /// Rolls back an active model that loses, and promotes a trial model that wins.
     fn decide(&mut self, now: WallTime, notes: &mut Notes) {
+        // The argument of `evaluate` says whether the model is the active one.
         if let Some(active) = &self.active
             && let GateDecision::Loses(why) = active.record.evaluate(true)
         {
@@ -349,7 +358,8 @@ impl ForecastEvaluator {
         }
     }
 
-    /// Returns the forecast peaks by node, or `None` if no model is active.
+    /// Returns each node's peak, the highest load to plan for within the horizon, or `None` if no model is
+    /// active.
     #[must_use]
     pub fn peaks(&self, now: WallTime) -> Option<BTreeMap<MemberId, Peak>> {
         let active = self.active.as_ref()?;
@@ -368,6 +378,8 @@ impl ForecastEvaluator {
     pub fn fact(&self) -> GateFact {
         let shown = self.displayed_model();
         let summary = shown.and_then(|tracked| tracked.record.summary(ROUNDS_MAX));
+        // Coverage is the share of actual loads at or below the forecast 95th percentile, here in
+        // thousandths.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
         let (losses, coverage) = summary.map_or((Vec::new(), 0), |summary| {
             (losses(summary.model, &summary.baselines), (summary.coverage * f64::from(FULL_LOAD)) as u16)

@@ -1,10 +1,15 @@
 //! Inference with a trained forecast model, in plain matrix arithmetic without a tensor library.
 //!
-//! The model is a linear map in parallel with a hidden ReLU layer (a «wide and deep» net, Cheng et al. 2016),
-//! on inputs normalised for level and scale. With all weights zero it is the moving average. The P95 is the
-//! P50 plus a softplus, so the quantiles never cross. A calibration vector, fitted on held-out windows,
-//! shifts the P95 to cover 95 % of them (conformalised quantile regression, Romano, Patterson and Candès
-//! 2019).
+//! A forecast gives the median (P50) and the 95th percentile (P95) of the load for each of the next `HORIZON`
+//! time steps. An artefact is a model's encoded weights.
+//!
+//! The model is a linear map in parallel with a hidden ReLU layer (a «wide and deep» net, Cheng et al. 2016).
+//! Its inputs are relative to their moving average (the level), in units of their mean deviation (the scale).
+//! With all weights zero it forecasts the moving average.
+//!
+//! The P95 is the P50 plus a softplus, which is never negative, so the quantiles never cross. A calibration
+//! vector, fitted on data that training did not use, shifts the P95 to cover 95 % of that data (conformalised
+//! quantile regression, Romano, Patterson and Candès 2019).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -121,6 +126,7 @@ impl Forecaster {
     }
 }
 
+/// Returns the numbers of inputs, hidden units and forecast steps.
 #[allow(clippy::cast_possible_truncation)]
 fn expected_shape() -> (u16, u16, u16) {
     (INPUTS as u16, HIDDEN as u16, HORIZON as u16)
@@ -165,14 +171,14 @@ mod tests {
         }
     }
 
-    fn outlook(window: [f32; WINDOW]) -> ForecastInput {
+    fn input_of(window: [f32; WINDOW]) -> ForecastInput {
         ForecastInput { window, season: None, mean: 0.5, median: 0.5 }
     }
 
     #[test]
     fn forecaster_without_weights_is_the_moving_average_and_its_quantiles_do_not_cross() {
         let model = Forecaster::new(vec![0.0; WEIGHTS]).unwrap();
-        let input = outlook(std::array::from_fn(|i| if i % 2 == 0 { 0.2 } else { 0.6 }));
+        let input = input_of(std::array::from_fn(|i| if i % 2 == 0 { 0.2 } else { 0.6 }));
         let forecast = model.forecast(&input).unwrap();
         assert!((forecast.p50[0] - input.ewma()).abs() < 1e-6);
         assert!(forecast.p95.iter().zip(&forecast.p50).all(|(high, middle)| high > middle));
@@ -218,8 +224,8 @@ mod tests {
             let mut rng = fastrand::Rng::with_seed(seed);
             let values = (0..WEIGHTS).map(|_| (rng.f32() - 0.5) * 2.0 * size).collect();
             let model = Forecaster::new(values).unwrap();
-            let outlook = outlook(past.try_into().unwrap());
-            if let Some(forecast) = model.forecast(&outlook) {
+            let input = input_of(past.try_into().unwrap());
+            if let Some(forecast) = model.forecast(&input) {
                 let pairs = forecast.p50.iter().zip(&forecast.p95);
                 prop_assert!(pairs.clone().all(|(a, b)| a.is_finite() && b.is_finite() && a <= b));
             }

@@ -1,6 +1,10 @@
 //! A cluster's model gate: forecasts are used only while the model beats the best baseline on forecasts whose
 //! outcome is known.
 //!
+//! A baseline is a simple forecast that needs no training. A round is all forecasts made in one time step,
+//! and a loss is a forecast's error. Coverage is the share of actual loads at or below the forecast 95th
+//! percentile (P95).
+//!
 //! The best baseline is picked in hindsight, over the same rounds as the model, so a model is never compared
 //! with a baseline that happens to be weak in this cluster.
 
@@ -41,7 +45,7 @@ pub struct Round {
 /// Mean losses and coverage over several rounds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LossSummary {
-    /// Mean loss of the model, in shares.
+    /// Mean loss of the model, in shares of a node's capacity.
     pub model: f64,
     /// Mean loss of each baseline; `None` unless it is known in all rounds.
     pub baselines: [Option<f64>; BASELINES.len()],
@@ -120,8 +124,8 @@ impl TrackRecord {
         })
     }
 
-    /// Evaluates the model. `active` is true if it is in use now: promotion has a higher bar than staying
-    /// active.
+    /// Evaluates the model. `active` is true if it is in use now: promotion (becoming active) has stricter
+    /// conditions than staying active.
     #[must_use]
     pub fn evaluate(&self, active: bool) -> GateDecision {
         let rounds = self.len();
@@ -171,6 +175,7 @@ mod tests {
 
     use super::*;
 
+    /// Returns a round with these losses of the model and of the best baseline, and a coverage of 95 %.
     fn round(model: f64, baseline: f64) -> Round {
         Round {
             model,
@@ -191,6 +196,8 @@ mod tests {
     fn model_wins_only_after_enough_rounds_and_by_a_margin() {
         let few = record(&[round(0.1, 1.0); ROUNDS_MIN - 1]);
         assert!(matches!(few.evaluate(false), GateDecision::Inconclusive(why) if why.contains("11 of 12")));
+        // `false`: the model is not active yet. A loss of 0.97 is better than the baseline's, but misses the
+        // margin.
         assert!(matches!(record(&[round(0.1, 1.0); ROUNDS_MIN]).evaluate(false), GateDecision::Wins(_)));
         assert!(matches!(
             record(&[round(0.97, 1.0); ROUNDS_MIN]).evaluate(false),

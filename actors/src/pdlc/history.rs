@@ -1,7 +1,9 @@
-//! A node's load history: two ring buffers, one of fine buckets and one of the steps aggregated from them.
+//! A node's load history, in two ring buffers. One holds fine buckets, each the mean of the measurements in a
+//! short time. The other holds steps, each the mean of sixty fine buckets; a step is the time unit of
+//! forecasts.
 //!
-//! Only [`History::summary`] leaves the node. Each slot has a fixed position on disk and a checksum, so a
-//! torn write loses one bucket.
+//! Only [`History::summary`] leaves the node; its window is the last `WINDOW` steps. Each slot of a ring has
+//! a fixed position on disk and a checksum, so a torn write loses one bucket.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -18,7 +20,8 @@ pub const FINE_SLOTS: usize = 720;
 pub const STEP_SLOTS: usize = 2_016;
 /// Steps in one season: one day of five-minute steps.
 pub const SEASON: u64 = 288;
-/// Bytes of one slot on disk: number, four shares, checksum.
+/// Bytes of one slot on disk: the number of its bucket or step (8), the four shares of a `LoadSample` (2
+/// each), and a checksum (4).
 pub const SLOT_LEN: usize = 20;
 /// Bytes of both rings on disk.
 pub const RINGS_LEN: usize = (FINE_SLOTS + STEP_SLOTS) * SLOT_LEN;
@@ -91,6 +94,7 @@ impl History {
     pub fn restore(step_ms: u32, rings: &[u8]) -> Self {
         let mut history = Self::new(step_ms);
         for (index, bytes) in rings.chunks_exact(SLOT_LEN).take(FINE_SLOTS + STEP_SLOTS).enumerate() {
+            // On disk, the fine ring comes first, then the ring of steps.
             let (ring, index) = match index.checked_sub(FINE_SLOTS) {
                 None => (&mut history.fine, index),
                 Some(index) => (&mut history.steps, index),
@@ -202,6 +206,7 @@ impl History {
                 .map(|number| self.step(number).map(read))
                 .collect::<Option<Vec<_>>>()
         });
+        // The known steps of the last season, for the long-term mean and median.
         let known: Vec<f32> = (newest.saturating_sub(SEASON - 1)..=newest)
             .filter_map(|number| self.step(number).map(|measured| f32::from(read(measured))))
             .collect();
@@ -255,6 +260,7 @@ mod tests {
 
     use super::*;
 
+    /// Length of a step in milliseconds, which makes a fine bucket 10 ms.
     const STEP: u32 = 600;
 
     fn measured(cpu: u16) -> LoadSample {
@@ -289,6 +295,7 @@ mod tests {
     fn history_skips_torn_slots_and_garbage() {
         let (mut history, mut rings) = (History::new(STEP), vec![0; RINGS_LEN]);
         fill(&mut history, &mut rings, 0..40, |_| 300);
+        // A byte of the CPU share in the slot of step 30.
         let torn = FINE_SLOTS * SLOT_LEN + 30 * SLOT_LEN + 9;
         rings[torn] ^= 0xff;
         let restored = History::restore(STEP, &rings);

@@ -1,4 +1,8 @@
 //! The input of a forecast: the recent past of one load series, and its encoding as model features.
+//!
+//! The window is the last `WINDOW` time steps, and the horizon is the `HORIZON` steps to forecast. A season
+//! is the period after which loads repeat, by default a day. The level is the window's moving average, and
+//! the scale is its mean deviation from the level.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -6,8 +10,12 @@ use codeco_protocol::gossip::{FULL_LOAD, HORIZON, LoadSeries, WINDOW};
 
 use super::loss::quantile;
 
-/// Number of model features: the lags; their median, minimum and maximum; the long-term mean and median; the
-/// last season; a flag for having a season; the logarithm of the scale.
+/// Number of model features, in order:
+/// - `WINDOW`: the values of the window
+/// - 3: their median, minimum and maximum
+/// - 2: the long-term mean and median
+/// - `HORIZON`: the values of one season ago
+/// - 2: a flag for having a season, and the logarithm of the scale
 pub const INPUTS: usize = WINDOW + 3 + 2 + HORIZON + 2;
 /// Weight of the newest value in the moving average (EWMA) that is both a baseline and the model's level.
 pub const EWMA_WEIGHT: f32 = 0.3;
@@ -90,13 +98,14 @@ impl ForecastInput {
             *input = normalise(value);
         }
         if let Some(season) = &self.season {
-            // The season follows the lags and the five statistics.
+            // The season follows the window and the five statistics.
             for (input, value) in inputs.iter_mut().skip(WINDOW + 5).zip(season) {
                 *input = normalise(*value);
             }
             // The flag for having a season.
             inputs[INPUTS - 2] = 1.0;
         }
+        // The scale itself, as a logarithm that is zero at 5 % of capacity.
         inputs[INPUTS - 1] = (scale / 0.05).ln().clamp(-CLIP, CLIP);
         inputs
     }

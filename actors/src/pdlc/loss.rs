@@ -8,7 +8,7 @@
 
 use codeco_protocol::gossip::HORIZON;
 
-/// A forecast of the next [`HORIZON`] steps, in shares.
+/// A forecast of the load in the next [`HORIZON`] time steps, in shares of a node's capacity.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Forecast {
     /// Median forecast for each step.

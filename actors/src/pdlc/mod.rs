@@ -21,13 +21,15 @@ pub mod views;
 
 pub use codeco_protocol::gossip::{HORIZON, WINDOW};
 
-/// Default length of a load step, in milliseconds; the same as in most public load series.
+/// Default length of a step, the time unit of load data, in milliseconds; the same as in most public load
+/// series.
 pub const LOAD_STEP_MS_DEFAULT: u32 = 300_000;
 /// Allowed step lengths, in milliseconds.
 pub const LOAD_STEP_MS: std::ops::RangeInclusive<u32> = 120..=3_600_000;
 
-/// Returns `true` if `step_ms` is a valid step length. It must divide into sixty fine buckets of whole
-/// milliseconds; otherwise counting in buckets and counting in steps would give different step numbers.
+/// Returns `true` if `step_ms` is a valid step length. It must divide into sixty parts (the history's fine
+/// buckets) of whole milliseconds; otherwise counting in buckets and counting in steps would give different
+/// step numbers.
 #[must_use]
 pub fn is_load_step(step_ms: u32) -> bool {
     LOAD_STEP_MS.contains(&step_ms) && u64::from(step_ms).is_multiple_of(history::FINE_PER_STEP)

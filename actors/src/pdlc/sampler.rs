@@ -1,4 +1,5 @@
-//! Samples the machine's load from `/proc` (see proc(5)), or replays it from a file for simulated nodes.
+//! Samples the machine's load from `/proc` (see proc(5)), or replays it from a file for simulated nodes. A
+//! step is the time unit of load data, and a share is a fraction of the capacity.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +8,7 @@ use codeco_protocol::text;
 /// Maximum size of a replay file, in bytes.
 const REPLAY_LEN_MAX: usize = 1 << 20;
 
-/// Total and busy CPU jiffies since boot.
+/// Total and busy CPU time since boot, in jiffies (kernel clock ticks).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Jiffies {
     all: u64,
@@ -70,6 +71,7 @@ fn parse_shares(line: &str) -> Option<(f64, f64)> {
 /// Returns the load of `step`, repeating the file's lines in a loop.
 fn replayed_load(path: &Path, step: u64) -> Option<(f64, f64)> {
     let steps = steps(path).ok()?;
+    // `None` for an empty file, and for a line that could not be parsed.
     *steps.get(usize::try_from(step.checked_rem(steps.len() as u64)?).ok()?)?
 }
 
@@ -166,6 +168,7 @@ mod tests {
         let path = folder.path().join("n1");
         std::fs::write(&path, "0.1 0.5\n\n0.2 0.5\nmuch 0.5\n").unwrap();
         let mut sampler = Sampler::new(Some(path.clone()));
+        // The blank line is skipped, so the file has three steps, and step 3 starts over.
         let seen: Vec<_> = (3..7).map(|step| sampler.sample(step)).collect();
         assert_eq!(seen, [Some((0.1, 0.5)), Some((0.2, 0.5)), None, Some((0.1, 0.5))]);
         std::fs::write(&path, "").unwrap();

@@ -1,5 +1,8 @@
-//! Stores the load history and the model on disk. Writes are not synced: the page cache survives kill -9, and
-//! an error only loses advice, never a decision.
+//! Stores the load history and the forecast model on disk. Writes are not synced: the page cache survives
+//! kill -9, and an error only loses advice, never a decision.
+//!
+//! After its header, a history file holds two ring buffers of fixed-size slots. A step is the time unit of
+//! load data.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write as _};
@@ -95,6 +98,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("history");
         let (file, mut history) = HistoryFile::open(&path, 600).unwrap();
+        // Fifty steps of 600 ms, with a measurement every 10 ms.
         for at in 0..3_000_u64 {
             let writes = history.add(WallTime(at * 10), LoadSample { cpu: 700, ..LoadSample::default() });
             file.write(&writes).unwrap();
@@ -127,6 +131,7 @@ mod tests {
         save_model(&path, &fact).unwrap();
         assert_eq!(load_model(&path), Ok(Some(fact)));
         let mut bytes = std::fs::read(&path).unwrap();
+        // A byte among the weights.
         bytes[4_000] ^= 1;
         std::fs::write(&path, bytes).unwrap();
         assert!(load_model(&path).unwrap_err().contains("checksum"));

@@ -1,4 +1,7 @@
-//! API views of models and gates, built from the facts that members publish.
+//! API views of load forecast models, built from the facts that members publish.
+//!
+//! A learner is a hub that trains a model. A gate is a cluster's check that lets placement use a model only
+//! while it beats simple baselines.
 
 use codeco_protocol::api::{LossView, ModelState, ModelView};
 use codeco_protocol::gossip::{FULL_LOAD, Fact, FactKey, GateFact, GateState, LossPpm, ModelFact};
@@ -9,8 +12,7 @@ use crate::fabric::SharedState;
 /// Name of the model.
 const MODEL: &str = "load-forecast";
 
-/// Returns the gates sorted by cluster, then the learners (hubs that train a model) sorted by name. `name` is
-/// this member's name.
+/// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
 #[must_use]
 pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec<ModelView> {
     let (mut gates, mut learners) = (Vec::new(), Vec::new());
@@ -20,6 +22,7 @@ pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec
             Fact::Gate(gate) if shared_state.own.cluster() == Some(&gate.cluster) => {
                 gates.push(gate_view(&gate, 0));
             }
+            // A learner's status is a model fact without weights (`artefact`).
             Fact::Model(model) if shared_state.own.is_hub() && model.artefact.is_empty() => {
                 learners.push(learner_view(&model, name, 0));
             }
@@ -52,6 +55,7 @@ pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec
     gates
 }
 
+/// Converts named forecast errors from millionths to fractions.
 fn losses(losses: &[LossPpm]) -> Vec<LossView> {
     losses.iter().map(|(name, ppm)| LossView { name: name.clone(), loss: f64::from(*ppm) / 1e6 }).collect()
 }

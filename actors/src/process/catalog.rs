@@ -2,6 +2,7 @@
 
 use super::metrics::{MetricKind, MetricSpec};
 
+// A row is `CONSTANT: kind "name" [labels], "members that export it", "help";`.
 macro_rules! catalog {
     ($($constant:ident: $kind:ident $name:literal $labels:tt, $exporters:literal, $help:literal;)*) => {
         $(
@@ -113,6 +114,7 @@ mod tests {
     #[test]
     fn metrics_of_9b392f5_keep_their_types_and_labels() {
         for line in include_str!("../../../tests/released/9b392f5/metrics.txt").lines() {
+            // A line is a name, a type, then the labels, as the release with that commit id exported them.
             let words: Vec<&str> = line.split(' ').collect();
             let metric = ALL.iter().find(|metric| exported(metric) == (words[0].to_owned(), words[1]));
             assert_eq!(metric.map(|metric| metric.labels), Some(&words[2..]), "{line}");

@@ -79,7 +79,8 @@ pub fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Socke
         .collect()
 }
 
-/// Fills the unset fields of `options` from `file`.
+/// Fills the unset fields of `options` from `file`. Both are converted to JSON objects, and merged key by
+/// key.
 ///
 /// # Errors
 /// [`ConfigError::File`] if the two do not fit together, which would be a bug in the option struct.

@@ -10,6 +10,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
+/// The default log filter.
 const LOG_DEFAULT: &str = "info,ractor=error,ractor_cluster=error,kube_client=off";
 
 /// Format of log lines.

@@ -29,7 +29,7 @@ const SYNC_SLOW: Duration = Duration::from_millis(20);
 const SYNC_FAILED: Duration = Duration::from_millis(250);
 /// Smallest path MTU that QUIC needs, in bytes (RFC 9000 §14).
 const MTU_MIN: u16 = 1_200;
-/// Free disk space below which the check warns, and below which it fails.
+/// Free disk space in bytes: below `.0` the check warns, and below `.1` it fails.
 const DISK_LOW: (u64, u64) = (1 << 30, 64 << 20);
 /// Remaining lifetime below which a certificate should already have been renewed.
 const CERTIFICATE_LOW_MS: u64 = 4 * 3_600_000;
@@ -69,6 +69,7 @@ async fn check_hub(member: &Member, hub: SocketAddr) -> CheckView {
             );
         }
     }
+    // No working connection: even a successful UDP probe is worth only a warning.
     downgrade_to_warning(
         udp(&format!("hub {hub}"), hub, UDP_TIMEOUT).await,
         "UDP works, but there is no connection: the log and `codeco get events` say whose certificate was refused",
@@ -121,10 +122,12 @@ async fn check_own_port(member: &Member) -> Option<CheckView> {
     Some(udp(&format!("port {listen_address}/udp"), target, UDP_TIMEOUT).await)
 }
 
-/// Checks NetMA's measurements for peers that do not answer, and for a small path MTU.
+/// Checks this member's network measurements (NetMA) for peers that are silent (suspected) or down, and for a
+/// small path MTU.
 fn check_links(member: &Member) -> Vec<CheckView> {
     let links = member.network.links(&member.name);
     let count = |status| links.iter().filter(|link| link.status == status).count();
+    // Names at most eight peers whose link has this status.
     let names_with = |status| {
         let names: Vec<&str> =
             links.iter().filter(|link| link.status == status).map(|link| &*link.to).take(8).collect();
@@ -249,6 +252,7 @@ mod tests {
 
     #[test]
     fn certificate_check_warns_near_expiry_and_fails_after_it() {
+        // The argument is the remaining lifetime in milliseconds.
         let with_remaining = |left: u64| check_certificate(WallTime(1_000_000 + left), WallTime(1_000_000));
         assert_eq!(with_remaining(24 * 3_600_000).verdict, Verdict::Ok);
         assert_eq!(with_remaining(24 * 3_600_000).next, None, "nothing is to be done");

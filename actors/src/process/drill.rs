@@ -1,5 +1,5 @@
-//! Faults of a whole process or of its network, for drills and tests: only where the configuration enables
-//! them.
+//! Faults of a whole process or of its network, for tests and drills (failures that an operator causes on
+//! purpose): only where the configuration enables them.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -120,7 +120,8 @@ fn wake_later(seconds: u32) -> std::io::Result<()> {
 /// Resolves the affected peers to addresses: those of their connections, and those that they publish.
 fn peers(shared_state: &SharedState, others: &AffectedPeers) -> Result<Peers, String> {
     let own_cluster = shared_state.own.cluster();
-    // Include each member's virtual address, so that relayed packets are affected too.
+    // Include each member's virtual address, which stands for it when it is reached through a relay, so that
+    // relayed packets are affected too.
     let virtual_address = |identity: &Identity| shared_state.transport.relaying().address_of(identity.id);
     let addresses = |wanted: &dyn Fn(&Identity) -> bool| -> Vec<SocketAddr> {
         let mut found = BTreeSet::new();

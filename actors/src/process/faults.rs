@@ -1,4 +1,5 @@
-//! Faults on demand, for drills and for tests. Only where the configuration enables them.
+//! Faults on demand, for tests and for drills (failures that an operator causes on purpose). Only where the
+//! configuration enables them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ const RUNNING_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum number of panics in one request.
 const TIMES_MAX: u32 = 1_000;
 
-/// Makes one actor panic once. Returns `false` if the actor no longer runs.
+/// A trigger that makes one actor panic once. It yields `false` if the actor no longer runs.
 pub type Panic = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// Fault injection for a process: its actors that can be made to panic, by name, and its network.
@@ -64,6 +65,7 @@ impl Faults {
     /// A message for the user if the request is invalid or faults are disabled.
     pub fn panic(&self, actor: &str, times: u32) -> Result<(), String> {
         self.check_enabled()?;
+        // `actor` may be a path such as `agent/swm/ledger`; only its last part counts.
         let name = actor.rsplit('/').next().unwrap_or(actor);
         let Some(panic) = self.actors.get(name).cloned() else {
             let known: Vec<&str> = self.actors.keys().map(String::as_str).collect();
@@ -83,8 +85,8 @@ impl Faults {
     }
 }
 
-/// Returns a trigger that sends `message` to the current instance of `child` and waits for that instance to
-/// end.
+/// Returns a trigger that sends `message`, on which the actor must panic, to the current instance of `child`,
+/// and waits for that instance to end.
 pub fn panic_by<M: Send + 'static>(
     child: &ChildRef<M>,
     message: impl Fn() -> M + Send + Sync + 'static,

@@ -40,6 +40,7 @@ async fn ready(readiness: Readiness) -> impl IntoResponse {
     (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {}\n", reasons.join("; ")))
 }
 
+/// Answers in OpenMetrics if the client accepts it, and otherwise in the older ("classic") Prometheus format.
 async fn metrics(samples: Samples, headers: HeaderMap) -> impl IntoResponse {
     let accepted = headers.get("accept").and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let wants_openmetrics = accepted.contains("application/openmetrics-text");

@@ -1,5 +1,6 @@
-//! Trust maintenance on every member: propagates the trust list, disconnects revoked peers, and publishes the
-//! status of the member's own certificate.
+//! Trust maintenance on every member: propagates the trust list (the signed, versioned list of trusted
+//! authorities and of revocations), disconnects revoked peers, and publishes the status of the member's own
+//! certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -34,7 +35,7 @@ pub struct IdentityState {
 #[derive(Debug)]
 pub struct TrustUpdater {
     path: PathBuf,
-    /// The version on disk, and the version whose revocations have been enforced.
+    /// `.0` is the version on disk, and `.1` the version whose revocations have been enforced.
     versions: Mutex<(u64, u64)>,
 }
 
@@ -131,8 +132,8 @@ fn peers_with_newer_list(member: &Member) -> Vec<Arc<PeerConnection>> {
     let mut newer: Vec<Arc<PeerConnection>> = member.shared_state.with_views(|views| {
         let claimed_version =
             |id| views.get(id).and_then(|view| view.certificate()).map_or(0, |fact| fact.trust);
-        let newer = links.iter().filter(|(id, _)| claimed_version(**id) > own_version);
-        newer.map(|(_, linked)| Arc::clone(&linked.connection)).collect()
+        let claimants = links.iter().filter(|(id, _)| claimed_version(**id) > own_version);
+        claimants.map(|(_, linked)| Arc::clone(&linked.connection)).collect()
     });
     fastrand::shuffle(&mut newer);
     newer.truncate(FETCH_PEERS_MAX);

@@ -1,5 +1,8 @@
 //! A member of the fleet: its endpoint, sessions, router, shared state, event and decision logs, and
 //! readiness.
+//!
+//! A session is the stream that carries control messages between the actors of two members. The router passes
+//! those messages to and from the cores.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -105,8 +108,9 @@ pub struct Member {
 const NAMES_MAX: usize = 20_000;
 
 impl Member {
-    /// Binds the endpoint and starts the sessions; no actor runs yet. The future is boxed so that this code
-    /// is compiled here and not in every crate that starts a member.
+    /// Binds the endpoint and starts the sessions; no actor runs yet. `join` admits new members, if this one
+    /// may do so. The future is boxed so that this code is compiled here and not in every crate that starts a
+    /// member.
     ///
     /// # Errors
     /// [`MemberError`]; nothing runs then.
@@ -239,6 +243,7 @@ impl Member {
     }
 
     /// Emits an event that a later process has this identity, and makes this process permanently unready.
+    /// `effect` tells the user what follows from that.
     pub fn report_superseded(&self, object_kind: &'static str, effect: &str) {
         let message = format!(
             "a later process has its identity, as after cloning its disk: {effect}. If this is the one to stay, stop the \
@@ -305,27 +310,28 @@ impl Member {
         let relayed =
             self.shared_state.links().values().filter(|linked| linked.connection.is_relayed()).count();
         let passed = [("forwarded", relay.forwarded), ("sent", relay.sent), ("delivered", relay.delivered)];
-        let passed =
+        let packet_samples =
             passed.iter().map(|(what, n)| (vec![("result", (*what).to_owned())], *n as f64)).collect();
         let drops = relay
             .drops()
             .map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64))
             .collect();
-        let post = &self.shared_state.router.counters;
+        let router_counters = &self.shared_state.router.counters;
         let load = |counter: &std::sync::atomic::AtomicU64| {
             counter.load(std::sync::atomic::Ordering::Relaxed) as f64
         };
         let batches = vec![
-            (vec![("result", "delivered".to_owned())], load(&post.delivered)),
-            (vec![("result", "lost".to_owned())], load(&post.lost)),
-            (vec![("result", "refused".to_owned())], load(&post.refused)),
+            (vec![("result", "delivered".to_owned())], load(&router_counters.delivered)),
+            (vec![("result", "lost".to_owned())], load(&router_counters.lost)),
+            (vec![("result", "refused".to_owned())], load(&router_counters.refused)),
         ];
         let gossip_sent = self.shared_state.sent.counts();
-        let spoken = gossip_sent.map(|(kind, n)| (vec![("kind", kind.to_owned())], n as f64)).collect();
+        let gossip_samples =
+            gossip_sent.map(|(kind, n)| (vec![("kind", kind.to_owned())], n as f64)).collect();
         let ready = if self.readiness.reasons().is_empty() { 1.0 } else { 0.0 };
-        let disk = rustix::fs::statvfs(&self.state).ok();
+        let file_system = rustix::fs::statvfs(&self.state).ok();
         let disk = |blocks: fn(&rustix::fs::StatVfs) -> u64| {
-            let bytes = disk.as_ref().map(|stat| blocks(stat).saturating_mul(stat.f_frsize) as f64);
+            let bytes = file_system.as_ref().map(|stat| blocks(stat).saturating_mul(stat.f_frsize) as f64);
             bytes.map(|bytes| (vec![], bytes)).into_iter().collect()
         };
         let certificate = self.shared_state.transport.credentials_slot().get();
@@ -349,11 +355,11 @@ impl Member {
             catalog::READY.value(ready),
             catalog::LINKS.value(self.shared_state.links().len() as f64),
             catalog::LINKS_RELAYED.value(relayed as f64),
-            catalog::RELAY_PACKETS.with(passed),
+            catalog::RELAY_PACKETS.with(packet_samples),
             catalog::RELAY_FORWARDED_BYTES.value(relay.forwarded_bytes as f64),
             catalog::RELAY_PACKETS_DROPPED.with(drops),
             catalog::TRANSPORT_REFUSALS.with(refusals),
-            catalog::GOSSIP_MESSAGES_SENT.with(spoken),
+            catalog::GOSSIP_MESSAGES_SENT.with(gossip_samples),
             catalog::CONTROL_LETTERS.with(batches),
             catalog::ACTOR_MAILBOX_MESSAGES.with(per_actor(|c| c.depth)),
             catalog::ACTOR_MESSAGES_HANDLED.with(per_actor(|c| c.handled)),

@@ -77,6 +77,7 @@ impl fmt::Debug for Source {
 impl Collector for Source {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         for metric in (self.0)() {
+            // The throwaway values only serve to name the library's metric type.
             let kind = match metric.spec.kind {
                 MetricKind::Gauge => ConstGauge::new(0.0_f64).metric_type(),
                 MetricKind::Counter => ConstCounter::new(0.0_f64).metric_type(),
@@ -118,6 +119,8 @@ pub(super) fn classic(text: &str) -> String {
     let is_counter = |name: &str| text.contains(&format!("# TYPE {name} counter\n"));
     let mut classic = String::with_capacity(text.len());
     for line in text.lines().filter(|line| *line != "# EOF" && !line.starts_with("# UNIT ")) {
+        // A `HELP` or `TYPE` line is its keyword, the metric's name and the rest. Only those of counters are
+        // rewritten.
         let comment = ["# HELP ", "# TYPE "].iter().find_map(|word| Some((*word, line.strip_prefix(word)?)));
         match comment.and_then(|(word, rest)| Some((word, rest.split_once(' ')?))) {
             Some((word, (name, rest))) if is_counter(name) => {

@@ -13,7 +13,8 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    /// Ready once every one of `conditions` has been met, for as long as no actor is given up on.
+    /// Creates a readiness from `conditions`, each a name with the reason why it is not met yet. The process
+    /// is ready once all are met, for as long as no supervisor has given up restarting one of its `actors`.
     #[must_use]
     pub fn new(conditions: &[(&'static str, &str)], actors: Introspection) -> Self {
         let unmet = conditions.iter().map(|(name, why)| (*name, (*why).to_owned())).collect();

@@ -1,5 +1,5 @@
-//! A summary for `explain` and `doctor` of the peers reached through relays, and of those unreachable for
-//! lack of a relay.
+//! A summary for `codeco explain` and `codeco doctor` of the peers reached through relays, and of those
+//! unreachable for lack of a relay.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +16,7 @@ const NAMES_MAX: usize = 8;
 #[derive(Debug, Clone, Default)]
 pub struct RelayStatus {
     own_cluster: Option<ClusterName>,
+    // True if members of other clusters cannot dial this one.
     dial_out_only: bool,
     /// Connected members that relay for this member.
     relays: Vec<String>,
@@ -49,7 +50,8 @@ impl RelayStatus {
     #[must_use]
     pub fn isolation_warning(&self) -> Option<String> {
         let own_cluster = self.own_cluster.as_ref()?;
-        // The lead of the own cluster relays only within it, and reaches no more clusters than this member.
+        // No warning if others can dial this member, or if it has a relay outside its own cluster. The lead
+        // of the own cluster does not count: it reaches no more clusters than this member.
         let own_prefix = format!("{own_cluster}/");
         if !self.dial_out_only || self.relays.iter().any(|relay| !relay.starts_with(&own_prefix)) {
             return None;

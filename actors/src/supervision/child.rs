@@ -23,7 +23,7 @@ impl From<ractor::SpawnErr> for StartError {
     }
 }
 
-/// The arguments of a child's factory.
+/// The arguments of a child's factory, the function that starts the child each time.
 #[derive(Debug, Clone)]
 pub struct ChildContext {
     /// The supervisor, to be passed to `spawn_linked` when starting the child.

@@ -1,11 +1,11 @@
 //! Restart decisions: the pure core of a supervisor.
 //!
 //! The three strategies are those of Erlang's supervisors. The shell feeds [`Input`]s and carries out the
-//! [`Action`]s in order; each [`Action::Start`] must be answered with [`Input::Started`] or [`Input::Failed`]
-//! before the next one is issued, so that children always start one at a time and in the order they are
-//! listed.
+//! [`Action`]s in order. Each [`Action::Start`] must be answered with [`Input::Started`] or [`Input::Failed`]
+//! before the next one is issued. So children always start one at a time, in the order they are listed.
 //!
-//! A child that fails more than [`Intensity::restarts_max`] times within [`Intensity::window`] is given up.
+//! A child that fails more than [`Intensity::restarts_max`] times within [`Intensity::window`] is given up:
+//! it is no longer restarted promptly.
 //! Under [`Strategy::OneForAll`] and [`Strategy::RestForOne`] the children that would have restarted with it
 //! are given up too, because they cannot run without it; all others stay up.
 //!
@@ -216,9 +216,14 @@ impl RestartCore {
 
     /// Queues the children that wait for `ticket`, and starts the first of them.
     fn queue_waiting(&mut self, now: BootTime, ticket: Ticket) -> Vec<Action> {
-        // Under `RestForOne`, a given-up child waits for the ticket of an earlier child that is still down.
+        // Under `RestForOne`, the ticket of an earlier child that is still down.
         let mut blocking_ticket = None;
         for child in &mut self.children {
+            // The cases, in order:
+            // 1. Given up and due, but an earlier child is still down: it waits for that child's ticket.
+            // 2. Given up and due: it is retried, on trial.
+            // 3. Waiting and due: it is restarted.
+            // 4. Down with another ticket: under `RestForOne` it blocks the given-up children after it.
             match (child.state, blocking_ticket) {
                 (ChildState::GivenUp(due), Some(blocking)) if due == ticket => {
                     child.state = ChildState::GivenUp(blocking);
@@ -297,6 +302,7 @@ impl RestartCore {
         range.filter(|i| !is_down(self.children[*i].state)).map(ChildIndex).collect()
     }
 
+    /// Returns the actions that stop the running children of `group`, other than `failed`, last first.
     fn stop_others(&self, group: &[ChildIndex], failed: ChildIndex) -> Vec<Action> {
         let running = |i: &&ChildIndex| **i != failed && self.children[i.0].state == ChildState::Running;
         group.iter().rev().filter(running).map(|i| Action::Stop(*i)).collect()

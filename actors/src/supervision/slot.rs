@@ -1,4 +1,5 @@
-//! A reference that follows a child through its restarts.
+//! A reference that follows a supervised child through its restarts. Each start makes a new instance of the
+//! actor.
 
 use std::time::Duration;
 

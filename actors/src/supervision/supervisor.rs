@@ -1,4 +1,7 @@
 //! The supervisor actor, which carries out the decisions of [`RestartCore`].
+//!
+//! A child that fails too often is "given up": it is only retried at long intervals. A child's entry is its
+//! row in the process's list of actors, and its cell is ractor's untyped handle to a running instance.
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -70,8 +73,8 @@ pub struct SupervisorSpec {
 }
 
 impl SupervisorSpec {
-    /// Turns this supervisor into a child of another. Its stop timeout is the sum of its children's, plus one
-    /// second.
+    /// Turns this supervisor into a child of another. Its timeouts for starting and stopping are the sums of
+    /// its children's, plus one second; stopping also allows for killing each child.
     #[must_use]
     pub fn into_child(self, policy: Policy) -> ChildSpec {
         let sum_of = |time: fn(&ChildSpec) -> Duration| self.children.iter().map(time).sum::<Duration>();
@@ -346,6 +349,7 @@ impl SupervisorState {
         self.emit(child, EventKind::Failed { reason });
     }
 
+    /// Marks `children` as given up. The first is the one that failed; the others cannot run without it.
     fn give_up(&self, children: &[ChildIndex], failures: u32, retry_after: Duration) {
         let Some(failed) = children.first().map(|first| &self.children[first.0]) else { return };
         let intensity = failed.spec.policy.intensity;
@@ -376,7 +380,7 @@ impl SupervisorState {
     }
 }
 
-/// Runs a factory; a panic or a start that takes too long is an error like any other.
+/// Runs the factory that starts a child; a panic or a start that takes too long is an error like any other.
 async fn start(spec: &ChildSpec, context: ChildContext) -> Result<ActorCell, StartError> {
     let factory = Arc::clone(&spec.factory);
     let guarded = AssertUnwindSafe(async move { factory(context).await }).catch_unwind();

@@ -56,7 +56,7 @@ pub type Restore<C> = Arc<dyn Fn() -> BoxFuture<'static, Result<RestoredCore<C>,
 /// A closure that runs inside the actor with exclusive access to the core; used for queries and user
 /// commands.
 pub type Job<C> = Box<dyn FnOnce(&mut C, BootTime, &mut Vec<<C as Core>::Output>) -> Finish + Send>;
-/// The continuation of a job: answers the caller once the job's records are on disk.
+/// The last part of a job: answers the caller once the job's records are on disk.
 pub type Finish = Box<dyn FnOnce() + Send>;
 
 /// A message to a core's actor.
@@ -95,7 +95,8 @@ impl<C: Core> Debug for CoreMessage<C> {
     }
 }
 
-/// Inputs that share one mailbox message, so that a busy core journals their results in one write.
+/// Inputs that share one mailbox message, so that a busy core journals their results in one write. `None`
+/// once the actor has taken them.
 pub struct InputBatch<C: Core>(Mutex<Option<Vec<C::Input>>>);
 
 /// Maximum number of inputs in a batch.
@@ -118,7 +119,8 @@ impl<C: Core> InputBatch<C> {
     }
 }
 
-/// Collects a core's inputs into batches.
+/// Collects a core's inputs into batches. It holds a weak reference to the pending batch, the one that is
+/// still in the mailbox.
 pub struct InputBatcher<C: Core>(Mutex<Weak<InputBatch<C>>>);
 
 impl<C: Core> Default for InputBatcher<C> {
@@ -134,7 +136,8 @@ impl<C: Core> InputBatcher<C> {
         let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // If the core failed, the pending batch was dropped with its mailbox.
         let input = match pending.upgrade() {
-            // Done if the pending batch takes the input; if it gives the input back, start a new batch.
+            // If the pending batch takes the input, `?` returns `None`; if it gives the input back, start a
+            // new batch.
             Some(batch) => batch.add(input).err()?,
             None => input,
         };
@@ -328,7 +331,8 @@ pub fn core_child<C: Core>(
 /// Wakes the actor at each alarm, until the actor has stopped permanently.
 async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     while let Some(running) = child.running().await {
-        // The alarm was moved earlier: wait again for the new time.
+        // The wait lasts from 2 ms to 1 s. If it yields `false`, the alarm was moved earlier: wait again for
+        // the new time.
         if !alarm.wait(Duration::from_millis(2), Duration::from_secs(1)).await {
             continue;
         }
@@ -484,6 +488,7 @@ mod tests {
             String::from_utf8(bytes).unwrap()
         };
 
+        // `Listed` tells the ledger which copies the node's runtime runs.
         let text = logged("info,codeco::core=trace", LedgerInput::Listed(vec![workload()]));
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].contains("TRACE codeco::core: core=\"ledger\" now="), "{text}");

@@ -1,8 +1,8 @@
 //! Routes control messages from a core in this process to a core of any member.
 //!
-//! Messages to this member are delivered directly. Others travel as remote calls over the member's actor
-//! session, and the reply carries the peer's immediate answers. Delivery may fail silently: the cores resend
-//! unanswered messages.
+//! Messages to this member are delivered directly. Others travel in batches, as remote calls over the
+//! member's actor session (the stream between the actors of two members). The reply carries the peer's
+//! immediate answers. Delivery may fail silently: the cores resend unanswered messages.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -36,7 +36,7 @@ const BATCH_BYTES: usize = 48 << 10;
 pub struct Cores {
     /// The node's ledger.
     pub ledger: Option<ChildRef<CoreMessage<Ledger>>>,
-    /// The elector, which may be the cluster's lead.
+    /// The elector: the core that takes part in the cluster's elections, and acts as the lead if it wins.
     pub elector: Option<ChildRef<CoreMessage<Elector>>>,
     /// The home of applications.
     pub home: Option<ChildRef<CoreMessage<Home>>>,
@@ -154,14 +154,16 @@ impl ControlRouter {
         let Some(myself) = self.myself.upgrade() else { return };
         if to == self.own.id {
             tokio::spawn(async move {
+                // `false`: answers are not awaited; the cores send them as messages of their own.
                 myself.deliver(&myself.own.clone(), messages, false).await;
             });
             return;
         }
         // Messages that the previous release cannot decode get their own batches, so that it can still read
         // the others.
-        let (recent, others) = messages.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
-        for batch in split_into_batches(recent).into_iter().chain(split_into_batches(others)) {
+        let (new_kinds, others) =
+            messages.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
+        for batch in split_into_batches(new_kinds).into_iter().chain(split_into_batches(others)) {
             if self.in_flight.fetch_add(1, Ordering::AcqRel) >= IN_FLIGHT_MAX {
                 self.in_flight.fetch_sub(1, Ordering::AcqRel);
                 self.counters.lost.fetch_add(1, Ordering::Relaxed);
@@ -196,6 +198,7 @@ impl ControlRouter {
         self.counters.delivered.fetch_add(1, Ordering::Relaxed);
         match wire::decode::<ControlBatch>(&answer) {
             Ok(batch) => {
+                // These are answers already, so none are awaited in turn.
                 self.deliver(&identity, batch.messages, false).await;
             }
             Err(error) => tracing::warn!(peer = %identity, %error, "a control answer cannot be read"),
@@ -213,10 +216,10 @@ impl ControlRouter {
         };
         // Answers that the previous release cannot decode are sent separately, so that it can still read the
         // reply.
-        let (recent, answers): (Vec<_>, _) =
+        let (new_kinds, answers): (Vec<_>, _) =
             answers.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
-        if !recent.is_empty() {
-            self.send(from.id, recent);
+        if !new_kinds.is_empty() {
+            self.send(from.id, new_kinds);
         }
         // Answers that do not fit in one batch are dropped; the cores ask again.
         let first = split_into_batches(answers).into_iter().next().unwrap_or_default();
@@ -372,6 +375,8 @@ mod tests {
         // Children start in order, and the home is the last.
         home.running().await.unwrap();
 
+        // One message for each core: an order for the ledger, a report for the lead, an announcement for the
+        // home. Node 2 is the lead.
         let term = Term::default();
         let order = ControlMessage::Fence { term };
         let report = ControlMessage::Stale { highest: term };

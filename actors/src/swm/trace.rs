@@ -67,6 +67,7 @@ mod tests {
         let text = |len: usize| Excerpt(&"ä".repeat(len)).to_string();
         assert_eq!(text(3), "\"äää\"");
         let cut = text(TEXT_BYTES_MAX);
+        // The opening quote takes one byte and each "ä" two, so the last byte of the limit stays unused.
         let (kept, rest) = cut.split_at(TEXT_BYTES_MAX - 1);
         assert_eq!((kept.chars().filter(|c| *c == 'ä').count(), rest), ((TEXT_BYTES_MAX - 1) / 2, "… (cut)"));
     }

@@ -25,6 +25,7 @@ const STEP: Micros = Micros::from_millis(50);
 /// every other node.
 #[derive(Clone)]
 pub(crate) struct Node {
+    // CPU capacity in millicores.
     pub(crate) cpu: u64,
     pub(crate) labels: Vec<(String, String)>,
     // Idle and full-load power, in watts.
@@ -65,13 +66,14 @@ pub(crate) struct Harness {
     clusters: BTreeMap<MemberId, Cluster>,
     // Each node's lead and ledger.
     ledgers: BTreeMap<MemberId, (MemberId, Ledger)>,
+    // Undelivered messages, each with its sender and receiver.
     in_flight: VecDeque<(MemberId, MemberId, ControlMessage)>,
     pub(crate) decisions: Vec<Decision>,
     /// Round trips that differ from the default of 0.2 ms; `None` means never measured.
     round_trips: BTreeMap<(MemberId, MemberId), Option<Micros>>,
 }
 
-/// Returns the id of a node, both numbered from 1; node 0 is the cluster's lead.
+/// Returns the id of a node. Clusters and nodes are numbered from 1; node 0 is the cluster's lead.
 pub(crate) fn id(cluster: usize, node: usize) -> MemberId {
     MemberId(u128::try_from(cluster * 100 + node).unwrap())
 }
@@ -98,7 +100,7 @@ impl Harness {
         harness
     }
 
-    /// Adds a cluster of these nodes, and runs until it has settled.
+    /// Adds a cluster of these nodes, and runs until it has settled. `change` adjusts the cluster's settings.
     pub(crate) fn add(&mut self, nodes: &[Node], change: impl FnOnce(&mut Options)) {
         let number = self.clusters.len() + 1;
         let lead_id = id(number, 0);
@@ -174,6 +176,7 @@ impl Harness {
             self.feed_home(HomeInput::Tick);
             self.deliver();
             for cluster in self.clusters.values() {
+                // Invariant I7: no link has more bandwidth reserved than it has capacity.
                 assert_eq!(cluster.lead.overbooked_links(), Vec::<String>::new(), "invariant I7");
             }
         }
@@ -308,7 +311,8 @@ impl Harness {
             .find_map(|(_, replica)| replica.waiting.clone())
     }
 
-    /// The newest decision about a service, as `explain` gets it.
+    /// Returns the newest decision about a service at the level `by` (choice of a cluster or of a node), as
+    /// `codeco explain` gets it.
     pub(crate) fn explained(&self, service: &str, by: DecidedBy) -> DecisionView {
         let newest = self.decisions.iter().rev();
         let mut matching = newest.filter(|d| d.replica.service.as_str() == service && d.level == by);
@@ -369,7 +373,8 @@ pub(crate) fn manifest(name: &str, spec: &str, services: &[(&str, &str, &str)]) 
     text
 }
 
-/// A channel to `to`.
+/// Returns the YAML of a channel named `link` to the service `to`, with its service class, minimum bandwidth
+/// and maximum delay.
 pub(crate) fn channel(to: &str, class: &str, bandwidth: &str, delay: &str) -> String {
     format!(
         "{{channelName: link, serviceClass: {class}, otherService: {{serviceName: {to}}}, advancedChannelSettings: \

@@ -1,5 +1,10 @@
-//! Tests that every intent of a manifest affects placement, visibly in `explain` and `plan`. They run the
-//! real cores, from manifest to node.
+//! Tests that every intent of a manifest (a field that steers placement) has its effect, visibly in
+//! `codeco explain` and `codeco plan`. They run the real cores, from manifest to node.
+//!
+//! `Harness::of(2, 3)` is a fleet of two clusters, `c1` and `c2`, each with three nodes of four cores.
+//! `manifest` takes a name, lines of `spec`, and services as (name, CPU request, channels). `channel` takes
+//! the target service, the class, the bandwidth and the delay limit. `DecidedBy` selects the choice of a
+//! cluster or of a node.
 #![allow(clippy::unwrap_used)]
 
 mod harness;
@@ -113,6 +118,7 @@ fn failure_tolerance_spreads_copies_despite_greenness() {
             score_part(&fleet, "s", DecidedBy::Node, "spread"),
         )
     };
+    // `placed` yields the places, the intents' text, and the raw value and weight of the score part `spread`.
     let (low, _, (_, weight)) = placed("appFailureTolerance: Low");
     assert_eq!((low.len(), weight), (3, 0.5), "{low:?}");
     let (medium, intents, (copies, weight)) = placed("appFailureTolerance: Medium");
@@ -194,7 +200,7 @@ fn selectors_filter_and_name_the_missing_label() {
 
 #[test]
 fn energy_limit_excludes_nodes_above_the_share_of_a_copy() {
-    let power = |full| Node::default().with(|node| node.power = full);
+    let power = |idle_and_full| Node::default().with(|node| node.power = idle_and_full);
     let mut fleet = Harness::new();
     // The nodes draw 25 W per core, 100 W per core and an unknown amount; the fleet totals 500 W.
     fleet.add(&[power(Some((10, 100))), power(Some((10, 400))), power(None)], |_| {});
@@ -204,7 +210,7 @@ fn energy_limit_excludes_nodes_above_the_share_of_a_copy() {
     let reasons = filters(&fleet, "s", DecidedBy::Node);
     assert!(reasons.contains("appEnergyLimit: would draw 25.0 W, may draw 12.5 W"), "{reasons}");
     assert!(reasons.contains("may draw 12.5 W, the node's power is not declared"), "{reasons}");
-    assert!(intents_text(&fleet, "s", DecidedBy::Node).contains("appEnergyLimit 5 %: this copy's part"));
+    assert!(intents_text(&fleet, "s", DecidedBy::Node).contains("appEnergyLimit 5 %: this copy's share"));
     let plan = fleet.plan(&manifest("b", "appEnergyLimit: 1", &[("s", "2", "")]));
     assert_eq!(plan.replicas[0].action, PlanAction::Wait);
     let why = &plan.replicas[0].why;
@@ -216,6 +222,7 @@ fn delay_limit_filters_if_assured_and_scores_if_best_effort() {
     for class in ["ASSURED", "BESTEFFORT"] {
         let mut fleet = Harness::new();
         fleet.add(&[Node::default().label("end", "a"), Node::default(), Node::default()], |_| {});
+        // `id(1, 2)` is node 2 of cluster 1. From n1, n2 is 15 ms away one way, and n3 was never measured.
         fleet.set_round_trip(id(1, 1), id(1, 2), Some(Micros::from_millis(30)));
         fleet.set_round_trip(id(1, 1), id(1, 3), None);
         // The node of the service `fixed` has no room for the other service.
@@ -260,6 +267,7 @@ fn assured_bandwidth_is_reserved_up_to_the_link_capacity() {
     }
     let reserved: Vec<u64> = fleet.lead(1).link_reservations().values().map(|b| b.0).collect();
     assert_eq!(reserved, [80_000_000, 80_000_000]);
+    // The number of placed ends of each pair: the link has no room for the third channel.
     for (app, ends) in [("one", 2), ("two", 2), ("three", 1)] {
         assert_eq!(fleet.places(app, "front").len() + fleet.places(app, "back").len(), ends, "{app}");
     }
@@ -339,6 +347,7 @@ fn cost_profile_chooses_the_cheapest_cluster() {
     fleet.add(&[priced(60)], |_| {});
     fleet.apply(&manifest("a", "performanceProfile: Cost", &[("s", "1", "")]));
     assert_eq!(fleet.places("a", "s"), ["c2/n1"]);
+    // The raw value is the cheapest node's cost; 3 is the weight of cost in this profile.
     assert_eq!(score_part(&fleet, "s", DecidedBy::Cluster, "cost"), (20.0, 3.0));
 }
 
@@ -441,6 +450,7 @@ fn infeasible_manifests_are_explained() {
     };
     let mut fleet = Harness::new();
     fleet.add(&[node(Some(Level::Low), "eu"), node(None, "eu"), node(Some(Level::Medium), "us")], |_| {});
+    // Each case is the lines of `spec`, the CPU request, and a part of the expected explanation.
     let cases = [
         (
             "",

@@ -1,5 +1,5 @@
-//! Tests that applications published by third parties are placed unchanged: a plan gives each of their copies
-//! a node.
+//! Tests that applications published by third parties are placed unchanged: a plan (a dry run) gives each of
+//! their copies a node. A sample is an application's `spec`, generated from a schema of the published fields.
 
 use codeco_placement::home::PlanAction;
 use codeco_protocol::demands::Level;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::harness::{Harness, Node};
 use crate::samples::{data, fields, manifest, samples};
 
+/// Returns two clusters of two nodes that meet every security and compliance class.
 fn fleet() -> Harness {
     let node = Node::default().with(|node| {
         (node.traits.security, node.traits.compliance) = (Some(Level::High), Some(Level::High));

@@ -1,4 +1,4 @@
-//! The server or client process of one side of `actor-call`.
+//! The server or client process of one side of `actor-call`. A side is one of the compared implementations.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -82,6 +82,7 @@ async fn serve(options: &ProcessOptions) -> Result<(), Error> {
         if options.side == Side::Raw {
             echo(send, recv, options.payload as usize).await;
         } else {
+            // The `true` marks this end as the server.
             let _sessions = quic::attach(&connection, send, recv, true).await?;
             connection.closed().await;
         }
@@ -131,6 +132,7 @@ async fn measure(options: &ProcessOptions, port: u16) -> Result<(), Error> {
                 client.recv.read_exact(&mut client.answer).await?;
                 Client::Raw(client)
             } else {
+                // This process is the client (`false`); its peer has the server's identity (`true`).
                 Client::Ours(quic::attach(&connection, send, recv, false).await?, quic::identity(true))
             };
             keep_alive = Some((endpoint, connection));

@@ -1,4 +1,4 @@
-//! Our side: sessions over QUIC, with all checks on.
+//! Our side of the `actor-call` comparison: sessions over QUIC, with all checks on.
 
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_session::{Binding, Limits, Sessions};

@@ -1,4 +1,5 @@
-//! The three compared sides, and the code of the two baselines: raw QUIC echo and ractor_cluster over TCP.
+//! The three compared implementations («sides»), and the code of the two baselines: raw QUIC echo and
+//! ractor_cluster over TCP.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

@@ -58,7 +58,7 @@ pub(super) fn endpoint(folder: &Path) -> Result<quinn::Endpoint, Error> {
     Ok(endpoint)
 }
 
-/// Transport settings shared by both QUIC sides.
+/// Transport settings shared by the raw QUIC echo and by our sessions.
 fn transport() -> Result<Arc<quinn::TransportConfig>, Error> {
     let mut transport = quinn::TransportConfig::default();
     transport.max_idle_timeout(Some(Duration::from_secs(30).try_into()?));

@@ -4,7 +4,7 @@ use codeco_actors::pdlc::input::ForecastInput;
 use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::Example;
 
-/// Number of features: the lags, as differences from the newest value, and a constant.
+/// Number of features: the older values of the window, as differences from the newest value, and a constant.
 const FEATURES: usize = WINDOW;
 /// Candidate penalties, as fractions of the mean diagonal entry of the matrix `XᵀX`.
 const PENALTIES: [f64; 4] = [0.001, 0.01, 0.1, 1.0];

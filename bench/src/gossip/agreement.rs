@@ -1,9 +1,9 @@
 //! `gossip --agreement`: validates the simulation against the same number of real agents, in one run.
 //!
 //! Two metrics exist in both and must agree within a factor of two: failure detection time and probe rate.
-//! Idle traffic and join time are shown without a bar, because real agents do more. Their traffic includes
-//! leases, facts and a hub connection, and their start waits for CPUs, certificates and handshakes. The
-//! simulation has none of these.
+//! Idle traffic and join time are shown without a pass threshold, because real agents do more. Their traffic
+//! includes leases, facts and a hub connection, and their start waits for CPUs, certificates and handshakes.
+//! The simulation has none of these.
 
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,7 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let mut report = Report::new("gossip-agreement", seed, 1, &setting, bars);
     for nodes in options.sizes(&[50]) {
         let mut ours = Ours::new(nodes, &options.profile)?;
+        // The `false` skips the stress phases: packet loss and CPU overload.
         let real = measure(&mut ours, nodes, options, false, &mut fastrand::Rng::with_seed(seed))?;
         let probes = probes(&ours, nodes, options.idle_seconds)?;
         drop(ours);
@@ -56,6 +57,7 @@ fn add_rows(
         values: vec![value],
     };
     let kills = (&real.detection, &simulated.kills);
+    // Each entry: metric, unit, real value, simulated value.
     let must_agree = [
         ("kill, all know, median", "s", median(kills.0), median(kills.1)),
         ("kill, all know, worst", "s", worst(kills.0), worst(kills.1)),

@@ -385,6 +385,7 @@ fn partition(side: &mut dyn Side, nodes: usize) -> Result<(f64, f64), Error> {
         .filter(|(a, b)| (*a < nodes / 2) != (*b < nodes / 2))
         .collect();
     let cut = PacketLoss::matching(&side.cut_in_half())?;
+    // The `&mut 0.0` is a throwaway counter: false deaths are not counted here.
     let detected = await_all(side, PeerState::Dead, pairs_across.clone(), SystemTime::now(), &mut 0.0)?.last;
     progress(side, nodes, &format!("both halves know after {detected:.1} s"));
     drop(cut);
@@ -408,7 +409,7 @@ fn add_rows(report: &mut Report, nodes: usize, with_stress: bool, ours: &Figures
             Some(theirs) => report.compare(&samples_of_ours, &samples("serf", metric, unit, figure(theirs))),
             None => report.add(&samples_of_ours),
         }
-        // The bar applies to our worst sample.
+        // The pass threshold `allowed` applies to our worst sample.
         let worst = ours.into_iter().fold(0.0, f64::max);
         report.against(
             &samples("codeco", metric, unit, vec![worst]),
@@ -438,6 +439,7 @@ fn add_rows(report: &mut Report, nodes: usize, with_stress: bool, ours: &Figures
 
 /// Adds the partition rows. Each tuple holds the seconds to detect the partition and the seconds to heal.
 fn add_partition(report: &mut Report, half: usize, ours: (f64, f64), theirs: Option<(f64, f64)>) {
+    // Each row: metric, our seconds, serf's seconds, allowed seconds.
     let rows = [
         ("partition, both sides know", ours.0, theirs.map(|both| both.0), 6.0),
         ("heal, all know all", ours.1, theirs.map(|both| both.1), 2.0),

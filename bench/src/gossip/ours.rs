@@ -1,5 +1,5 @@
-//! Our side of `gossip`: a hub and one cluster of real agents. Each agent's view of its peers is read from
-//! its log.
+//! Our side of the `gossip` comparison with serf: a hub and one cluster of real agents. Each agent's view of
+//! its peers is read from its log.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -53,6 +53,7 @@ impl Ours {
         let mut members = BTreeMap::new();
         for (index, (log, _)) in logs.iter().enumerate() {
             let text = std::fs::read_to_string(log)?;
+            // The id is the last segment of the path after `joined identity=`.
             let id =
                 text.lines().find_map(|line| line.split_once("joined identity=")?.1.split('/').next_back());
             members.insert(id.ok_or("an agent did not log its identity")?.trim().to_owned(), index);
@@ -160,7 +161,7 @@ impl Side for Ours {
         let ports = |agents: &[codeco_console::local::LocalAgent]| {
             agents.iter().map(|agent| agent.udp().port().to_string()).collect::<Vec<_>>()
         };
-        // The hub is on the first side.
+        // The hub belongs to the first half.
         let mut first = ports(&agents[..agents.len() / 2]);
         first.push(self.fleet.hub_udp().port().to_string());
         let (first, second) = (first.join(", "), ports(&agents[agents.len() / 2..]).join(", "));

@@ -7,13 +7,14 @@ use super::{Error, Options};
 use crate::bars::Bars;
 use crate::report::{Report, Samples};
 
-/// A separate benchmark name, because the bars of `gossip` apply to real agents.
+/// A separate benchmark name, because the pass thresholds of `gossip` apply to real agents.
 const BENCH: &str = "gossip-simulated";
 /// Clusters up to this size are measured in full; larger ones get fewer kills and shorter stress phases.
 const FULL_RUN_NODES_MAX: usize = 1_000;
 /// Minimum number of kills, unless fewer were requested.
 const KILLS_MIN: usize = 3;
-/// Each second, one in `PAUSED_ONE_IN` processes is paused, but at most `PAUSED_MAX`.
+/// In the pause phase, one in `PAUSED_ONE_IN` simulated members is paused each second, but at most
+/// `PAUSED_MAX`.
 const PAUSED_ONE_IN: usize = 20;
 const PAUSED_MAX: usize = 50;
 /// Number of members that publish an update, one after the other.
@@ -51,6 +52,7 @@ pub(super) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
 fn measurement_plan(options: &Options, nodes: usize) -> MeasurementPlan {
     let (kills, seconds) = (options.kills, options.stress_seconds);
     let divisor = (nodes / FULL_RUN_NODES_MAX).max(1);
+    // The fields `rest`, `loss` and `pauses` are the lengths of three phases, in seconds.
     MeasurementPlan {
         kills: (kills / divisor).clamp(kills.min(KILLS_MIN), kills),
         rest: options.idle_seconds,
@@ -70,6 +72,8 @@ fn p99(times: &[f64]) -> f64 {
 fn add_rows(report: &mut Report, figures: &MembershipStats) {
     let case = format!("simulated × {}", figures.nodes);
     let samples = |metric, unit, values| Samples { case: case.clone(), metric, unit, values };
+    // Rows with «all» have one time per event, until the last member knows; rows with «each» have one per
+    // member.
     report.add(&samples("kill, all know", "s", figures.kills.clone()));
     report.against(&samples("kill, all know, p99", "s", vec![p99(&figures.kills)]), "allowed: 3 s", 3.0);
     let p50 = |times| MembershipStats::quantile(times, 0.5).unwrap_or(f64::INFINITY);
@@ -93,8 +97,8 @@ fn add_rows(report: &mut Report, figures: &MembershipStats) {
 /// Returns the least-squares slope in log-log space, or `None` if there are fewer than two sizes or a value
 /// is infinite.
 fn log_log_slope(points: &[(f64, f64)]) -> Option<f64> {
-    let logs: Vec<(f64, f64)> =
-        points.iter().map(|(mean_x, mean_y)| (mean_x.log10(), mean_y.log10())).collect();
+    // Each point is a cluster size and the figure measured at it.
+    let logs: Vec<(f64, f64)> = points.iter().map(|(size, figure)| (size.log10(), figure.log10())).collect();
     let count = logs.len() as f64;
     let mean = |coordinate: fn(&(f64, f64)) -> f64| logs.iter().map(coordinate).sum::<f64>() / count;
     let (mean_x, mean_y) = (mean(|point| point.0), mean(|point| point.1));

@@ -1,4 +1,4 @@
-//! Loads the challenge's instances and their reference costs.
+//! Loads the instances of the ROADEF/EURO challenge 2012, and their reference costs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -76,6 +76,7 @@ fn reference_costs(table: &str, name: &str) -> Option<ReferenceCosts> {
     };
     Some(ReferenceCosts {
         initial: cell("initial")?,
+        // The two lower bounds (`lb`): a trivial one, and one from the solver Gurobi, which may be missing.
         bound: cell("trivial_lb")?.max(cell("gurobi1h_lb").unwrap_or(0.0)),
         best: cell("best_published_usable")?,
         winner: cell("s41_300s")?,

@@ -18,7 +18,8 @@ pub(super) fn add_rows(
     options: &Options,
     seed: u64,
 ) -> Result<(), Error> {
-    // One row per entry of `names` below.
+    // The five rows: median and 99th percentile of the repair time, replicas left unplaced, other replicas
+    // moved, and cost above a full search's.
     let mut rows: [Vec<f64>; 5] = Default::default();
     for (fleet, seed) in fleets.iter().zip(seed..) {
         let mut rng = Rng::with_seed(seed);
@@ -92,6 +93,7 @@ fn without_nodes(problem: &Problem, lost: &[u32]) -> Arc<Problem> {
     let mut problem = problem.clone();
     for node in lost {
         let node = &mut problem.nodes[*node as usize];
+        // The field `safe` is the load up to which a node incurs no load cost.
         (node.capacity, node.safe) = (vec![0; node.capacity.len()], vec![0; node.safe.len()]);
     }
     Arc::new(problem)

@@ -1,4 +1,6 @@
 //! The API client: one typed method per route. Every response is bounded in size and time.
+//!
+//! A context is a saved set of a hub's address, its credentials, and the addresses of other members.
 
 pub(crate) mod tls;
 
@@ -48,6 +50,7 @@ pub(crate) struct Client {
 
 /// The API endpoint of one member.
 struct ApiEndpoint {
+    // The HTTP client of `ureq`, not a CODECO agent.
     agent: Agent,
     server: String,
     /// Counts writes. Incremented before any byte of a request is sent.
@@ -90,6 +93,7 @@ impl Client {
                 .timeout_global(Some(call_max))
                 .build();
             let writes = Arc::default();
+            // A connector chain starts at `()`. It opens a TCP connection and then wraps it in TLS.
             let connector =
                 ().chain(TcpConnector::default()).chain(tls::HubTls(tls.clone(), Arc::clone(&writes)));
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
@@ -105,28 +109,28 @@ impl Client {
 
     /// Lists a resource; `path` is `apps`, `nodes`, …
     pub(crate) fn list<T: DeserializeOwned>(&self, path: &str, filter: &Filter) -> Result<List<T>, Failure> {
-        self.json(&Method::GET, &format!("{path}{}", query(filter)), &[], None)
+        self.call_json(&Method::GET, &format!("{path}{}", query(filter)), &[], None)
     }
 
     /// Applies the manifests in `text`.
     pub(crate) fn apply(&self, file_name: &str, text: &str) -> Result<Vec<Applied>, Failure> {
-        self.json(&Method::POST, "apps", text.as_bytes(), Some(file_name))
+        self.call_json(&Method::POST, "apps", text.as_bytes(), Some(file_name))
     }
 
     /// Returns the changes that applying `text` would make.
     pub(crate) fn plan(&self, file_name: &str, text: &str) -> Result<Vec<PlanView>, Failure> {
-        self.json(&Method::POST, "plan", text.as_bytes(), Some(file_name))
+        self.call_json(&Method::POST, "plan", text.as_bytes(), Some(file_name))
     }
 
     /// Declares a cluster lost: nothing runs there any more.
     pub(crate) fn cluster_lost(&self, cluster: &ClusterName) -> Result<LostView, Failure> {
-        self.json(&Method::POST, &format!("clusters/{cluster}/lost"), &[], None)
+        self.call_json(&Method::POST, &format!("clusters/{cluster}/lost"), &[], None)
     }
 
     /// Releases a brake: declares that the nodes missing from the cluster are gone, or the whole cluster if
     /// the queried home has lost contact with it.
     pub(crate) fn release_brake(&self, cluster: &ClusterName) -> Result<BrakeView, Failure> {
-        self.json(&Method::POST, &format!("clusters/{cluster}/brake/release"), &[], None)
+        self.call_json(&Method::POST, &format!("clusters/{cluster}/brake/release"), &[], None)
     }
 
     /// Proposes better placements for the replicas of a cluster. Starts the moves if `apply` is set.
@@ -137,7 +141,7 @@ impl Client {
         apply: bool,
     ) -> Result<RebalanceView, Failure> {
         let method = if apply { Method::POST } else { Method::GET };
-        self.json(&method, &format!("clusters/{cluster}/rebalance?moves={moves}"), &[], None)
+        self.call_json(&method, &format!("clusters/{cluster}/rebalance?moves={moves}"), &[], None)
     }
 
     /// Cordons, drains or uncordons the node or cluster at `path`.
@@ -196,7 +200,12 @@ impl Client {
         (namespace, app, service, index): &ReplicaName,
         step: &ExecStep,
     ) -> Result<ExecView, Failure> {
-        self.json(&Method::POST, &format!("exec/{namespace}/{app}/{service}/{index}"), &to_json(step), None)
+        self.call_json(
+            &Method::POST,
+            &format!("exec/{namespace}/{app}/{service}/{index}"),
+            &to_json(step),
+            None,
+        )
     }
 
     /// Returns the recent revisions of an application, oldest first.
@@ -205,7 +214,7 @@ impl Client {
         namespace: &Namespace,
         name: &AppName,
     ) -> Result<List<RevisionView>, Failure> {
-        self.json(&Method::GET, &format!("history/{namespace}/{name}"), &[], None)
+        self.call_json(&Method::GET, &format!("history/{namespace}/{name}"), &[], None)
     }
 
     /// Restarts an application by replacing its copies.
@@ -215,27 +224,27 @@ impl Client {
         name: &AppName,
         request: &RestartRequest,
     ) -> Result<Applied, Failure> {
-        self.json(&Method::POST, &format!("apps/{namespace}/{name}/restart"), &to_json(request), None)
+        self.call_json(&Method::POST, &format!("apps/{namespace}/{name}/restart"), &to_json(request), None)
     }
 
     /// Removes a cluster permanently.
     pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<ForgetResponse, Failure> {
-        self.json(&Method::POST, &format!("clusters/{cluster}/forget"), &[], None)
+        self.call_json(&Method::POST, &format!("clusters/{cluster}/forget"), &[], None)
     }
 
     /// Creates a join token.
     pub(crate) fn create_token(&self, request: &TokenRequest) -> Result<NewToken, Failure> {
-        self.json(&Method::POST, "tokens", &to_json(request), None)
+        self.call_json(&Method::POST, "tokens", &to_json(request), None)
     }
 
     /// Creates an API token.
     pub(crate) fn create_api_token(&self, request: &ApiTokenRequest) -> Result<NewApiToken, Failure> {
-        self.json(&Method::POST, "api-tokens", &to_json(request), None)
+        self.call_json(&Method::POST, "api-tokens", &to_json(request), None)
     }
 
     /// Runs the members' self-checks.
     pub(crate) fn doctor(&self, filter: &Filter) -> Result<DoctorView, Failure> {
-        self.json(&Method::GET, &format!("doctor{}", query(filter)), &[], None)
+        self.call_json(&Method::GET, &format!("doctor{}", query(filter)), &[], None)
     }
 
     /// Injects a fault.
@@ -256,7 +265,7 @@ impl Client {
         force: bool,
     ) -> Result<ForgetResponse, Failure> {
         let body = to_json(&ForgetRequest { force });
-        self.json(&Method::POST, &format!("nodes/{cluster}/{node}/forget"), &body, None)
+        self.call_json(&Method::POST, &format!("nodes/{cluster}/{node}/forget"), &body, None)
     }
 
     /// Returns the URL of the current endpoint.
@@ -271,26 +280,26 @@ impl Client {
 
     /// Revokes a member or a certificate.
     pub(crate) fn revoke(&self, request: &RevokeRequest) -> Result<RevokedView, Failure> {
-        self.json(&Method::POST, "certs/revoke", &to_json(request), None)
+        self.call_json(&Method::POST, "certs/revoke", &to_json(request), None)
     }
 
     /// Returns the status of the certificate authority.
     pub(crate) fn ca(&self) -> Result<CaView, Failure> {
-        self.json(&Method::GET, "ca", &[], None)
+        self.call_json(&Method::GET, "ca", &[], None)
     }
 
-    /// Starts a hand-over to a new certificate authority.
+    /// Starts replacing the certificate authority with a new one.
     pub(crate) fn rotate_ca(&self) -> Result<CaView, Failure> {
-        self.json(&Method::POST, "ca/rotate", b"{}", None)
+        self.call_json(&Method::POST, "ca/rotate", b"{}", None)
     }
 
     /// Returns the hub's version information.
     pub(crate) fn version(&self) -> Result<VersionView, Failure> {
-        self.json(&Method::GET, "version", &[], None)
+        self.call_json(&Method::GET, "version", &[], None)
     }
 
     /// Sends a request and parses the JSON response.
-    fn json<T: DeserializeOwned>(
+    fn call_json<T: DeserializeOwned>(
         &self,
         method: &Method,
         path: &str,
@@ -306,8 +315,8 @@ impl Client {
         })
     }
 
-    /// Sends a request to each endpoint in turn until one is reachable. `file` names the manifest file in
-    /// `body`.
+    /// Sends a request to each endpoint in turn until one is reachable, starting with the one that answered
+    /// last. If `body` is a manifest, `file` is its file name.
     pub(crate) fn call(
         &self,
         method: &Method,

@@ -1,5 +1,5 @@
-//! TLS connector for the hub. A hub's certificate has only a SPIFFE id and no host name, so ureq's own
-//! connector cannot verify it.
+//! TLS connector for the hub. A hub's certificate has no host name, only a SPIFFE id (a URI that names the
+//! member), so ureq's own connector cannot verify it.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -45,6 +45,7 @@ impl<In: Transport> Connector<In> for HubTls {
         details: &ConnectionDetails<'_>,
         chained: Option<In>,
     ) -> Result<Option<HubTransport>, Error> {
+        // `chained` is the TCP connection that the previous connector has opened.
         let Some(transport) = chained else { return Ok(None) };
         // The verifier ignores the host name, and none is sent.
         let no_name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into());

@@ -1,4 +1,4 @@
-//! `codeco apply`: creates or updates applications.
+//! `codeco apply`: creates or updates applications. A generation is the version number of an application.
 
 use std::path::PathBuf;
 
@@ -61,6 +61,7 @@ pub(super) fn apply_all(
 /// Prints the outcome of one apply, and its warnings.
 pub(super) fn print(session: &mut Session<'_>, applied: &Applied) -> Result<(), Failure> {
     let (name, action, generation) = (&applied.name, &applied.action, applied.generation);
+    // `durable_on` counts the members that have stored this generation.
     let durability = match applied.durable_on {
         1 => "on 1 member".to_owned(),
         count => format!("on {count} members"),

@@ -32,6 +32,7 @@ impl BrakeCommand {
         if let Some(as_yaml) = output.yaml() {
             return session.write_value(&released, as_yaml);
         }
+        // `replicas` is set if the cluster's own brake was released.
         if let Some(replicas) = released.replicas {
             writeln!(
                 session.stdout,

@@ -51,8 +51,10 @@ impl CertCommand {
         if let Some(as_yaml) = args.output.yaml() {
             return session.write_value(&revoked, as_yaml);
         }
+        // `revoked.what` names the target, and `revoked.before` is `true` if it was already revoked.
         let outcome = if revoked.before { "was revoked before" } else { "revoked" };
         writeln!(session.stdout, "{} {outcome}", revoked.what)?;
+        // `revoked.trust` is the version of the revocation list that holds this revocation.
         writeln!(
             session.stderr,
             "Every member has heard of it once `codeco get certs -o wide` shows TRUST {}",
@@ -101,6 +103,7 @@ impl CaCommand {
     }
 }
 
+/// Renders the authority and the step of its rotation, which the output calls a hand-over.
 fn render_ca_status(ca: &CaView) -> String {
     let rotation_step = match ca.handover.as_str() {
         "none" => "no hand-over is under way",

@@ -33,6 +33,7 @@ impl ClusterCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let (Self::Lost { cluster, .. } | Self::Forget { cluster }) = &self;
         let cluster: ClusterName = parse_arg(cluster.strip_prefix("cluster/").unwrap_or(cluster))?;
+        // `Forget` is handled in the `else` branch, and `Lost` after it.
         let Self::Lost { output, .. } = self else {
             let forgotten = session.client()?.forget_cluster(&cluster)?;
             writeln!(session.stdout, "cluster/{cluster} forgotten")?;

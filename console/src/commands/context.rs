@@ -1,4 +1,5 @@
-//! `codeco context`: lists, adds and selects contexts.
+//! `codeco context`: lists, adds and selects contexts. A context is a hub's URL with its CA certificate and
+//! an API token, saved under a name.
 
 use std::path::{Path, PathBuf};
 
@@ -93,6 +94,7 @@ impl ContextCommand {
                 list(&summaries.collect::<Vec<_>>(), output, session)
             }
             Self::Use { name } => {
+                // `pick` is called only to fail if there is no such context.
                 contexts.pick(Some(&name), &path)?;
                 contexts.current = Some(name.clone());
                 contexts.save(&path)?;

@@ -34,6 +34,7 @@ impl DeleteArgs {
             let name = name_of(&self.object, Kind::App)?;
             targets.push((parse_arg(&self.namespace.namespace)?, parse_arg(&name)?));
         }
+        // Exactly one of the name and `--filename` is given, so this loop is empty after the branch above.
         for app in read_all(&self.files, session)? {
             targets.push((parse_arg(&app.metadata.namespace)?, parse_arg(&app.metadata.name)?));
         }

@@ -54,6 +54,7 @@ impl DescribeArgs {
 struct Describer {
     client: Client,
     now: WallTime,
+    // Enables coloured output.
     paint: bool,
 }
 
@@ -93,6 +94,7 @@ impl Describer {
                 channel.to
             );
         }
+        // An intent is a field of the manifest, shown with its value and its effect.
         if !app.intents.is_empty() {
             text.push_str("\nIntents:\n");
         }
@@ -170,9 +172,9 @@ impl Describer {
         let object = format!("{kind}/{name}");
         let replica_prefix = format!("replica/{name}/");
         events.retain(|event| {
-            let is_warning_for_app = kind == Kind::App && event.kind == EventType::Warning;
+            let includes_replica_event = kind == Kind::App && event.kind == EventType::Warning;
             event.object.to_string() == object
-                || (is_warning_for_app && event.object.to_string().starts_with(&replica_prefix))
+                || (includes_replica_event && event.object.to_string().starts_with(&replica_prefix))
         });
         let first = events.len().saturating_sub(EVENTS_SHOWN);
         Ok(self.section("Events", &events[first..]))
@@ -195,7 +197,7 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .with("Energy", energy(&app.energy))
 }
 
-/// Formats energy use with its sources and the nodes that have no data:
+/// Formats energy use by source of measurement, followed by the nodes (`CLUSTER/NODE`) that have no data:
 /// `at least 12.3 kJ (10.1 kJ kepler, 2.2 kJ curve; unknown on c/n)`.
 fn energy(energy: &EnergyView) -> String {
     let used = energy.used.iter().map(|used| format!("{} {}", used.microjoules, used.source));

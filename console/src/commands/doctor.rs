@@ -50,6 +50,7 @@ impl DoctorArgs {
         let mut view = self.fetch_checks(session, &filter)?;
         let mut hubs = self.hubs.clone();
         hubs.extend(view.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok()));
+        // An unspecified address, such as `0.0.0.0`, cannot be probed.
         hubs.retain(|hub| !hub.ip().is_unspecified());
         hubs.sort_unstable();
         hubs.dedup();
@@ -60,7 +61,7 @@ impl DoctorArgs {
             view.checks.push(check);
         }
         // Each warning reports a member that did not respond, which counts as a failed check.
-        let silent = view.warnings.iter().map(|warning| {
+        let checks_of_silent = view.warnings.iter().map(|warning| {
             let mut check =
                 CheckView::new("answer", Verdict::Failed, "asked it to run its self-checks", warning.clone())
                     .with_fix("`codeco get nodes` shows when it was last seen; see its log");
@@ -68,7 +69,7 @@ impl DoctorArgs {
             check.member = warning.split([' ', ':']).nth(1).unwrap_or_default().to_owned();
             check
         });
-        let silent: Vec<CheckView> = silent.collect();
+        let silent: Vec<CheckView> = checks_of_silent.collect();
         view.checks.extend(silent);
         // Worst verdict first, then by member and check.
         view.checks.sort_by(|a, b| (b.verdict, &a.member, &a.check).cmp(&(a.verdict, &b.member, &b.check)));
@@ -94,6 +95,7 @@ impl DoctorArgs {
             Ok(mut view) => {
                 let found = format!("answered after {} ms", started.elapsed().as_millis());
                 let mut api = CheckView::new("api", Verdict::Ok, action, found);
+                // The server's time is compared with the local times before and after the request.
                 let mut clock = check_clock(view.now.0, before.0, now().0);
                 for check in [&mut api, &mut clock] {
                     check.member = HERE.to_owned();

@@ -57,12 +57,13 @@ pub(crate) struct DrainArgs {
     output: Output,
 }
 
-/// Result of the command, for JSON and YAML output.
+/// Result of the command, for JSON and YAML output. `upkeep` is the API's name for the maintenance mode.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome {
     object: String,
     upkeep: MaintenanceMode,
+    // Number of replicas that were there when the drain began. `None` for `cordon` and `uncordon`.
     #[serde(skip_serializing_if = "Option::is_none")]
     moved: Option<usize>,
 }
@@ -178,6 +179,7 @@ fn find(client: &Client, name: &str) -> Result<MaintenanceTarget, Failure> {
     let wanted = name.strip_prefix("node/").unwrap_or(name);
     let mut nodes = client.list::<NodeView>("nodes", &Filter::default())?.items;
     nodes.retain(|node| node.name.as_str() == wanted || format!("{}/{}", node.cluster, node.name) == wanted);
+    // The length is read before `pop`, so it counts all matches.
     match (nodes.len(), nodes.pop()) {
         (1, Some(node)) => Ok(MaintenanceTarget::Node(node.cluster, node.name)),
         (0, _) | (_, None) => Err(Failure::not_found(format!("node/{wanted}"))

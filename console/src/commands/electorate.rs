@@ -36,6 +36,7 @@ pub(crate) struct ReplaceArgs {
 #[serde(rename_all = "camelCase")]
 struct Outcome {
     cluster: ClusterName,
+    // The node that is now the only voter.
     votes_alone: NodeName,
 }
 

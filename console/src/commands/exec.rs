@@ -22,7 +22,8 @@ impl ExecArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
         let replica = self.replica.find(&client)?;
-        // The first request starts the command. The following ones poll its session for output.
+        // The first request starts the command and returns the id of its exec session. The following ones
+        // poll that id for output.
         let poll = ExecStep::Session(client.exec(&replica, &ExecStep::Command(self.command))?.session);
         loop {
             let chunk = client.exec(&replica, &poll)?;

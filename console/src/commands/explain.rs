@@ -1,4 +1,5 @@
-//! `codeco explain`: shows the placement decisions of an application.
+//! `codeco explain`: shows the placement decisions of an application. A decision has one of two levels: the
+//! home chooses a cluster, and the lead chooses a node.
 
 use std::collections::BTreeSet;
 
@@ -48,14 +49,17 @@ impl ExplainArgs {
         session.warn(&list.warnings)?;
         list.items.retain(|d| self.service.as_deref().is_none_or(|service| service == d.service.as_str()));
         list.items.retain(|d| self.index.is_none_or(|index| index == d.index));
+        // Both stay empty with `--all`. `later_decisions` are newer than those in effect, but changed
+        // nothing.
         let (mut later_decisions, mut current_state) = (Vec::new(), String::new());
         if !self.all {
-            // A member that cannot list the replicas can still report the latest decisions.
-            let replicas = client
+            // `listed` is `None` if the request failed, or returned only warnings. The latest decisions are
+            // then shown without the replicas.
+            let listed = client
                 .list::<ReplicaView>("replicas", &filter)
                 .ok()
                 .filter(|list| list.warnings.is_empty() || !list.items.is_empty());
-            let mut replicas = replicas.map(|list| list.items);
+            let mut replicas = listed.map(|list| list.items);
             if let Some(replicas) = &mut replicas {
                 replicas
                     .retain(|r| self.service.as_deref().is_none_or(|service| service == r.service.as_str()));
@@ -71,8 +75,8 @@ impl ExplainArgs {
             current_state = present::render(&name, &replicas, &list.items, session.paint);
         }
         // The default output is the current state. Scores follow only if a filter or `-o wide` asks for them.
-        let is_default_output = self.why_not.is_none() && self.output.yaml().is_none();
-        if is_default_output && !current_state.is_empty() {
+        let shows_state = self.why_not.is_none() && self.output.yaml().is_none();
+        if shows_state && !current_state.is_empty() {
             session.stdout.write_all(current_state.as_bytes())?;
             if self.service.is_none() && self.index.is_none() && self.output != Output::Wide {
                 return Ok(writeln!(
@@ -125,6 +129,7 @@ fn effective_decisions(
         let is_in_effect = |d: &DecisionView| replicas.iter().any(|replica| is_placed_by(replica, d));
         let effective_index = group.iter().position(is_in_effect).unwrap_or(0);
         current.push(group[effective_index].clone());
+        // The entries before the effective one are newer. Only the newest of them is kept.
         later.extend(group[..effective_index].first().cloned());
     }
     (current, later)
@@ -173,6 +178,8 @@ fn explain_why_not(
         let cluster_decision = list.items.iter().find(|d| {
             d.level == DecisionLevel::Cluster && d.service == decision.service && d.index == decision.index
         });
+        // The answer comes from this decision, or else from the choice of the node's cluster, or else is a
+        // default.
         let answer = why_not(decision, &name)
             .or_else(|| cluster_not_chosen(&name, cluster.as_deref()?, cluster_decision?))
             .unwrap_or_else(|| {
@@ -204,6 +211,7 @@ mod tests {
     fn effective_decision_is_separated_from_a_later_failed_one() {
         let effective = node_decision();
         let mut failed = effective.clone();
+        // The same decision, 10 s later, with a fencing token that no replica has.
         (failed.at, failed.token) = (WallTime(effective.at.0 + 10_000), Some("1.2.3.5".to_owned()));
         let decisions = vec![failed.clone(), effective.clone(), cluster_decision()];
         let (current, later) = effective_decisions(decisions.clone(), &replicas());

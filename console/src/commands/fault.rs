@@ -96,7 +96,8 @@ pub(crate) enum Direction {
     Outbound,
 }
 
-/// The impairment applied to packets.
+/// The impairment applied to packets. `inbound` and `outbound` mean that all packets in that direction are
+/// dropped.
 #[derive(Debug, Clone, Copy, Default)]
 struct PacketImpairment {
     inbound: bool,
@@ -147,6 +148,8 @@ impl NetworkArgs {
     ) -> Result<(), Failure> {
         let seconds = seconds_as_u32(self.life)?;
         let make_fault = |is_cluster: bool| FaultSpec::Network {
+            // The peers are the members in `--from`, or else all outside the target cluster, or else
+            // everybody.
             from: match (self.from.is_empty(), is_cluster) {
                 (false, _) => FaultPeers::Members(self.from.clone()),
                 (true, true) => FaultPeers::OtherClusters,
@@ -238,6 +241,7 @@ fn share(text: &str) -> Result<u32, String> {
 fn panic(session: &mut Session<'_>, object: &[String], member: String, times: u32) -> Result<(), Failure> {
     // The object is always an actor, so a bare name is accepted.
     let actor = match object {
+        // A single word that does not begin with a kind, such as `actor/`, is the bare name.
         [word] if Kind::parse(word.split('/').next().unwrap_or(word)).is_err() => word.clone(),
         words => name_of(words, Kind::Actor)?,
     };

@@ -219,6 +219,8 @@ impl GetArgs {
                         writeln!(session.stdout, "{header}")?;
                         is_header_printed = true;
                     }
+                    // The first line is the header. A row is printed if the previous poll did not have its
+                    // fingerprint.
                     for (row, line) in current_rows.iter().zip(lines.iter().skip(1)) {
                         if !previous_rows.contains(row) {
                             writeln!(session.stdout, "{line}")?;

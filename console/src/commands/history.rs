@@ -1,4 +1,5 @@
-//! `codeco history` and `codeco rollback`: the revisions of an application.
+//! `codeco history` and `codeco rollback`: the revisions of an application. Each revision is numbered by its
+//! generation.
 
 use clap::Args;
 use codeco_protocol::api::{RevisionView, differences, load_manifests};
@@ -29,6 +30,7 @@ impl HistoryArgs {
         }
         for (index, version) in list.items.iter().enumerate() {
             let marker = if index + 1 == list.items.len() { " (present)" } else { "" };
+            // The changes since the previous revision. The oldest revision has none.
             let changes = list.items[..index]
                 .last()
                 .map(|previous| lines(&differences(&previous.manifest, &version.manifest)));
@@ -61,6 +63,7 @@ impl RollbackArgs {
         let versions: Vec<RevisionView> = session.client()?.history(&namespace, &name)?.items;
         let wanted = match self.to {
             Some(generation) => versions.iter().find(|version| version.generation == generation),
+            // The last entry is the present revision, so this is the one before it.
             None => versions.iter().nth_back(1),
         };
         let wanted = wanted.ok_or_else(|| {

@@ -46,6 +46,7 @@ impl LogsArgs {
 
 /// Polls the log and prints new output, until the application is deleted.
 fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Result<(), Failure> {
+    // The cursor is the server's mark of how far the log has been read.
     let (mut cursor, mut has_warned) = (String::new(), false);
     loop {
         match client.logs(query, Some(cursor.clone())) {
@@ -60,7 +61,7 @@ fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Resul
             // An empty cursor means that no request has succeeded yet, so even a transient failure is final.
             Err(failure) if cursor.is_empty() || !is_transient(&failure) => return Err(failure),
             Err(_) if is_deleted(client, query) => return Ok(()),
-            // Warn once per outage.
+            // Warns once per outage: `replace` sets `has_warned` and returns its old value.
             Err(failure) if !std::mem::replace(&mut has_warned, true) => {
                 session.warn(&[format!("{}; waiting for it", failure.body.message)])?;
             }

@@ -35,6 +35,7 @@ pub(super) fn read_all(paths: &[PathBuf], session: &mut Session<'_>) -> Result<V
         let apps = load_manifests(&name, &text.map_err(|error| unreadable(&name, &error))?);
         // Collect the errors of an invalid file and continue, so that all errors are reported at once.
         for app in apps.map_err(|file_errors| errors.extend(file_errors)).unwrap_or_default() {
+            // `insert` returns the file that has already defined an application of this name, if any.
             match file_by_app.insert((app.metadata.namespace.clone(), app.metadata.name.clone()), file) {
                 None => unique_apps.push(app),
                 // The same file may be given both directly and through its directory.

@@ -203,6 +203,7 @@ fn fetch_by_name<R: Row>(client: &Client, kind: Kind, name: &str) -> Result<R, F
     exactly_one(list.items.into_iter().filter(|item| item.matches_name(name)).collect(), kind, name)
 }
 
+/// Returns the only element of `found`, or an error for none or several.
 fn exactly_one<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, Failure> {
     match (found.len(), found.pop()) {
         (1, Some(only)) => Ok(only),
@@ -214,6 +215,7 @@ fn exactly_one<R: Row>(mut found: Vec<R>, kind: Kind, name: &str) -> Result<R, F
     }
 }
 
+/// Returns this machine's wall-clock time.
 fn now() -> WallTime {
     TrustClock::system().now()
 }

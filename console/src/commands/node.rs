@@ -52,6 +52,7 @@ pub(crate) enum NodeCommand {
 impl NodeCommand {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let client = session.client()?;
+        // The node's full name, the API's response, the word that reports the result, and the output format.
         let (name, forgotten, outcome, output) = match self {
             Self::Leave { node, timeout, output } => {
                 let (name, cluster, node_name) = parse_node(&node)?;
@@ -91,6 +92,7 @@ fn forget_with_retry(
 ) -> Result<ForgetResponse, Failure> {
     let began = Instant::now();
     loop {
+        // `false` is `force`: the lease is waited out.
         match client.forget(cluster, node, false) {
             Err(failure) if began.elapsed() < wait && is_transient(&failure) => {
                 std::thread::sleep(RETRY_INTERVAL)

@@ -52,6 +52,7 @@ fn print(session: &mut Session<'_>, plan: &PlanView, wide: bool) -> Result<(), F
     let status = if plan.changes { "would be created" } else { "exists already" };
     writeln!(session.stdout, "app/{app}: generation {generation} {status}")?;
     session.stdout.write_all(differences::lines(&plan.differences).as_bytes())?;
+    // The number of replicas per action: create, change, remove, keep and wait.
     let mut counts = [0_u32; 5];
     for replica in &plan.replicas {
         let (count_index, sign, label) = action_style(replica.action);
@@ -84,7 +85,7 @@ fn action_style(action: PlannedAction) -> (usize, char, &'static str) {
     }
 }
 
-/// Formats the replica's location: its target, its origin for a removal, or both for a change.
+/// Formats the replica's planned location, its present one for a removal, or both for a change.
 fn place(replica: &PlannedReplica) -> String {
     let location = |cluster: Option<String>, node: Option<String>| match (cluster, node) {
         (Some(cluster), Some(node)) => format!("{cluster}/{node}"),
@@ -104,6 +105,8 @@ fn place(replica: &PlannedReplica) -> String {
     }
 }
 
+/// Prints one line per candidate for the replica: the filter that rejected it, or its score as a sum of
+/// parts.
 fn print_scores(session: &mut Session<'_>, replica: &PlannedReplica) -> Result<(), Failure> {
     for candidate in &replica.candidates {
         let detail = match (&candidate.filtered_by, candidate.total) {

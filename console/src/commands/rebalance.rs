@@ -47,6 +47,7 @@ impl RebalanceArgs {
         for cluster in &clusters {
             let plan = client.rebalance(cluster, self.moves, self.apply)?;
             // Print each result at once, so that started moves are reported even if the next cluster fails.
+            // Without JSON or YAML, the output is a table.
             if self.output.yaml().is_none() {
                 print(session, &plan)?;
             }
@@ -76,6 +77,7 @@ fn print(session: &mut Session<'_>, plan: &RebalanceView) -> Result<(), Failure>
     if !plan.terms.is_empty() && replicas > 0 {
         write!(session.stdout, "{}", terms(plan).render(options))?;
     }
+    // Moves were found, but not started.
     if !(plan.applied || plan.moves.is_empty()) {
         writeln!(session.stdout, "\nNothing was moved: `codeco rebalance {cluster} --apply` does it.")?;
     }

@@ -22,6 +22,7 @@ pub(crate) struct ReplicaArg {
 }
 
 impl ReplicaArg {
+    /// Looks up the application, and returns the replica's namespace, application, service and index.
     pub(super) fn find(&self, client: &Client) -> Result<ReplicaName, Failure> {
         let (name, replica) = parse_replica(&self.object)?;
         let apps = client.list::<AppView>("apps", &self.namespace.filter(Some(&name))?)?.items;
@@ -52,7 +53,7 @@ impl ReplicaArg {
 /// Splits the arguments into application and `SERVICE-INDEX`. Accepts `web/edge-2`, `replica/web/edge-2`,
 /// `app/web edge-2` and `app web edge-2`.
 fn parse_replica(words: &[String]) -> Result<(String, Option<String>), Failure> {
-    // The forms that hold the whole name in one slash-separated word.
+    // `path` is the whole name if it is one slash-separated word, alone or after the kind `replica`.
     let path = match words {
         [word] => Some(word.as_str()),
         [kind, word] if Kind::parse(kind) == Ok(Kind::Replica) => Some(word.as_str()),
@@ -72,6 +73,7 @@ fn parse_replica(words: &[String]) -> Result<(String, Option<String>), Failure> 
                 .next("write APP/SERVICE-INDEX, as `codeco get replicas` shows it")),
         };
     }
+    // The remaining forms name the application first, and end with `SERVICE-INDEX`.
     match words.split_last() {
         Some((replica, app)) => Ok((name_of(app, Kind::App)?, Some(replica.clone()))),
         None => Err(Failure::usage("no replica was named")),

@@ -1,4 +1,5 @@
-//! `codeco report`: compares CODECO's placements with those of other schedulers.
+//! `codeco report`: compares CODECO's placements with those of other schedulers. A shadow report tells where
+//! CODECO would have put their pods.
 
 use clap::{Args, Subcommand};
 use codeco_hub::fleet::Filter;

@@ -41,7 +41,7 @@ impl ScaleArgs {
         for app in &mut apps {
             let service = self.service_of(app)?;
             let placement = app.spec.placement.get_or_insert_with(Placement::default);
-            // A service with one replica per node or cluster has no count to set.
+            // `each` makes a service run one replica per node or cluster, so it has no count to set.
             if let Some(each) = placement.rules_for(&service).each {
                 let message = format!("service {service} of {object} has one replica for each {each}");
                 return Err(Failure::usage(message)

@@ -1,4 +1,5 @@
-//! `codeco simulate`: runs scenarios in the simulator.
+//! `codeco simulate`: runs scenarios in the simulator. A run is one scenario with one random seed, and a
+//! batch sums up several runs.
 
 mod schedules;
 
@@ -67,10 +68,14 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
 #[derive(Serialize)]
 struct SimulationSummary {
     scenario: String,
+    // The first seed and the exclusive end.
     seeds: (u64, u64),
+    // Hash of the runs' event logs and disks.
     digest: String,
     virtual_seconds: f64,
     real_seconds: f64,
+    // The three `settled` fields time the convergence of the members' views of each other, of the replicas,
+    // and of all facts.
     members_settled: ConvergenceSummary,
     workloads_settled: ConvergenceSummary,
     all_settled: ConvergenceSummary,
@@ -105,18 +110,19 @@ struct KpiSummary {
     median: f64,
     least: f64,
     most: f64,
+    // The wanted limit, as text.
     bound: String,
 }
 
 /// Summarizes each KPI. Its values are sorted, so the minimum, median and maximum are found by index.
 fn kpis(batch: &Batch) -> Vec<KpiSummary> {
-    let at = |values: &[f64], at: usize| values.get(at).copied().unwrap_or_default();
+    let value_at = |values: &[f64], at: usize| values.get(at).copied().unwrap_or_default();
     let summarize = |(kpi, values): &(KpiResult, Vec<f64>)| KpiSummary {
         about: kpi.about.clone(),
         unit: kpi.unit,
-        median: at(values, values.len() / 2),
-        least: at(values, 0),
-        most: at(values, values.len().saturating_sub(1)),
+        median: value_at(values, values.len() / 2),
+        least: value_at(values, 0),
+        most: value_at(values, values.len().saturating_sub(1)),
         bound: kpi.bound.clone(),
     };
     batch.kpis.iter().map(summarize).collect()
@@ -162,6 +168,7 @@ impl SimulateArgs {
     ) -> Result<(), Failure> {
         // Only the plots of a report need samples. An interval of 0 turns sampling off.
         let sample_s = if self.report.is_some() { 0.5 } else { 0.0 };
+        // `planted` is a deliberately planted defect. There is none here.
         let options = SimulationOptions { trace: self.trace, sample_s, planted: None };
         let began = Instant::now();
         let outcome = run(scenario, seed, options)
@@ -347,6 +354,8 @@ fn violation_failure(
 replay: {replay}
 looking for a smaller scenario; press Ctrl-C to skip"
     );
+    // `shrink` searches for a smaller scenario that still fails. It is saved to a file, and `smaller` is the
+    // command that replays it.
     let smaller =
         shrink(scenario, failure, SimulationOptions { trace: false, ..options }).and_then(|shrunk| {
             let base = Path::new(name)
@@ -356,6 +365,7 @@ looking for a smaller scenario; press Ctrl-C to skip"
             let path = PathBuf::from(format!("shrunk-{base}-{seed}.toml"));
             let text = shrunk.scenario.to_toml().ok()?;
             std::fs::write(&path, text).ok()?;
+            // An act is an event that the scenario lists for a fixed time.
             let acts = shrunk.scenario.acts.len();
             let fleet = &shrunk.scenario.fleet;
             Some(format!(

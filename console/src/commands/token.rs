@@ -81,6 +81,7 @@ impl TokenCommand {
             scope,
             ttl_seconds: args.ttl,
             founds: args.founds,
+            // `None` stands for a token that one member can use.
             members: (args.nodes != 1).then_some(args.nodes),
         })?;
         if let Some(as_yaml) = args.output.yaml() {

@@ -34,7 +34,8 @@ pub(super) struct Waiter<'a> {
     timeout: Duration,
 }
 
-/// The result of one poll. The text completes a sentence that starts with the application's name.
+/// The result of one poll. Each text follows the application's name in a message, as in
+/// `app/web was deleted meanwhile`.
 enum State {
     Done,
     Pending(String),
@@ -123,7 +124,8 @@ impl<'a> Waiter<'a> {
     }
 }
 
-/// Decides whether the application is ready in `generation` or a later one.
+/// Decides whether the application is ready in `generation`, the version number of its specification, or in a
+/// later one.
 fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State {
     let is_changing =
         app.conditions.iter().any(|c| c.kind == "Progressing" && c.status == ConditionStatus::True);
@@ -141,9 +143,11 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
     {
         return State::Stuck(format!("does not get ready: {}", describe(failed)));
     }
-    // A surplus copy on an unresponsive node has no mandate and does not delay readiness.
-    let are_all_ready = unready().all(|replica| replica.mandate.is_none() && replica.token.is_some());
-    if is_current && !is_changing && are_all_ready {
+    // An unready copy is tolerated only if it has a fencing token but no mandate: it is a surplus copy on an
+    // unresponsive node.
+    let are_wanted_copies_ready =
+        unready().all(|replica| replica.mandate.is_none() && replica.token.is_some());
+    if is_current && !is_changing && are_wanted_copies_ready {
         return State::Done;
     }
     // Report the most informative replica: preferably one that is not stopping, then one that has a message.

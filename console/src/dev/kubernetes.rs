@@ -69,6 +69,7 @@ impl Kubernetes {
 
     /// Applies a manifest to the management cluster as a Kubernetes object.
     pub(super) fn apply(&self, text: &str) -> Result<String, Failure> {
+        // The first cluster is the management cluster.
         let applied = self.clusters[0].kubectl(&["apply", "-f", "-"], text).map_err(|e| failed(&e))?;
         Ok(applied.trim().to_owned())
     }
@@ -87,6 +88,7 @@ impl Kubernetes {
     }
 }
 
+/// Describes a node that KWOK (Kubernetes WithOut Kubelet) simulates.
 fn fake_node(number: u32) -> KwokNode {
     KwokNode { name: format!("node-{number}"), labels: Vec::new(), cpu: "4".into(), memory: "4Gi".into() }
 }

@@ -114,6 +114,7 @@ impl DevCommand {
             clusters,
             nodes: self.nodes,
             runtime,
+            // Allows fault injection.
             faults: true,
             agent_args: Vec::new(),
             hub_args: Vec::new(),
@@ -241,6 +242,7 @@ impl DevCommand {
                 pending_restarts.into_iter().partition(|(restart_at, _)| *restart_at <= now);
             pending_restarts = later;
             for (_, exited) in due_now {
+                // `agent` is the index of the agent, or `None` for the hub.
                 let started = match exited.agent {
                     Some(index) => fleet.start_agent(index),
                     None => fleet.start_hub(),
@@ -286,8 +288,8 @@ fn print_hints(
     let place =
         |replica: &ReplicaView| Some(format!("{}/{}", replica.cluster.as_ref()?, replica.node.as_ref()?));
     let busy_nodes: Vec<String> = replicas.iter().filter_map(place).collect();
-    // Prefer a node that is not the lead. In a two-node cluster only the lead votes, so its work cannot move
-    // while it is down.
+    // The victim is the agent that the user is invited to kill, preferably not a lead. In a two-node cluster
+    // only the lead votes, so its work cannot move while it is down.
     let is_lead =
         |name: &str| nodes.iter().any(|node| node.lead && format!("{}/{}", node.cluster, node.name) == name);
     let victims = fleet.agents().iter().rev().filter(|agent| busy_nodes.contains(&agent.full_name()));

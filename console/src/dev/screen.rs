@@ -10,6 +10,7 @@ use crate::session::Session;
 
 /// The output area of the live table.
 pub(super) struct Screen {
+    // True if the table is redrawn in place.
     redraws: bool,
     lines_shown: usize,
     last_text: String,
@@ -28,7 +29,7 @@ impl Screen {
         Ok(())
     }
 
-    /// Displays the current state of the fleet.
+    /// Displays the fleet's nodes and replicas. `state` is `None` if the hub does not answer.
     pub(super) fn show(
         &mut self,
         session: &mut Session<'_>,
@@ -98,6 +99,7 @@ fn table(nodes: &[NodeView], replicas: &[ReplicaView]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths = [width(0), width(1), width(2)];
     for [node, status, cpu, names] in &rows {
+        // The widths of the first three columns. The last one is not padded.
         let (a, b, c) = (widths[0], widths[1], widths[2]);
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{node:a$}  {status:b$}  {cpu:c$}  {names}");

@@ -1,5 +1,5 @@
-//! `codeco dev --kubeconfig`: shows how CODECO would place the pods of an existing cluster. It runs locally
-//! and neither writes to the cluster nor installs anything.
+//! `codeco dev --kubeconfig`: shows a shadow report, which tells how CODECO would place the pods of an
+//! existing cluster. It runs locally and neither writes to the cluster nor installs anything.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,7 +49,8 @@ pub(super) fn watch_cluster(
     let names = SCHEDULER_NAMES.map(str::to_owned).to_vec();
     let options = SchedulerOptions { names, authority: Authority::Observe };
     let running = runtime.spawn(async move {
-        // No other component reserves capacity in this cluster, so the channel stays empty.
+        // `holds` would tell the scheduler of capacity reserved for replicas. There are none here, so the
+        // channel stays empty.
         let (_, mut holds) = mpsc::channel(1);
         let stopped = Box::pin(async { drop(stopped.await) });
         scheduler::run(client, options, report_sender, &mut holds, stopped).await;

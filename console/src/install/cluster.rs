@@ -99,7 +99,8 @@ impl Cluster {
         }
     }
 
-    /// Applies an object with server-side apply, or only validates it in a dry run.
+    /// Applies an object with server-side apply under the field manager `manager`, or only validates it in a
+    /// dry run.
     pub(super) fn apply(
         &self,
         object: &Value,
@@ -108,11 +109,11 @@ impl Cluster {
     ) -> Result<ApplyOutcome, Failure> {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let (kind, name) = (text("/kind"), text("/metadata/name"));
-        let resource = resource(text("/apiVersion"), kind);
+        let api_resource = resource(text("/apiVersion"), kind);
         let label = format!("{}/{name}", kind.to_lowercase());
         let mut object = object.clone();
         let api: Api<DynamicObject> = match text("/metadata/namespace") {
-            "" => Api::all_with(self.client.clone(), &resource),
+            "" => Api::all_with(self.client.clone(), &api_resource),
             namespace => {
                 let namespaces =
                     Api::<DynamicObject>::all_with(self.client.clone(), &self::resource("v1", "Namespace"));
@@ -121,7 +122,7 @@ impl Cluster {
                     !dry_run || self.request(&label, namespaces.get_opt(namespace))?.is_some();
                 let namespace = if has_namespace { namespace } else { "default" };
                 object["metadata"]["namespace"] = namespace.into();
-                Api::namespaced_with(self.client.clone(), namespace, &resource)
+                Api::namespaced_with(self.client.clone(), namespace, &api_resource)
             }
         };
         let before = self.request(&label, api.get_metadata_opt(name))?;
@@ -214,6 +215,7 @@ fn progress(workload: &Value) -> (i64, i64) {
 /// ignored.
 fn waiting_reason(status: &Value) -> Option<String> {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
+    // The first `flatten` skips an absent list, and the second yields the containers.
     let containers = lists.into_iter().flatten().flatten();
     let waiting = containers.filter_map(|container| container.pointer("/state/waiting"));
     let conditions = status["conditions"].as_array().into_iter().flatten();

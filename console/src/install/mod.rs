@@ -190,8 +190,8 @@ impl TargetArgs {
     }
 }
 
-/// Rejects a `--context` that is not a CODECO context. A user who meant a kubeconfig context would otherwise
-/// install on the wrong cluster.
+/// Rejects a `--context` that names no CODECO context (a saved hub and its credentials). A user who meant a
+/// kubeconfig context would otherwise install on the wrong cluster.
 fn check_context(session: &Session<'_>) -> Result<(), Failure> {
     let Some(name) = &session.context else { return Ok(()) };
     if Contexts::load(&session.contexts)?.contexts.iter().any(|known| known.name == *name) {
@@ -248,6 +248,7 @@ impl AgentArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         check_context(session)?;
         let mut settings = self.target.install_settings()?;
+        // The inner `settings` are the program's environment variables.
         settings.settings.push(hubs_setting(&self.hubs));
         settings.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
         if self.target.install(InstallComponent::Agent, &settings, session)? {
@@ -271,6 +272,7 @@ impl JoinArgs {
             let created = self.create_join_token(nodes, session)?;
             if addresses.is_empty() {
                 let advertised = created.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok());
+                // An unspecified address, such as `0.0.0.0`, cannot be dialled.
                 addresses.extend(advertised.filter(|hub| !hub.ip().is_unspecified()));
             }
             settings.token = Some(created.token);
@@ -304,6 +306,7 @@ impl JoinArgs {
             founds: true,
             members: Some(nodes),
         };
+        // The token is first requested as a founder's. The hub refuses that if the electorate exists.
         match client.create_token(&request) {
             Err(refusal) if refusal.body.code == codes::ELECTORATE_EXISTS.as_str() => {
                 request.founds = false;

@@ -1,5 +1,5 @@
 //! The Kubernetes objects of hub and agents. `deploy/manifests/` holds the rendered Helm charts, and
-//! `tests/stories/kubernetes_install` checks that both match.
+//! `tests/stories/kubernetes_install` checks that these files match the charts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -118,6 +118,7 @@ mod tests {
         };
         let objects = render(InstallComponent::Agent, &settings).unwrap();
         assert_eq!(objects[0]["metadata"]["name"], "fleet");
+        // `c2VjcmV0` is `secret` in Base64.
         assert_eq!(objects[1]["data"]["token"], "c2VjcmV0");
         for object in objects.iter().filter(|object| !object["metadata"]["namespace"].is_null()) {
             assert_eq!(object["metadata"]["namespace"], "fleet", "{object}");

@@ -107,6 +107,7 @@ pub struct KwokNode {
 #[derive(Debug, Clone, Copy)]
 struct Ports {
     etcd: u16,
+    // The port on which etcd listens for its peers.
     peer: u16,
     api: u16,
     kwok: u16,
@@ -143,6 +144,7 @@ impl Cluster {
 
     /// Picks the ports and writes the keys and configuration files. Starts no process.
     fn prepare(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
+        // `file(path, action)` turns an I/O error into "`path`: cannot `action`".
         std::fs::create_dir_all(folder).map_err(file(folder, "make the folder"))?;
         let folder = folder.canonicalize().map_err(file(folder, "find"))?;
         kill_orphans(&folder);
@@ -164,6 +166,7 @@ impl Cluster {
         }
         // A random id serves as the administrator's token.
         let secret = MemberId::random().0;
+        // The columns are token, user name, user id and group.
         cluster.write("tokens.csv", &format!("{secret:032x},{USER},{USER},\"system:masters\"\n"))?;
         cluster.write("audit.yaml", AUDIT_POLICY)?;
         cluster.write("stages.yaml", STAGE_READY_AGAIN)?;
@@ -279,6 +282,7 @@ impl Cluster {
             .stderr(errors)
             .spawn()
             .map_err(file(&program, "start"))?;
+        // `_alive` is a pipe whose closing ends a CODECO process. These programs watch none.
         self.running.push((component, Process { child, _alive: None }));
         Ok(())
     }
@@ -339,6 +343,7 @@ impl Cluster {
                 Err(other) => return Err(other),
             };
             let server = self.running.iter_mut().find(|(part, _)| *part == KubernetesComponent::ApiServer);
+            // `try_wait` returns `Ok(None)` while the process runs.
             let has_ended = server.is_none_or(|(_, server)| !matches!(server.child.try_wait(), Ok(None)));
             if has_ended || Instant::now() > deadline {
                 let log = self.log_path(KubernetesComponent::ApiServer);
@@ -493,7 +498,8 @@ struct Kubeconfig {
     contexts: Vec<serde_json::Value>,
 }
 
-/// Kills processes left over from an earlier cluster in the same folder whose parent was killed.
+/// Kills the processes of an earlier cluster in the same folder. They are left over if their parent was
+/// killed.
 fn kill_orphans(folder: &Path) {
     // A process belongs to the cluster if one of its flags has one of these paths as its value.
     let paths = [folder.join("etcd"), folder.join("certificates"), folder.join("kubeconfig")];

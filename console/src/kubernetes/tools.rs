@@ -24,7 +24,8 @@ const PROGRAMS: [(&str, &str); 7] = [
     ("kubelet", "k8s.io/kubernetes/cmd/kubelet"),
 ];
 
-/// The kwok stages (lifecycle steps of nodes and pods), as paths within its module.
+/// The stages of kwok, the kubelet simulator, as paths within its module. A stage is one lifecycle step of a
+/// node or pod.
 const STAGES: [&str; 5] = [
     "node/fast/node-initialize.yaml",
     "node/heartbeat-with-lease/node-heartbeat-with-lease.yaml",
@@ -48,7 +49,7 @@ fn on_path(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file())
 }
 
-/// Lists the programs to install, or returns `None` if both are present.
+/// Describes how to install etcd and Go, whichever is missing. Returns `None` if both are present.
 fn missing_prerequisites(has_etcd: bool, has_go: bool) -> Option<String> {
     let etcd = (!has_etcd).then_some("etcd: apt-get install etcd-server");
     let go = (!has_go).then_some("Go 1.26 or newer, which builds Kubernetes' programs");
@@ -174,6 +175,7 @@ fn run_go(go: &mut Command, source: &Path, program: &'static str) -> Result<Stri
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let text = String::from_utf8_lossy(&output.stderr);
+    // Keep the last twelve lines of the error output.
     let lines: Vec<&str> = text.lines().rev().take(12).collect();
     let said = lines.into_iter().rev().collect::<Vec<_>>().join("\n");
     Err(KubernetesError::Build { program, said })

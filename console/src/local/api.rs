@@ -43,6 +43,7 @@ impl Api {
     pub fn list<T: DeserializeOwned>(&self, kind: &str) -> Result<Vec<T>, String> {
         let fetch = || {
             let (kind, _) = object::parse(&[kind.to_owned()])?;
+            // Only a namespaced kind gets a namespace filter. The route is the kind's plural.
             let namespace = kind.is_namespaced().then(|| object::parse_arg(NAMESPACE_DEFAULT)).transpose()?;
             self.0.list(&format!("{kind}s"), &Filter { namespace, ..Filter::default() })
         };

@@ -14,6 +14,7 @@ pub fn get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
     stream.set_read_timeout(Some(Duration::from_secs(3)))?;
     write!(stream, "GET {path} HTTP/1.0\r\nhost: {address}\r\nconnection: close\r\n\r\n")?;
     let mut answer = Vec::new();
+    // Read at most 4 MiB.
     stream.take(4 << 20).read_to_end(&mut answer)?;
     let text = String::from_utf8_lossy(&answer);
     let not_http = || io::Error::new(io::ErrorKind::InvalidData, "the answer is not HTTP");

@@ -121,7 +121,9 @@ pub struct LocalAgent {
     /// State folder.
     pub state: PathBuf,
     ports: AgentPorts,
+    // The address on which the agent listens.
     host: IpAddr,
+    // A command that the agent is started through, such as `ip netns exec NAME`. Empty for none.
     launcher: Vec<OsString>,
     /// Extra arguments for this agent only.
     arguments: Vec<OsString>,
@@ -179,6 +181,7 @@ pub struct LocalFleet {
     hub_host: IpAddr,
     hub: Option<Process>,
     agents: Vec<LocalAgent>,
+    // Locked while the fleet exists, so that no second fleet uses the folder.
     _lock: File,
 }
 
@@ -311,6 +314,7 @@ impl LocalFleet {
     /// [`LocalError`].
     pub fn start_agent(&mut self, index: usize) -> Result<(), LocalError> {
         let agent = &self.agents[index];
+        // `member.pem` is the agent's certificate.
         let token = if agent.state.join("member.pem").exists() {
             None
         } else {
@@ -336,7 +340,7 @@ impl LocalFleet {
             ("--cpu", "4".into()),
             ("--memory", "4Gi".into()),
             ("--power-watts", power_of(index, in_cloud).into()),
-            // All agents would read the same RAPL counters of this machine.
+            // RAPL is the CPU's energy counter. All agents would read the same one of this machine.
             ("--rapl", "none".into()),
             // In an edge cluster, the first node represents a machine in a locked room.
             ("--security", if in_cloud || agent.name == "node-1" { "High" } else { "Good" }.into()),
@@ -378,8 +382,8 @@ impl LocalFleet {
         wait_ready(&name, agent.http(), &log, agent.process.as_mut())
     }
 
-    /// Returns `true` if the agent founds its cluster's electorate: it is the first agent, and no agent of
-    /// the cluster has ever joined.
+    /// Returns `true` if the agent founds its cluster's electorate: it is the cluster's first agent, and no
+    /// agent of the cluster has a certificate (`member.pem`) yet.
     fn is_founder(&self, index: usize) -> bool {
         let cluster = &self.agents[index].cluster;
         let mut cluster_agents =
@@ -512,6 +516,16 @@ impl LocalFleet {
         }
     }
 
+    /// Kills the hub with SIGKILL, and waits for it to exit.
+    pub fn kill_hub(&mut self) {
+        self.kill(None);
+    }
+
+    /// Kills the agent with this index with SIGKILL, and waits for it to exit.
+    pub fn kill_agent(&mut self, agent: usize) {
+        self.kill(Some(agent));
+    }
+
     /// Returns the processes that have exited since the last call, except those stopped through this fleet.
     pub fn reap(&mut self) -> Vec<ExitedProcess> {
         let mut died = Vec::new();
@@ -545,6 +559,7 @@ impl LocalFleet {
             });
             stopper.join().ok().flatten()
         });
+        // `None` means that the thread failed, so any guard may still run.
         killed.extend(still_running.unwrap_or_else(|| vec!["guards".into()]));
     }
 
@@ -578,7 +593,8 @@ fn is_cloud(cluster: &str, clusters: u32) -> bool {
     clusters >= 3 && cluster == format!("edge-{clusters}")
 }
 
-/// Returns the idle and peak power in watts, for `--power-watts`. Edge nodes cycle through three sizes.
+/// Returns `IDLE,PEAK` power in watts, for `--power-watts`. Edge nodes cycle through three sizes: 30 to 120,
+/// 40 to 160 and 50 to 200.
 fn power_of(index: usize, cloud: bool) -> String {
     if cloud { "100,400".into() } else { format!("{},{}", 30 + 10 * (index % 3), 120 + 40 * (index % 3)) }
 }

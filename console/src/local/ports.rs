@@ -34,11 +34,13 @@ pub(super) struct AgentPorts {
 const FIRST: u32 = 20_000;
 /// Number of ports in the range.
 const COUNT: u32 = 12_000;
-/// Distance between the starting points of processes with consecutive ids: enough ports for two small fleets.
+/// Distance between the first ports of two processes with consecutive process ids: enough for two small
+/// fleets.
 const STRIDE: u32 = 40;
-/// Environment variable with the offset in the port range at which this process starts searching. Programs
-/// that run several fleets at once give each its own range, so that no fleet takes the port of another
-/// fleet's stopped process.
+/// Environment variable with the offset in the port range at which this process starts searching.
+///
+/// A program that runs several fleets at once gives each its own offset. Otherwise one fleet could take the
+/// port of another fleet's stopped process.
 pub const PORTS_FROM: &str = "CODECO_PORTS_FROM";
 /// Number of ports to choose from.
 pub const PORTS: u32 = COUNT;

@@ -21,6 +21,7 @@ pub(crate) struct Process {
 
 /// Returns the exit status and clears `process` if the process has exited.
 pub(super) fn try_reap(process: &mut Option<Process>) -> Option<ExitStatus> {
+    // The first `?` returns on an error, the second while the process still runs.
     let status = process.as_mut()?.child.try_wait().ok()??;
     *process = None;
     Some(status)
@@ -41,6 +42,7 @@ pub(crate) fn stop_all(processes: &mut Vec<(String, Process)>, killed: &mut Vec<
             match process.child.try_wait() {
                 Ok(None) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(5)),
                 Ok(Some(_)) => break,
+                // The deadline has passed, or `try_wait` has failed.
                 _ => {
                     let _ = process.child.kill();
                     let _ = process.child.wait();

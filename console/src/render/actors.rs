@@ -1,4 +1,5 @@
-//! Table rows for actors.
+//! Table rows for actors, the supervised tasks of a member. The `WAIT` columns show how long messages waited
+//! in the mailbox. `--watch` ignores changes in a volatile column.
 
 use codeco_protocol::api::{ActorState, ActorView};
 use codeco_protocol::units::{Micros, WallTime};

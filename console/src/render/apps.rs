@@ -1,4 +1,4 @@
-//! Table rows for applications.
+//! Table rows for applications. `--watch` ignores changes in a volatile column.
 
 use codeco_protocol::api::{AppPhase, AppView};
 use codeco_protocol::units::WallTime;
@@ -16,7 +16,9 @@ impl Row for AppView {
         Column::new("CLUSTERS"),
         Column::new("PROFILE"),
         Column::new("AGE").volatile(),
+        // The version number of the specification.
         Column::wide("GENERATION"),
+        // The number of members that have stored the specification.
         Column::wide("DURABLE-ON"),
         Column::wide("ENERGY").volatile(),
         Column::wide("UID"),

@@ -1,4 +1,4 @@
-//! Table rows for certificates.
+//! Table rows for certificates. `--watch` ignores changes in a volatile column.
 
 use codeco_protocol::api::{CertState, CertView, rfc3339};
 use codeco_protocol::units::WallTime;
@@ -15,9 +15,11 @@ impl Row for CertView {
         Column::new("LEFT").volatile(),
         Column::new("STATE"),
         Column::new("RENEWED"),
+        // The time for which the member may still issue certificates.
         Column::new("ISSUES"),
         Column::wide("NOT AFTER"),
         Column::wide("AUTHORITY"),
+        // The version of the member's list of authorities and revocations.
         Column::wide("TRUST"),
         Column::wide("ID"),
     ];
@@ -28,6 +30,8 @@ impl Row for CertView {
             CertState::Due => Tone::Busy,
             CertState::Expired | CertState::Revoked | CertState::Unknown => Tone::Bad,
         };
+        // `clock_unknown` means that the member's wall clock is known to be wrong, so the true time is
+        // unknown.
         let clock_flag = if self.clock_unknown { ",ClockUnknown" } else { "" };
         let renewed =
             self.renewed.map(|at| format!("{}x, {} ago", self.renewals, age(now.0.saturating_sub(at.0))));

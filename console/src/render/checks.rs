@@ -1,4 +1,5 @@
-//! Table rows for the checks of `doctor`.
+//! Table rows for the checks of `doctor`. `FOUND` is the result of a check, and `DID` is the action that it
+//! took.
 
 use codeco_protocol::api::{CheckView, Verdict};
 use codeco_protocol::units::WallTime;

@@ -6,7 +6,7 @@ use codeco_protocol::units::WallTime;
 use super::numbers::age;
 use super::{Cell, Column, Row, Tone};
 
-/// Lists the voters by name, marking witnesses and unresponsive voters.
+/// Lists the voters by name, marking unresponsive voters and witnesses, which vote but never lead.
 pub(crate) fn voters(electorate: &ElectorateView) -> String {
     let voters = electorate.voters.iter().map(|voter| {
         let role = if voter.witness { " (witness)" } else { "" };
@@ -34,6 +34,7 @@ impl Row for ClusterView {
         Column::new("CPU-FREE"),
         Column::new("MEMORY-FREE"),
         Column::new("REPLICAS"),
+        // The age of this view. `--watch` ignores changes in a volatile column.
         Column::new("SEEN").volatile(),
         Column::wide("CPU"),
         Column::wide("MEMORY"),

@@ -1,4 +1,5 @@
-//! Table rows for decisions.
+//! Table rows for placement decisions. The level tells whether a cluster or a node was chosen, and the token
+//! is the fencing token.
 
 use codeco_protocol::api::DecisionView;
 use codeco_protocol::units::WallTime;

@@ -1,5 +1,6 @@
-//! Renders a placement decision: the winner, the reason, and the score breakdown. Scores are costs, so the
-//! lowest wins.
+//! Renders a placement decision: the winner, the reason, and the score breakdown. A candidate is a node or
+//! cluster that was considered. Filters rule candidates out, and the rest get a score, which is a sum of
+//! weighted parts. Scores are costs, so the lowest wins.
 
 use std::fmt::Write as _;
 
@@ -17,7 +18,7 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
     };
     let replica = format!("{}/{}-{}", decision.app, decision.service, decision.index);
     let mut text = format!("{replica}: {level}, decided {} ago\n", since(decision.at, now));
-    let with_total = |name: &Option<String>| {
+    let name_with_score = |name: &Option<String>| {
         let name = name.clone()?;
         let total = candidate(decision, &name).and_then(|candidate| candidate.total);
         Some(total.map_or(name.clone(), |total| format!("{name} (score {})", score(total))))
@@ -29,8 +30,8 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
     let model = decision.model.as_ref().map(|model| format!("; {}", clean(model))).unwrap_or_default();
     let fields = Fields::default()
         .with("action", &decision.action)
-        .maybe("chosen", with_total(&decision.chosen).as_ref())
-        .maybe("runner-up", with_total(&runner_up(decision)).as_ref())
+        .maybe("chosen", name_with_score(&decision.chosen).as_ref())
+        .maybe("runner-up", name_with_score(&runner_up(decision)).as_ref())
         .with("why", why(decision))
         .with("reason", &decision.reason)
         .maybe("token", decision.token.as_ref())
@@ -38,6 +39,7 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
         .with("decision", decision.id)
         .with("parts add up", sum_check);
     text.push_str(&indented(&fields.render()));
+    // An intent is a QoS, security, spread or energy setting of the application.
     for intent in &decision.intents {
         let _ = writeln!(text, "  intent: {}", clean(intent));
     }
@@ -65,6 +67,7 @@ pub(crate) fn later_decision_note(later: &DecisionView, now: WallTime) -> String
 pub(crate) fn why(decision: &DecisionView) -> String {
     let Some(chosen) = &decision.chosen else {
         let feasible = decision.candidates.iter().filter(|candidate| candidate.total.is_some()).count();
+        // The number of all candidates, and of those that passed the filters.
         return match (decision.candidates.len(), feasible) {
             (0, _) => "nobody was chosen: there was no candidate".to_owned(),
             (count, 0) => format!("nobody was chosen: filters took out all {count} candidates"),
@@ -81,8 +84,8 @@ pub(crate) fn why(decision: &DecisionView) -> String {
         return format!("{chosen} was chosen; its score or that of {second} is not recorded");
     };
     let gap = loser_total - winner_total;
-    // The runner-up is cheaper, yet lost. Nodes are chosen for several replicas jointly, and a cluster can
-    // lose through its bid.
+    // A negative gap means that the runner-up is cheaper, yet lost. A node can lose because several replicas
+    // are placed jointly, and a cluster can lose through its bid.
     if gap < 0.0 && decision.level == DecisionLevel::Node {
         return format!(
             "{chosen} was chosen together with other replicas; by itself {second} would cost {} less",
@@ -121,6 +124,7 @@ struct ScoreAdvantage {
     name: String,
     winner_raw: String,
     loser_raw: String,
+    // The cost that the winner saves in this part.
     margin: f64,
 }
 
@@ -165,6 +169,7 @@ pub(crate) fn why_not(decision: &DecisionView, name: &str) -> Option<String> {
     let failed_bid = loser.bid.as_ref().filter(|bid| bid.answer != BidAnswer::Yes);
     let bid_note = failed_bid.map(|bid| format!("; its bid was {}", bid_label(bid))).unwrap_or_default();
     let winner = decision.chosen.as_deref().and_then(|chosen| candidate(decision, chosen));
+    // The scores can be compared only if there is a winner and both totals are recorded.
     let Some((winner, (winner_total, loser_total))) =
         winner.and_then(|winner| Some((winner, winner.total.zip(loser.total)?)))
     else {
@@ -286,6 +291,7 @@ fn bids(decision: &DecisionView) -> Table {
 
 const INPUTS: &[Column] = &[Column::new("INPUT"), Column::new("AGE")];
 
+/// Builds the table of the data that the decision used, with the age of each.
 fn inputs(decision: &DecisionView) -> Table {
     let row =
         |input: &codeco_protocol::api::InputAge| vec![Cell::new(&input.name), Cell::new(age(input.age_ms))];

@@ -1,4 +1,5 @@
-//! Table rows for links.
+//! Table rows for links, the network paths between two members. `--watch` ignores changes in a volatile
+//! column.
 
 use codeco_protocol::api::{LinkSource, LinkStatus, LinkView};
 use codeco_protocol::units::WallTime;
@@ -17,7 +18,9 @@ impl Row for LinkView {
         Column::new("LOSS").volatile(),
         Column::new("SOURCE"),
         Column::new("AGE").volatile(),
+        // The minimum round-trip time of the last minute.
         Column::wide("LEAST").volatile(),
+        // The relative error of an estimated round-trip time.
         Column::wide("ERROR").volatile(),
         Column::wide("MTU"),
     ];

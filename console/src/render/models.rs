@@ -1,4 +1,5 @@
-//! Table rows for forecast models: their state, and their loss compared with the best baseline.
+//! Table rows for load forecast models. The loss is a model's forecast error, and a baseline is a simple
+//! forecast that it is compared with.
 
 use codeco_protocol::api::{ModelState, ModelView};
 use codeco_protocol::units::{Micros, WallTime};
@@ -15,24 +16,31 @@ impl Row for ModelView {
         Column::new("SINCE").volatile(),
         Column::new("LOSS"),
         Column::new("BEST-BASELINE"),
+        // The number of forecasts that could be compared with the actual load.
         Column::new("ROUNDS"),
         Column::new("WHY"),
+        // The share of loads at or below their forecast 95th percentile.
         Column::wide("COVERAGE"),
         Column::wide("TRAINED-ON"),
+        // The version of a newer model that is evaluated alongside.
         Column::wide("TRIAL"),
     ];
 
     fn cells(&self, now: WallTime) -> Vec<Cell> {
+        // A `Shadow` model is evaluated but does not affect placement. A `Learner` row is about the hub that
+        // trains.
         let tone = match self.state {
             ModelState::Active => Tone::Good,
             ModelState::Shadow => Tone::Busy,
             ModelState::Off | ModelState::NoModel | ModelState::Learner => Tone::Plain,
         };
+        // Version 0 means that there is no model yet.
         let versioned_name = match self.version {
             0 => self.model.clone(),
             version => format!("{}/{version}", self.model),
         };
         let best = self.best_baseline().map(|best| format!("{} {}", best.name, score(best.loss)));
+        // A window is a stretch of one node's load history, and `step_ms` is the time between its values.
         let training_data = self.windows.zip(self.nodes).map(|(windows, nodes)| {
             let step =
                 self.step_ms.map(|ms| format!(", {}", Micros::from_millis(ms.into()))).unwrap_or_default();

@@ -27,6 +27,7 @@ impl Row for NodeView {
         Column::new("MEMORY"),
         Column::new("REPLICAS"),
         Column::new("VERSION"),
+        // The age of this view. `--watch` ignores changes in a volatile column.
         Column::new("SEEN").volatile(),
         Column::wide("ADDRESS"),
         Column::wide("CERTIFICATE").volatile(),

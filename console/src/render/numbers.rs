@@ -18,6 +18,7 @@ pub(crate) fn age(ms: u64) -> String {
 }
 
 fn format_seconds(seconds: u64) -> String {
+    // Each unit is used from two of it on: 2 minutes, 2 hours, 2 days.
     match seconds {
         0..120 => format!("{seconds}s"),
         120..7_200 => format!("{}m", seconds / 60),

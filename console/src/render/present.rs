@@ -12,8 +12,8 @@ use super::{Cell, Column, Table, TableOptions, clean};
 const COLUMNS: &[Column] =
     &[Column::new("REPLICA"), Column::new("STATUS"), Column::new("PLACE"), Column::new("WHY")];
 
-/// Renders the table, or an empty string if there are no replicas. `decisions` are the effective decisions,
-/// clusters before nodes.
+/// Renders the table, or an empty string if there are no replicas. `decisions` are those now in effect, with
+/// each replica's choice of cluster before its choice of node.
 pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionView], paint: bool) -> String {
     if replicas.is_empty() {
         return String::new();
@@ -21,14 +21,15 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
     // Later entries overwrite earlier ones, so a replica's node decision wins over its cluster decision.
     let decision_by_replica: BTreeMap<_, _> = decisions.iter().map(|d| ((&d.service, d.index), d)).collect();
     let row = |replica: &ReplicaView| {
+        // `CLUSTER/NODE`, as far as the two are known.
         let place = replica
             .cluster
             .iter()
             .map(ToString::to_string)
             .chain(replica.node.iter().map(ToString::to_string));
         let reason = match decision_by_replica.get(&(&replica.service, replica.index)) {
-            // No place was found. A replica that has a cluster shows both its message and the decision's
-            // reason; any other shows the first of them that is not empty.
+            // No place was found. A replica that has a cluster shows two texts: its message and the
+            // decision's reason. Any other replica shows only the first text that is not empty.
             Some(decision)
                 if decision.chosen.is_none() && !replica.ready && replica.phase != ReplicaPhase::Finished =>
             {

@@ -13,7 +13,7 @@ const MOVES: &[Column] = &[
     Column::new("GAIN"),
 ];
 
-/// Builds the table of moves, in execution order.
+/// Builds the table of moves, in execution order. The gain of a move is the decrease of the total cost.
 pub(crate) fn moves(plan: &RebalanceView) -> Table {
     let row = |step: &codeco_hub::api::MoveView| {
         vec![
@@ -29,7 +29,7 @@ pub(crate) fn moves(plan: &RebalanceView) -> Table {
 
 const TERMS: &[Column] = &[Column::new("TERM"), Column::new("NOW"), Column::new("AFTER")];
 
-/// Builds the table of the terms that make up the total score.
+/// Builds the table of the terms whose sum is the total cost, before and after the moves.
 pub(crate) fn terms(plan: &RebalanceView) -> Table {
     let row =
         |name: &str, before, after| vec![Cell::new(name), Cell::new(score(before)), Cell::new(score(after))];

@@ -22,8 +22,10 @@ impl Row for ReplicaView {
         Column::new("CLUSTER"),
         Column::new("NODE"),
         Column::new("AGE").volatile(),
+        // The fencing token.
         Column::wide("TOKEN"),
         Column::wide("PID"),
+        // The age of this view. `--watch` ignores changes in a volatile column.
         Column::wide("SEEN").volatile(),
         Column::wide("DECISION"),
         Column::wide("MESSAGE"),

@@ -6,15 +6,16 @@ use codeco_protocol::api::ShadowReport;
 
 use super::clean;
 
-/// Renders a summary and the most recent disagreements.
+/// Renders a summary and the most recent disagreements (`dissents`). In the field names, "us" is CODECO and
+/// "them" is the other scheduler.
 pub(crate) fn shadow(report: &ShadowReport) -> String {
     let ShadowReport {
         same_node,
         other_node,
         refused_by_us,
-        // In these names, "us" is CODECO and "them" is the other scheduler.
         refused_by_them,
         refused_by_both,
+        // The pods of `refused_by_both` for which the two schedulers give different reasons.
         other_reasons,
         ..
     } = report;

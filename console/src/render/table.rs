@@ -50,6 +50,7 @@ impl Column {
 pub(crate) enum Tone {
     Plain,
     Good,
+    // In progress, or a warning.
     Busy,
     Bad,
 }
@@ -83,6 +84,7 @@ impl Cell {
 pub(crate) struct TableOptions {
     pub(crate) wide: bool,
     pub(crate) all_namespaces: bool,
+    // True if cells are coloured.
     pub(crate) paint: bool,
 }
 
@@ -174,6 +176,7 @@ mod tests {
 
     fn table(age: &str) -> Table {
         let row = |name: &str| vec![Cell::new("default"), Cell::new(name), Cell::new(age), Cell::new("")];
+        // The second name has a two-byte character and a terminal escape sequence, which must be defused.
         Table { columns: COLUMNS, rows: vec![row("origin"), row("ä\u{1b}[31m")] }
     }
 

@@ -1,4 +1,4 @@
-//! Tests of each command's successful path.
+//! Tests of each command's successful path. `fixture.fleet` is a fake with fixed data that records its calls.
 
 use std::io::{self, Write};
 
@@ -15,6 +15,7 @@ fn run_ok(fixture: &Fixture, arguments: &[&str]) -> CommandOutput {
     output
 }
 
+/// A minimal manifest. `NAME` is replaced with the application's name.
 const APP: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: NAME}\n\
     spec: {codecoapp-msspec: [{serviceName: s, podspec: {containers: [{name: c, image: i}]}}]}\n";
 
@@ -61,9 +62,11 @@ fn apply_reads_windows_files_and_refuses_conflicting_duplicates() {
     std::fs::write(folder.join("same.yaml"), all[0].replace("image: i", "image: j")).unwrap();
     let refused = fixture.run(&arguments).stderr;
     assert!(refused.contains("\"a0\" a second time") && refused.contains("ALL.YAML"), "{refused}");
+    // `\xe9` is `é` in Latin-1, and invalid in UTF-8.
     std::fs::write(folder.join("same.yaml"), b"a:\nb: Entr\xe9e").unwrap();
     assert!(fixture.run(&arguments).stderr.contains("same.yaml: line 2 is not UTF-8"));
     assert!(fixture.run(&["apply", "-f", "https://example.com/a.yaml"]).stderr.contains("curl"));
+    // Only the first, valid run has applied anything.
     assert_eq!(fixture.fleet.calls().len(), 100);
 }
 
@@ -142,7 +145,7 @@ fn describe_shows_details_and_related_objects() {
         assert!(app.contains(part), "{part} in\n{app}");
     }
     let replica = run_ok(&fixture, &["describe", "replica/media/cache-1"]).stdout;
-    assert!(replica.contains("Running (stale: this tells the past)"), "{replica}");
+    assert!(replica.contains("Running (stale: may be out of date)"), "{replica}");
     assert!(run_ok(&fixture, &["describe", "node", "edge-1-a"]).stdout.contains("zone=a"));
     assert!(run_ok(&fixture, &["describe", "cluster/edge-1"]).stdout.contains("edge-1-b"));
 }
@@ -159,6 +162,7 @@ fn explain_shows_the_newest_decisions_by_default_cluster_before_node() {
     let (cluster_offset, node_offset) =
         (text.find("which cluster").unwrap(), text.find("which node").unwrap());
     assert!(cluster_offset < node_offset && !text.contains("an older one"), "{text}");
+    // Both decisions, of the cluster and of the node, show that the parts of their score add up.
     assert_eq!(text.matches("parts add up:   yes").count(), 2, "{text}");
     assert!(run_ok(&fixture, &["explain", "app", "media", "--all"]).stdout.contains("an older one"));
     let output = fixture.run(&["explain", "app/media", "--service", "none"]);
@@ -183,6 +187,7 @@ fn explain_why_not_gives_the_reason_a_candidate_lost() {
 fn simple_commands_pass_their_arguments_to_the_hub() {
     let fixture = Fixture::new();
     let logs = run_ok(&fixture, &["logs", "app/media", "origin-0", "-c", "main", "--tail", "9"]);
+    // The fake log contains invalid UTF-8, which is shown as U+FFFD.
     assert_eq!(logs.stdout, "one\ntwo\u{fffd}\n");
     let token = run_ok(&fixture, &["token", "create", "--cluster", "edge-1", "--ttl", "2h"]);
     assert_eq!(token.stdout, "codeco1.abc\n", "standard output has only the token");
@@ -192,6 +197,7 @@ fn simple_commands_pass_their_arguments_to_the_hub() {
     assert!(calls[0].contains("container: Some(\"main\"), tail_bytes: 9"), "{calls:?}");
     assert_eq!(calls[1..], ["token Node(edge-1) 7200", "panic edge-1-a metrics 3"]);
     let version = run_ok(&fixture, &["version"]).stdout;
+    // The version appears once for the command and once for the hub.
     assert_eq!(version.matches(env!("CARGO_PKG_VERSION")).count(), 2, "{version}");
 }
 
@@ -229,6 +235,7 @@ fn certificates_are_listed_and_revoked_and_the_authority_is_handed_over() {
     }
     let revoked = run_ok(&fixture, &["cert", "revoke", "node/edge-1/edge-1-a"]);
     assert_eq!(revoked.stdout, "member edge-1/edge-1-a revoked\n");
+    // `TRUST` is a column of `get certs -o wide`. It shows 3 once a member has heard of this revocation.
     assert!(revoked.stderr.contains("TRUST 3"), "{}", revoked.stderr);
     let rotated = run_ok(&fixture, &["ca", "rotate"]);
     for word in ["being made known", "sha256:01 is trusted", "waits for members", "  edge-1/edge-1-a\n"] {

@@ -9,6 +9,7 @@ const MARK: &str = "<!-- Generated from the options by a test; edit their doc co
 /// Options that the configuration file cannot set.
 const NOT_IN_FILE: [&str; 5] = ["config", "print_config", "print_access", "log", "log_format"];
 
+/// Formats the table row of one option. `has_file` is true if its command reads a configuration file.
 fn row(argument: &Arg, has_file: bool) -> Option<String> {
     let long = argument.get_long()?;
     let id = argument.get_id().as_str();

@@ -1,4 +1,6 @@
 //! Tests of the diagnostic and operational commands: links, `doctor`, selectors, faults and node removal.
+//!
+//! `fixture.fleet` is a fake with fixed data that records each call as a line of text.
 
 use super::fixture::{CommandOutput, Fixture};
 use super::fleet::{self, NOW};
@@ -29,6 +31,7 @@ fn links_show_measured_estimated_and_unknown_values() {
     relayed[0].via = Some("hub-1".into());
     assert!(wide(&relayed).contains("measured via hub-1   600ms"), "{}", wide(&relayed));
     let fixture = Fixture::new();
+    // The line counts include the header.
     assert_eq!(run_ok(&fixture, &["get", "links"]).stdout.lines().count(), 4);
     assert_eq!(run_ok(&fixture, &["get", "ln", "edge-2/edge-2-a"]).stdout.lines().count(), 2);
     let json = run_ok(&fixture, &["get", "links", "-o", "json"]).stdout;
@@ -91,6 +94,7 @@ fn selector_is_normalised_and_validated_before_the_request() {
     assert!(wrong.stderr.contains("found \"disk in ssd\", expected KEY=VALUE"), "{}", wrong.stderr);
     let misplaced = fixture.run(&["get", "apps", "-l", "a=b"]);
     assert!(misplaced.stderr.contains("--selector is not for apps, but for nodes"), "{}", misplaced.stderr);
+    // Only the first, valid selector has reached the hub.
     assert_eq!(fixture.fleet.calls().len(), 1);
 }
 
@@ -158,6 +162,7 @@ fn node_leave_needs_an_admin_and_also_forgets_the_node() {
     let output = run_ok(&fixture, &["node", "leave", "edge-1/b"]);
     assert_eq!(output.stdout, "node/edge-1/b left\n");
     assert_eq!(output.stderr, "warning: node edge-1/c is not connected\n");
+    // The last word of a `forget` call is its `force` flag.
     assert_eq!(fixture.fleet.calls(), ["leave edge-1/b", "forget edge-1/b false"]);
     let refused = fixture.run(&["--context", "operator", "node", "leave", "edge-1/b"]);
     assert_eq!(refused.class, ExitClass::Refused, "like draining, it needs an admin");
@@ -197,6 +202,7 @@ fn rebalance_shows_its_score_terms_and_moves_only_with_apply() {
     let stdout = run_ok(&fixture, &["--context", "operator", "rebalance", "--apply", "-o", "json"]).stdout;
     let json: serde_json::Value = serde_json::from_str(&stdout).unwrap();
     assert_eq!(json[0]["applied"], true);
+    // A call lists the cluster, the limit on moves (20 by default) and the `apply` flag.
     assert_eq!(fixture.fleet.calls(), ["rebalance edge-1 5 false", "rebalance edge-1 20 true"]);
     let refused = fixture.run(&["--context", "viewer", "rebalance", "edge-1", "--apply"]);
     assert_eq!(refused.class, ExitClass::Refused);

@@ -31,6 +31,7 @@ fn unreachable_hub_error_names_the_context_and_address() {
 #[test]
 fn untrusted_server_or_fake_hub_receives_no_request() {
     let (ours, theirs) = (Fixture::new(), Fixture::new());
+    // Two wrong servers: `theirs` is a hub under another authority, and `posing` has a node's certificate.
     let posing = Fixture::with(Limits::default(), Role::Node(ClusterName::new("edge-1").unwrap()));
     let foreign = Context { ca: ours.ca_pem.clone(), ..theirs.context("foreign", "secret") };
     for (name, context) in [("foreign", foreign), ("posing", posing.context("posing", "secret"))] {
@@ -71,6 +72,7 @@ fn silent_hub_makes_the_client_time_out() {
 #[test]
 fn request_in_flight_is_answered_when_the_hub_stops() {
     let mut fixture = Fixture::new();
+    // The fake fleet signals on this channel once the request has reached it.
     let (entered, has_entered) = mpsc::channel();
     *fixture.fleet.entered.lock().unwrap() = Some(entered);
     let token = fixture.token_of(codeco_hub::api::ApiRole::Viewer);
@@ -102,6 +104,7 @@ fn invalid_manifests_are_reported_in_detail_and_not_applied() {
     let mut seen = 0;
     for entry in std::fs::read_dir(&folder).unwrap() {
         let path = entry.unwrap().path();
+        // Each broken manifest has an `.expected` file beside it, with its error message.
         if path.extension().is_some_and(|extension| extension == "expected") {
             continue;
         }

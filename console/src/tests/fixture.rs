@@ -30,14 +30,19 @@ use crate::session::Session;
 /// Timeout for an event that must happen. Only a failing test waits this long.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// An API server in front of a fake fleet, and a contexts file that points to it.
 pub(super) struct Fixture {
     runtime: Option<Runtime>,
+    // Dropping this sender makes the server shut down.
     stop: Option<oneshot::Sender<()>>,
+    // Completes once the server has stopped.
     pub(super) ended: Option<oneshot::Receiver<()>>,
     pub(super) address: SocketAddr,
     pub(super) fleet: Arc<FakeFleet>,
     pub(super) tokens: Arc<ApiTokens>,
+    // Counts the requests and connections that the server has refused.
     pub(super) refusals: Arc<Refusals>,
+    // Receives the reports of those refusals.
     pub(super) reports: mpsc::Receiver<RefusalReport>,
     pub(super) ca_pem: String,
     pub(super) folder: tempfile::TempDir,
@@ -147,6 +152,7 @@ impl Fixture {
         stream
     }
 
+    /// Opens a TLS connection. The handshake happens at its first use.
     pub(super) fn tls(&self) -> StreamOwned<ClientConnection, TcpStream> {
         let name = ServerName::try_from("hub").unwrap();
         let connection = ClientConnection::new(
@@ -178,6 +184,7 @@ impl Fixture {
         self.runtime.as_ref().unwrap().block_on(next).unwrap().unwrap()
     }
 
+    /// Tells the server to shut down. Does not wait.
     pub(super) fn stop(&mut self) {
         drop(self.stop.take());
     }

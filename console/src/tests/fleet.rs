@@ -24,7 +24,7 @@ pub(crate) const NOW: WallTime = WallTime(1_800_000_000_000);
 #[derive(Default)]
 pub(super) struct FakeFleet {
     calls: Mutex<Vec<String>>,
-    /// Notified when the application `held` is requested. The response then waits for `release`.
+    /// Signalled when the application named `held` is requested. The response then waits for `release`.
     pub(super) entered: Mutex<Option<mpsc::Sender<()>>>,
     pub(super) release: Notify,
 }
@@ -106,7 +106,7 @@ pub(super) fn events() -> Vec<EventView> {
     .unwrap()
 }
 
-/// Returns a plan with one move that spreads two copies.
+/// Returns a rebalancing plan with one move that spreads two copies. Its `terms` are the parts of the score.
 pub(crate) fn rebalanced(cluster: ClusterName, applied: bool) -> RebalanceView {
     let node_name = |text: &str| text.parse().unwrap();
     let step = MoveView {
@@ -152,6 +152,7 @@ fn now() -> WallTime {
 
 /// Returns an unsorted supervision tree with one busy actor and one that its supervisor has given up on.
 pub(crate) fn tree() -> Vec<ActorView> {
+    // `depth` is the number of messages in the actor's mailbox.
     let actor = |name: &str, parent: Option<&str>, state: &str, depth: u64, restarts: u64| {
         json!({"member": "edge-1/edge-1-a", "name": name, "parent": parent, "state": state, "restarts": restarts,
                "mailboxDepth": depth, "handled": 100, "handledPerSecond": 4.0, "waitP50Us": 8, "waitP99Us": 1024})
@@ -178,6 +179,7 @@ pub(super) fn actors() -> Vec<ActorView> {
     .unwrap()
 }
 
+/// Returns two forecast models: one that is active in a cluster, and one that the hub still trains.
 pub(super) fn models() -> Vec<ModelView> {
     let losses = json!([{"name": "model", "loss": 0.0123}, {"name": "last", "loss": 0.02},
                         {"name": "ewma", "loss": 0.0164}]);
@@ -195,6 +197,7 @@ pub(super) fn models() -> Vec<ModelView> {
 /// Builds a candidate with two score parts. `load` and `delay` are each a raw and a normalized value.
 fn candidate(name: &str, load: (f64, f64), delay: (f64, f64), bid: Option<BidAnswer>) -> Candidate {
     let parts = vec![
+        // The arguments are the name, the raw value with its unit, the normalized value and the weight.
         ScorePart::new("load", (load.0, "share"), load.1, 0.4),
         ScorePart::new("channel delay", (delay.0, "limits"), delay.1, 0.6),
     ];
@@ -244,6 +247,7 @@ pub(crate) fn cluster_decision() -> DecisionView {
     decision
 }
 
+/// Returns a plan for two replicas: one is created, and one waits because no node fits.
 fn planned() -> Vec<PlannedReplica> {
     let (cluster, node): (ClusterName, NodeName) = ("edge-1".parse().unwrap(), "edge-1-a".parse().unwrap());
     let web = PlannedReplica {
@@ -446,6 +450,7 @@ impl Fleet for FakeFleet {
 
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
         self.record(format!("delete {namespace}/{name}"));
+        // The application named `gone` does not exist.
         if name.as_str() != "gone" {
             return Ok(());
         }

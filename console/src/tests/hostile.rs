@@ -27,6 +27,7 @@ fn with_limits(change: impl FnOnce(&mut Limits)) -> Fixture {
 #[test]
 fn garbage_on_the_port_is_refused_counted_and_reported_once() {
     let mut fixture = Fixture::new();
+    // Plain HTTP, zeros, a TLS record header with an oversized length, and a single byte.
     for garbage in [&b"GET / HTTP/1.0\r\n\r\n"[..], &[0; 4096], b"\x16\x03\x01\xff\xff", b"x"] {
         let mut stream = fixture.tcp();
         let _ = stream.write_all(garbage);
@@ -57,6 +58,7 @@ fn headers_too_many_or_too_large_are_refused() {
     let large = format!("x-large: {}\r\n", "a".repeat(64 << 10));
     for headers in [many, large] {
         let answer = fixture.raw(format!("GET /api/v1/apps HTTP/1.1\r\nhost: h\r\n{headers}\r\n").as_bytes());
+        // 431 is "Request Header Fields Too Large". The server may also just close the connection.
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
     }
     assert_healthy(&fixture);
@@ -72,6 +74,7 @@ fn body_too_large_is_refused_before_or_while_it_is_read() {
         )
     };
     let announced = fixture.raw(head("content-length: 1000000000\r\nconnection: close").as_bytes());
+    // One chunk of 0x2000 bytes, twice the limit, and then the empty last chunk.
     let body = format!("2000\r\n{}\r\n0\r\n\r\n", "a".repeat(0x2000));
     let chunked = fixture.raw((head("transfer-encoding: chunked\r\nconnection: close") + &body).as_bytes());
     for answer in [announced, chunked] {
@@ -111,6 +114,7 @@ fn body_that_takes_too_long_is_refused() {
 fn handshake_that_takes_too_long_is_cut_off() {
     let mut fixture = with_limits(|limits| limits.handshake = SHORT_TIMEOUT);
     let mut silent = fixture.tcp();
+    // A read of zero bytes, or an error, means that the connection is closed.
     assert_eq!(silent.read(&mut [0; 10]).unwrap_or(0), 0, "closed by the server");
     assert_eq!(fixture.next_report().reason, RefusalReason::HandshakeTooSlow);
 }

@@ -1,4 +1,5 @@
-//! Every command, option and variable of a released version still exists.
+//! Tests that every command, option and environment variable of a released version (commit 9b392f5) still
+//! exists.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,8 @@ use clap::{Command, CommandFactory as _};
 
 use crate::Cli;
 
-/// Adds the lines of `surface.txt` that `command` and its subcommands offer.
+/// Adds one line to `surface` for `command` and for each of its options and variables, and recurses into its
+/// subcommands. The lines have the format of the released `surface.txt`.
 fn collect(command: &Command, path: &str, surface: &mut BTreeSet<String>) {
     surface.insert(path.to_owned());
     for argument in command.get_arguments() {

@@ -54,6 +54,7 @@ fn every_route_requires_its_role_or_a_higher_one() {
     fixture.tokens.revoke("old").unwrap();
     for (method, path, body, needed) in ROUTES {
         let send = |token: Option<&str>| fixture.raw(request(method, path, body, token).as_bytes());
+        // No token, a revoked one, and one that was never issued.
         for token in [None, Some(revoked.as_str()), Some("codeco-api.admin.AAAA")] {
             let answer = send(token);
             assert_eq!(status(&answer), 401, "{method} {path}: {answer}");
@@ -70,7 +71,8 @@ fn every_route_requires_its_role_or_a_higher_one() {
             }
         }
     }
-    // No denied request has reached the fleet: each count equals the number of roles that may call the route.
+    // No denied request has reached the fleet. Each count equals the number of roles that may make the call:
+    // 3 from viewer upwards, 2 from operator upwards, and 1 for admin.
     let calls = fixture.fleet.calls();
     let mut by_kind: BTreeMap<&str, usize> = BTreeMap::new();
     for call in &calls {
@@ -110,6 +112,7 @@ fn bad_requests_get_structured_errors_after_authentication() {
     assert_eq!((status(&unknown), error(&unknown).code.as_str()), (404, "no-such-route"));
     let wrong_method = send("PUT", "apps", Some(&admin));
     assert_eq!((status(&wrong_method), error(&wrong_method).code.as_str()), (405, "method-not-allowed"));
+    // A misspelt parameter, an invalid namespace, and a replica index that is no number.
     for path in ["apps?nmespace=a", "apps?namespace=A_B", "logs/default/media/origin/x"] {
         let answer = send("GET", path, Some(&admin));
         assert_eq!((status(&answer), error(&answer).code.as_str()), (400, "invalid-request"), "{path}");
@@ -149,6 +152,7 @@ fn created_api_token_has_its_role_and_a_unique_name() {
     assert!(refused.stderr.contains(r#"token "grafana" is of role viewer"#), "{}", refused.stderr);
     let again = fixture.run(&create);
     assert!(again.stderr.contains(r#"there is an API token "grafana" already"#), "{}", again.stderr);
+    // An unknown role, a missing name, a name for a hub's join token, and two kinds of token at once.
     for wrong in [
         &["token", "create", "--api", "root", "--name", "a"][..],
         &["token", "create", "--api", "viewer"],

@@ -1,4 +1,4 @@
-//! Tests of the rendered tables and explanations.
+//! Tests of the rendered tables and explanations. The last argument of `render` turns colours on or off.
 
 use codeco_protocol::api::BidAnswer;
 
@@ -134,6 +134,8 @@ fn why_explains_every_outcome() {
         why(&decision),
         "edge-1-b costs 0.48 less than edge-1-a; the largest difference is load: 0.2 share against 0.5 share"
     );
+    // Candidate 0 is the runner-up `edge-1-a`, and candidate 1 is the chosen `edge-1-b`. Lower totals are
+    // better.
     decision.candidates[0].total = decision.candidates[1].total;
     assert_eq!(why(&decision), "edge-1-b and edge-1-a score the same, 0.78: the name decided");
     decision.candidates[0].total = Some(0.1);

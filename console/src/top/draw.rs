@@ -1,4 +1,5 @@
-//! Draws the state of `codeco top` on the terminal.
+//! Draws the state of `codeco top` on the terminal. A `Line` is a table row, and a `Text` is one styled line
+//! of the screen.
 
 use codeco_protocol::units::WallTime;
 use ratatui::Frame;
@@ -32,6 +33,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, now: WallTime) {
         .split(frame.area());
     let (Some(head), Some(body), Some(foot)) = (layout.first(), layout.get(1), layout.get(2)) else { return };
     frame.render_widget(Paragraph::new(header(state)), *head);
+    // With data, show the open detail page or else the list. Without data, show a placeholder.
     match (&state.detail, state.data()) {
         (Some(detail), Some(data)) => {
             let lines = rows::detail(data, &detail.key, now);
@@ -91,6 +93,7 @@ fn list(frame: &mut Frame<'_>, state: &State, area: Rect, now: WallTime) {
     }
     let widths = widths(titles, &lines);
     let selected = state.position(&lines);
+    // One line is taken by the column titles.
     let height = usize::from(area.height.saturating_sub(1)).max(1);
     // Keep the selected row visible, and centred if possible.
     let first = selected.saturating_sub(height / 2).min(lines.len().saturating_sub(height));
@@ -158,6 +161,7 @@ fn help(frame: &mut Frame<'_>) {
     let width = KEYS.iter().map(|(keys, action)| 16 + action.len().max(keys.len()) + 4).max().unwrap_or(0);
     let clamp = |n: usize, max: u16| u16::try_from(n).unwrap_or(u16::MAX).min(max);
     let area = frame.area();
+    // The top and bottom borders add two lines.
     let (width, height) = (clamp(width, area.width), clamp(KEYS.len() + 2, area.height));
     let popup = Rect::new((area.width - width) / 2, (area.height - height) / 2, width, height);
     let lines: Vec<Text<'_>> =

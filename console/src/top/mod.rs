@@ -69,6 +69,7 @@ impl TopArgs {
 
 /// Shared state through which the UI controls the polling thread.
 struct PollerControl {
+    // Index of the visible `View`.
     view: AtomicU8,
     ended: AtomicBool,
     /// Set to request an immediate poll.
@@ -106,8 +107,8 @@ fn watch(
     });
     let (sender, answers) = sync_channel(1);
     let poller = {
-        let wish = Arc::clone(&control);
-        std::thread::spawn(move || poll_loop(&client, &wish, &sender, every))
+        let poller_control = Arc::clone(&control);
+        std::thread::spawn(move || poll_loop(&client, &poller_control, &sender, every))
     };
     let result = interact(terminal, &mut state, &answers, &control);
     control.ended.store(true, Ordering::Relaxed);
@@ -132,7 +133,7 @@ fn interact(
             terminal.draw(|frame| draw::draw(frame, state, clock.now()))?;
             (dirty, last_drawn) = (false, Instant::now());
         }
-        // Events within one frame share one redraw.
+        // Handle input events until the end of the frame, so that they share one redraw.
         let frame_end = Instant::now() + frame_time;
         loop {
             let remaining = frame_end.saturating_duration_since(Instant::now());

@@ -10,7 +10,7 @@ use super::state::{View, ViewData};
 use crate::render::numbers::{age, millis, number};
 use crate::render::{Cell, Column, Row, TableOptions, Tone, explain, table};
 
-/// A row.
+/// A table row.
 #[derive(Debug, Clone)]
 pub(super) struct Line {
     /// Unique identifier of the object in this row.
@@ -58,6 +58,7 @@ fn fleet(data: &ViewData) -> Vec<Line> {
             Cell::new(format!("{} free", cluster.free.memory)),
             Cell::new(cluster.replicas),
             Cell::new(format!("term {}", cluster.term)),
+            // A cluster's row reuses the node columns: its term is under `LINKS`, and `SLOWEST` stays empty.
             Cell::new(""),
             Cell::new(age(cluster.age_ms)),
         ];
@@ -116,6 +117,7 @@ fn actors(actors: &[ActorView]) -> Vec<Line> {
         let waiting: u64 = tree.iter().map(|actor| actor.mailbox_depth).sum();
         let rate: f64 = tree.iter().map(|actor| actor.handled_per_second).sum();
         let restarts: u64 = tree.iter().map(|actor| actor.restarts).sum();
+        // The member's row holds sums. The two wait columns and the error column stay empty.
         let mut cells = vec![Cell::new(member), Cell::toned(status, tone), Cell::new(waiting)];
         cells.extend([Cell::new(""), Cell::new(""), Cell::new(format!("{}/s", number(rate)))]);
         cells.extend([Cell::new(restarts), Cell::new("")]);
@@ -204,7 +206,8 @@ fn decisions(data: &ViewData, now: WallTime) -> Vec<Line> {
 
 /// Returns the detail page for the object of a row, as lines of text.
 pub(super) fn detail(data: &ViewData, key: &str, now: WallTime) -> Vec<String> {
-    // A key has the form `KIND/ID`. A replica's id is its index in `data.replicas`.
+    // A key has the form `KIND/ID`. A replica's id is its index in `data.replicas`; any other id is the
+    // object's name, or a decision's own id.
     let text = match (data.view, key.split_once('/')) {
         (View::Decisions, Some((_, id))) => data
             .decisions

@@ -44,7 +44,7 @@ impl View {
     }
 
     /// Returns the view `by` places further on, wrapping around.
-    fn next(self, by: usize) -> Self {
+    fn shifted(self, by: usize) -> Self {
         Self::ALL[(self as usize + by) % Self::ALL.len()]
     }
 }
@@ -86,7 +86,9 @@ pub(super) enum KeyOutcome {
 /// The detail page of one object, shown in place of the list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Detail {
+    // Key of the object's row.
     pub(super) key: String,
+    // Number of lines scrolled off the top.
     pub(super) scroll: usize,
 }
 
@@ -185,8 +187,8 @@ impl State {
                 KeyOutcome::Draw
             }
             KeyCode::Char(digit @ '1'..='4') => self.show(View::from_index(digit as u8 - b'1')),
-            KeyCode::Tab => self.show(self.view.next(1)),
-            KeyCode::BackTab => self.show(self.view.next(View::ALL.len() - 1)),
+            KeyCode::Tab => self.show(self.view.shifted(1)),
+            KeyCode::BackTab => self.show(self.view.shifted(View::ALL.len() - 1)),
             KeyCode::Char('/') => {
                 self.typing = true;
                 self.detail = None;
@@ -253,6 +255,7 @@ impl State {
 
     /// Scrolls the detail page if one is open; otherwise moves the selection.
     fn move_cursor(&mut self, code: KeyCode) -> KeyOutcome {
+        // Maps the key to the new position, given the current and the last one. `None` for any other key.
         let target = |current: usize, last: usize| match code {
             KeyCode::Char('j') | KeyCode::Down => Some(current.saturating_add(1).min(last)),
             KeyCode::Char('k') | KeyCode::Up => Some(current.saturating_sub(1)),

@@ -72,6 +72,7 @@ fn decision_is_explained_on_enter_and_scrolled() {
     press(&mut state, KeyCode::Enter);
     insta::assert_snapshot!("decision", screen(&state, 110, 24));
     let top = screen(&state, 110, 10);
+    // `j` moves down one line.
     type_keys(&mut state, "jj");
     assert_ne!(screen(&state, 110, 10), top);
     assert!(!screen(&state, 110, 10).contains("which node, decided"));
@@ -108,6 +109,7 @@ fn selection_stays_with_its_row_when_rows_come_and_go() {
     fewer.nodes.clear();
     state.on_response(Ok(fewer));
     assert_eq!(selected_key(&state), "cluster/edge-1", "falls back to the first row");
+    // `k` moves up, and `G` jumps to the last row.
     type_keys(&mut state, "kkkG");
     assert_eq!(selected_key(&state), "cluster/edge-1", "the selection stops at both ends");
 }
@@ -145,10 +147,12 @@ fn switching_views_ignores_data_of_other_views() {
 #[test]
 fn paused_screen_keeps_its_data_and_errors_mark_it_stale() {
     let mut state = showing(View::Fleet);
+    // `p` pauses. The empty data that follows must not replace what is shown.
     type_keys(&mut state, "p");
     state.on_response(Ok(ViewData::of(View::Fleet)));
     let held = screen(&state, 110, 8);
     assert!(held.contains("edge-1-b") && held.contains("held still"), "{held}");
+    // The error contains a terminal escape sequence, whose escape byte must become a space.
     state.on_response(Err("cannot reach the hub\u{1b}[2J".into()));
     let old = screen(&state, 110, 8);
     assert!(old.contains("what is shown is old: cannot reach the hub [2J"), "{old}");

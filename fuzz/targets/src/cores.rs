@@ -1,5 +1,5 @@
 //! Fuzz targets for the three deciding cores (elector, home, ledger): recovery from arbitrary journals, and
-//! handling of arbitrary messages.
+//! handling of arbitrary messages. A seed is a valid input for the fuzzer to start from.
 
 mod elector;
 mod home;
@@ -20,7 +20,7 @@ pub(crate) use ledger::{play_ledger, recover_ledger};
 /// Maximum steps per input.
 const STEPS_MAX: usize = 128;
 
-/// Maps a byte to a sender: the member under test or one of five others.
+/// Maps a byte to a member, with id `byte % 6 + 1`. Member 1 is the one under test.
 fn member(byte: u8) -> MemberId {
     MemberId(u128::from(byte % 6) + 1)
 }

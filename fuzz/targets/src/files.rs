@@ -47,13 +47,14 @@ pub(crate) mod journal {
 
     /// The file header, as [`codeco_actors::journal`] writes it.
     fn header() -> Vec<u8> {
+        // The magic bytes, the format version 1, and the name `fuzz` padded with zeros.
         [&b"CODECOJ\0\x01\0fuzz"[..], &[0; 18]].concat()
     }
 
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
-        // `kind` selects the record type. From 128 on, the input is a raw file. Below, it is a list of
-        // batches that get valid checksums, and `torn` bytes are cut off the end.
+        // `kind % 3` selects the record type. If `kind` is 128 or more, the input is a raw file. Otherwise it
+        // is a list of batches, which get valid checksums; then `torn` bytes are cut off the end.
         let (kind, torn) = (input.byte(), input.byte());
         let mut content = header();
         if kind >= 128 {

@@ -35,6 +35,7 @@ fn ledger_caps_its_replicas_and_reports_the_overflow() {
     let (mut ledger, mut out) = Ledger::recover(config, &admitted, samples::INCARNATION);
     let term = samples::term(1, samples::OTHER);
     let limit = u32::try_from(SLOTS_MAX).expect("a small number");
+    // Each `Close` for a new replica takes one of the ledger's `SLOTS_MAX` entries.
     for index in 0..limit + 500 {
         let (replica, token) = (samples::replica(index), samples::token(1, term, 1));
         let message = ControlMessage::Close { term, replica, token };
@@ -51,6 +52,7 @@ fn home_caps_the_bytes_of_stored_backups() {
     const BYTES_MAX: usize = 64 << 20;
     let mut home = Home::recover(HomeConfig::new(samples::OWN, 1), &[]);
     let (mut out, mut sent) = (Vec::new(), 0);
+    // 180 backups of 400 KiB each exceed the limit.
     for app in 1..=180 {
         let mut spec = samples::app_spec();
         spec.context.uid = AppUid(app);
@@ -72,6 +74,7 @@ fn home_caps_the_bytes_of_stored_backups() {
 #[test]
 fn membership_caps_its_members_under_a_flood_of_rumors() {
     let now = BootTime(1_000_000);
+    // Member 1, whose life started at 5, with random seed 7.
     let mut ring = Ring::new(RingConfig::lan(), samples::node(1), 5, 7, now);
     let mut out = Vec::new();
     ring.handle(now, MembershipInput::Connected(samples::node(2)), &mut out);
@@ -81,6 +84,7 @@ fn membership_caps_its_members_under_a_flood_of_rumors() {
         out.clear();
     };
     receive(&mut ring, Rumor::Alive { member: samples::node(2), life });
+    // Nine lists of 2,000 new members each.
     for list in 0..9_u128 {
         let members = (0..2_000).map(|n| (samples::node(100 + list * 2_000 + n), life)).collect();
         receive(&mut ring, Rumor::Living(members));
@@ -105,7 +109,8 @@ fn views_cap_their_owners_and_facts() {
     let mut refused = 0;
     for owner in 0..OWNERS_MAX + 100 {
         let owner = samples::node(10 + owner as u128);
-        let delta = Delta { incarnation: 1, from: 0, to: 1, facts: vec![("a".to_owned(), 1, None)] };
+        // Each owner (the member that a fact is about) sends one delta: the changes from version 0 to 1.
+        let delta = Delta { life: 1, from: 0, to: 1, facts: vec![("a".to_owned(), 1, None)] };
         refused += usize::from(views.apply(BootTime(1), &owner, delta).is_err());
     }
     assert_eq!((views.iter().count(), refused), (OWNERS_MAX, 100));
@@ -114,7 +119,7 @@ fn views_cap_their_owners_and_facts() {
     for piece in 0..40_u64 {
         let fact = |n| (format!("{piece}/{n}"), piece * 256 + n + 1, Some(Arc::new(Fact::Dialable(true))));
         let facts = (0..256).map(fact).collect();
-        let delta = Delta { incarnation: 2, from: piece * 256, to: (piece + 1) * 256, facts };
+        let delta = Delta { life: 2, from: piece * 256, to: (piece + 1) * 256, facts };
         views.apply(BootTime(1), &owner, delta).expect("the delta follows the previous one");
     }
     let fact_count = views.get(owner.id).map(|view| view.facts().count());

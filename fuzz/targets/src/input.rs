@@ -1,4 +1,6 @@
-//! Splits fuzz input into values, and builds seeds in the same format. Every byte string is a valid input.
+//! Splits fuzz input into values, and builds seeds (valid starting inputs) in the same format. Every byte
+//! string is a valid input. A wire target decodes one frame, which is an envelope (kind and length) followed
+//! by a message body.
 
 use std::fmt::Debug;
 

@@ -32,7 +32,8 @@ pub struct Target {
     pub seeds: fn() -> Vec<Vec<u8>>,
     /// Generates valid inputs with extreme integers, for targets that do arithmetic on them.
     pub extremes: fn() -> Vec<Vec<u8>>,
-    /// Number of mutated inputs in the full tier of this crate's tests; takes a few seconds in a debug build.
+    /// Number of mutated inputs in the full tier (the long run) of this crate's tests; takes a few seconds in
+    /// a debug build.
     pub mutations: u32,
 }
 

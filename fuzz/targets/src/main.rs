@@ -1,5 +1,5 @@
-//! Fuzzing tool: `codeco-fuzz seeds FOLDER` writes the seeds of all targets; `codeco-fuzz run TARGET FILE…`
-//! replays inputs.
+//! Fuzzing tool: `codeco-fuzz seeds FOLDER` writes the seeds (valid starting inputs) of all targets;
+//! `codeco-fuzz run TARGET FILE…` replays inputs.
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -15,7 +15,7 @@ pub(crate) mod ring {
     /// Maximum steps per input.
     const STEPS_MAX: usize = 256;
 
-    /// Maps a byte to one of eight nodes or, from 224 on, to a hub.
+    /// Maps a byte to one of eight nodes, with id `byte % 8 + 1`, or, from 224 on, to a hub.
     fn member(byte: u8) -> codeco_protocol::ids::Identity {
         let id = u128::from(byte % 8) + 1;
         if byte >= 224 { samples::hub(id + 90) } else { samples::node(id) }
@@ -24,6 +24,7 @@ pub(crate) mod ring {
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
         let mut now = BootTime(1_000_000);
+        // The membership core of member 1, whose life started at 5, with random seed 7.
         let mut ring = Ring::new(RingConfig::lan(), samples::node(1), 5, 7, now);
         let mut out = Vec::new();
         for id in 1..6 {
@@ -98,12 +99,15 @@ pub(crate) mod ring {
         // disconnects, 3 fails a dial and 1 connects.
         let one_by_one = rumors.iter().fold(Seed::default(), |seed, rumor| {
             let message = GossipMessage::Rumors(vec![rumor.clone()]);
+            // Member 2 sends the rumor, 300 ms pass, and member 3 probes.
             seed.byte(5).byte(1).message(&message).byte(8).push_u16(300).byte(4).byte(2).message(&probe)
         });
         let all_at_once = Seed::default().byte(5).byte(1).message(&GossipMessage::Rumors(rumors));
         let disconnected = (0..8).fold(Seed::default(), |seed, n| {
+            // The connection to each member is lost, a dial to it fails, and 900 ms pass.
             seed.byte(2).byte(0).byte(n).byte(3).byte(n).byte(8).push_u16(900)
         });
+        // After the rumors, one member connects each minute.
         let reconnected =
             (0..8).fold(all_at_once.clone(), |seed, n| seed.byte(8).push_u16(60_000).byte(1).byte(n));
         [one_by_one, all_at_once, disconnected, reconnected].map(|seed| seed.0).to_vec()

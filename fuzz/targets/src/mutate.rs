@@ -5,7 +5,8 @@ use fastrand::Rng;
 /// Maximum length of a mutated input.
 pub const INPUT_MAX: usize = 16 << 10;
 
-/// Boundary values of integers, encoded in one to nine bytes.
+/// Boundary values of integers. In bincode, the first bytes `0xfb`, `0xfc` and `0xfd` announce two, four and
+/// eight more.
 const BOUNDARY_VALUES: [&[u8]; 12] = [
     &[0],
     &[1],

@@ -1,4 +1,4 @@
-//! Sample values for seeds: small, but with every field set.
+//! Sample values for seeds (the fuzzer's valid starting inputs): small, but with every field set.
 
 mod control;
 mod identity;
@@ -7,7 +7,7 @@ mod records;
 use codeco_protocol::gossip::FactKey;
 use std::sync::Arc;
 
-use codeco_actors::acm::apps::{AppPage, AppPages};
+use codeco_actors::acm::apps::{AppPages, PagedApp};
 use codeco_actors::fabric::InspectRequest;
 use codeco_membership::{OwnState, Signer};
 use codeco_placement::home::HomeRecord;
@@ -32,7 +32,7 @@ use codeco_protocol::workload::{
     ChannelSpec, ContainerSpec, PartitionPolicy, RestartPolicy, Workload, WorkloadSpec,
 };
 
-pub(crate) use control::{batch, control, election, keep};
+pub(crate) use control::{batch, control, election, store_backup};
 pub(crate) use identity::{
     DOMAIN, chain, join_replies, join_request, join_token, key, renew_replies, renew_request, signed_trust,
     trust,
@@ -218,6 +218,7 @@ pub(crate) fn replica_fact() -> Fact {
 /// A signed fact map of [`node`] 1.
 pub(crate) fn signed_state() -> OwnState {
     let sign = std::sync::Arc::new(|text: &[u8]| key().sign(text).ok());
+    // The `9` is the map's incarnation.
     let mut state = OwnState::signed(9, Signer { domain: DOMAIN.to_owned(), owner: node(1), sign });
     state.set(&FactKey::App(AppUid(0)), replica_fact());
     state.set(&FactKey::Dialable, Fact::Dialable(false));
@@ -227,15 +228,17 @@ pub(crate) fn signed_state() -> OwnState {
 
 pub(crate) fn gossip() -> Vec<GossipMessage> {
     let delta = || Delta {
-        incarnation: 9,
+        life: 9,
         from: 0,
         to: 3,
+        // Each entry: key, version, and the fact, or `None` for a removed one.
         facts: vec![("replica/0".to_owned(), 1, Some(Arc::new(replica_fact()))), ("x".to_owned(), 3, None)],
     };
     let life = Life { started: 5, refutations: 1 };
-    let map_version = MapVersion { incarnation: 9, version: 3 };
+    let map_version = MapVersion { life: 9, version: 3 };
     let mut messages = vec![
         GossipMessage::State(delta()),
+        // A hint tells at which address a member can be dialled.
         GossipMessage::Hints(vec![
             Hint { identity: node(3), address: NOWHERE },
             Hint { identity: hub(4), address: ([192, 0, 2, 1], 7_400).into() },
@@ -248,6 +251,7 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
     ];
     let mut state = signed_state();
     let chain: Vec<Vec<u8>> = chain();
+    // Signed («sealed») deltas, from versions 0 and 1.
     messages.extend([0, 1].iter().filter_map(|from| state.sealed(*from, &chain)).map(GossipMessage::Sealed));
     messages
 }
@@ -282,6 +286,8 @@ pub(crate) fn model() -> ModelFact {
     }
 }
 
+/// A delta with the three facts of forecasting: a node's load, the model, and the gate that decides whether
+/// the model is used.
 pub(crate) fn learning_gossip() -> GossipMessage {
     let series = LoadSeries { window: vec![1; WINDOW], season: vec![2; HORIZON], mean: 3, median: 4 };
     let load = LoadFact { step_ms: 300_000, newest: 8, cpu: series.clone(), memory: series };
@@ -301,7 +307,7 @@ pub(crate) fn learning_gossip() -> GossipMessage {
         .zip(facts)
         .map(|(version, fact)| (format!("k{version}"), version, Some(Arc::new(fact))))
         .collect();
-    GossipMessage::State(Delta { incarnation: 1, from: 0, to: 3, facts })
+    GossipMessage::State(Delta { life: 1, from: 0, to: 3, facts })
 }
 
 pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
@@ -319,7 +325,7 @@ pub(crate) fn inspect_requests() -> Vec<InspectRequest> {
 
 pub(crate) fn app_pages(records: Vec<HomeRecord>) -> AppPages {
     let report = (service("front"), 0, 1, node_name("n1"), token(1, term(1, OTHER), 1), RunPhase::Ready);
-    let page = AppPage { uid: APP, records, reports: vec![report], keepers: vec![OTHER, MemberId(3)] };
+    let page = PagedApp { uid: APP, records, reports: vec![report], keepers: vec![OTHER, MemberId(3)] };
     AppPages { apps: vec![page], more: true }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod relay_packets {
         let mut input = Input::new(data);
         let mut datagrams = Vec::new();
         while !input.is_empty() && datagrams.len() < 256 {
+            // Each datagram comes from one of six senders.
             datagrams.push((input.byte() % 6, input.piece()));
         }
         let _ = relayed(&datagrams);
@@ -17,8 +18,10 @@ pub(crate) mod relay_packets {
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let inner = [0x40; 40];
+        // One packet for the relay to forward, and one that has arrived at its endpoint.
         let onward = relayed_sample(3, true, 4, &inner);
         let arrived = relayed_sample(2, false, 9, &inner);
+        // Each byte names the sender of the packet after it.
         let all = Seed::default().byte(3).piece(&onward).byte(2).piece(&arrived).byte(4).piece(&onward);
         vec![all.0, Seed::default().byte(3).piece(&onward).0, Seed::default().byte(2).piece(&arrived).0]
     }

@@ -1,4 +1,5 @@
-//! Fuzz target for spreading and merging fact maps.
+//! Fuzz target for spreading and merging fact maps. A fact map holds the facts of one member, its owner; a
+//! delta holds the map's changes since some version.
 
 /// Three receivers get the fact maps of honest and hostile owners in any order, in pieces, and repeatedly. An
 /// honest owner's facts must converge on all receivers, regardless of the hostile ones.
@@ -35,6 +36,7 @@ pub(crate) mod state_merge {
 
     pub(crate) fn run(data: &[u8]) {
         let mut input = Input::new(data);
+        // The numbers 5 and 6 are the incarnations of the two maps.
         let mut owners = [OwnState::new(5), OwnState::new(6)];
         let mut views = [Views::default(), Views::default(), Views::default()];
         for step in 0..STEPS_MAX {
@@ -81,6 +83,7 @@ pub(crate) mod state_merge {
                 break;
             }
         }
+        // All receivers must end with the same facts of each honest owner.
         for (owner, owners) in (0..).zip(&owners) {
             let mut final_facts = views.iter_mut().map(|views| catch_up(owners, &honest(owner), views));
             let first = final_facts.next();
@@ -166,6 +169,7 @@ pub(crate) mod state_merge {
                 .byte(random.u8(..8));
         }
         let hostile_deltas = samples::gossip().into_iter().fold(Seed::default(), |seed, message| {
+            // Step 5 delivers the message: as hostile owner 0 to receiver 0, then as owner 1 to receiver 1.
             seed.byte(5).byte(0).byte(0).message(&message).byte(5).byte(1).byte(1).message(&message)
         });
         vec![honest_steps.clone().0, hostile_deltas.clone().0, [honest_steps.0, hostile_deltas.0].concat()]

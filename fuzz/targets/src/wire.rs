@@ -112,6 +112,7 @@ pub(crate) mod wire_gossip {
 
     pub(crate) fn run(data: &[u8]) {
         match read::<GossipMessage>(data) {
+            // A sealed delta carries a signature («seal») for each fact.
             Some(GossipMessage::Sealed(sealed)) => {
                 let is_signed = |text: &[u8], signature: &[u8]| {
                     codeco_transport::identity::is_signed_by(samples::key().public_key(), text, signature)
@@ -122,6 +123,7 @@ pub(crate) mod wire_gossip {
                     "one seal for each fact"
                 );
             }
+            // A point is a member's network coordinate, from which delays are estimated.
             Some(GossipMessage::Point(point)) => {
                 let other = Coordinate { position: [1, 2, 3], height: 4, error_permille: 5 };
                 let estimate = point.estimate(&other);
@@ -130,6 +132,7 @@ pub(crate) mod wire_gossip {
                     "no estimate from a point out of bounds"
                 );
             }
+            // A hint tells at which address a member can be dialled.
             Some(GossipMessage::Hints(hints)) => hints.iter().for_each(|hint| {
                 let _ = hint.has_address();
             }),
@@ -212,6 +215,7 @@ pub(crate) mod wire_inspection {
         let mut seeds: Vec<_> = samples::inspect_requests().iter().flat_map(seeds_of).collect();
         seeds.extend(seeds_of(&InspectReply(Ok(vec![7; 9]))));
         seeds.extend(seeds_of(&InspectReply(Err("no".to_owned()))));
+        // The last list nests backups 400 levels deep.
         for records in [samples::app_records(), samples::home_records(), samples::nested_backups(400)] {
             seeds.extend(seeds_of(&samples::app_pages(records)));
         }
@@ -223,7 +227,7 @@ pub(crate) mod wire_inspection {
     }
 }
 
-/// Load facts, forecast models and gate facts.
+/// Load facts, forecast models and gate facts. A gate decides whether a cluster uses the model.
 pub(crate) mod wire_learning {
     use super::{GossipMessage, read, samples, seeds_of};
     use codeco_actors::pdlc::forecaster::Forecaster;

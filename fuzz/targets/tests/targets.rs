@@ -1,5 +1,6 @@
-//! Runs every fuzz target on its seeds and mutations of them. The inputs are the same in each run, except for
-//! keys and certificates. The first test tier runs a prefix of the mutations, the full tier all of them.
+//! Runs every fuzz target on its seeds (valid inputs) and mutations of them. The inputs are the same in each
+//! run, except for keys and certificates. The first tier (plain `cargo test`) runs a prefix of the mutations;
+//! the full tier (the ignored tests) runs all of them.
 
 use std::path::PathBuf;
 
@@ -50,7 +51,7 @@ fn run(name: &str, mutation_count: impl Fn(&Target) -> u32) {
     // Mutating earlier mutations reaches further than mutating only the seeds.
     let mut pool = seeds.clone();
     for _ in 0..mutation_count(target) {
-        // Start from a seed most of the time, because most twice-mutated inputs no longer parse.
+        // Start from a seed three times in four, because most twice-mutated inputs no longer parse.
         let bases = if random.u8(..) < 64 { &pool } else { &seeds };
         let (base, other) = (random.usize(..bases.len()), random.usize(..seeds.len()));
         input.bytes = mutated(&mut random, &bases[base], &seeds[other]);

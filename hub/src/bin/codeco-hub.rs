@@ -18,7 +18,8 @@ struct Program {
 
 fn main() -> ExitCode {
     let Program { options, daemon } = Program::parse();
-    // `layered` holds the merged options; resolving them gives the configuration.
+    // `layered` holds the options merged from flags, environment and file; resolving them gives the
+    // configuration.
     let loaded = options.layered().and_then(|layered| Ok((layered.resolve()?, layered)));
     let result = match loaded {
         Ok((_, layered)) if options.print_config => match toml::to_string_pretty(&layered) {
@@ -28,6 +29,7 @@ fn main() -> ExitCode {
             }
             Err(error) => Err(error.to_string()),
         },
+        // Print the first administrator's API credentials.
         Ok((config, _)) if options.print_access => match read_access(&config) {
             Ok(text) => {
                 println!("{text}");
@@ -36,6 +38,7 @@ fn main() -> ExitCode {
             Err(error) => Err(error.to_string()),
         },
         Ok((config, layered)) => {
+            // Logging options from flags and environment take precedence over those of the file.
             run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
                 run(config, stop).await.map_err(|e| e.to_string())
             })

@@ -1,9 +1,11 @@
-//! Decides which hub serves an object.
+//! Decides which hub serves a `CodecoApp` object.
 //!
-//! The first hub annotates the object before it applies the application, and so becomes its home; no other
-//! hub can change the application then. The annotation therefore stays when the Lease moves to another hub.
-//! That hub claims the object only if it has adopted the application; otherwise it only updates the status
-//! until the first hub is back.
+//! One hub at a time holds a Kubernetes Lease, and only that hub claims objects. It writes its id into an
+//! annotation and then applies the application, which makes it the home. No other hub can change the
+//! application, so the claim stays when the Lease moves.
+//!
+//! If the claiming hub is unreachable, the Lease's holder only updates the status. It takes the claim over
+//! only if it has adopted the application.
 
 use std::collections::BTreeSet;
 
@@ -58,7 +60,8 @@ impl ClaimContext<'_> {
             Some(hub) if hub == self.hub_id.to_string() => ClaimAction::Serve,
             None if self.holds_lease => ClaimAction::Claim,
             Some(hub) if self.holds_lease && !is_alive(hub) => {
-                // `home` names only other members, so `None` means that this hub has adopted the application.
+                // `app.home` is set only if another member is the home, so `None` means that this hub has
+                // adopted the application.
                 if app.is_some_and(|app| app.home.is_none()) {
                     ClaimAction::Claim
                 } else {
@@ -84,6 +87,7 @@ mod tests {
             let alive = alive.iter().copied().collect();
             ClaimContext { hub_id: this_hub, holds_lease, alive: &alive }.action(object, None)
         };
+        // The arguments after the object are `holds_lease` and the members that are alive.
         assert_eq!(action(&object, true, &[]), ClaimAction::Claim);
         assert_eq!(action(&object, false, &[]), ClaimAction::Ignore);
 
@@ -98,6 +102,7 @@ mod tests {
         assert_eq!(action(&claimed_for(other), true, &[]), ClaimAction::WriteStatus);
         assert_eq!(action(&claimed_for(other), false, &[]), ClaimAction::Ignore);
 
+        // An object restored from a backup keeps its annotation, but gets a new uid.
         let mut restored = claimed_for(other);
         restored.metadata.uid = Some("2".to_owned());
         assert_eq!(action(&restored, true, &[]), ClaimAction::Claim, "a mark that was copied is nobody's");

@@ -4,8 +4,8 @@
 //! and are still healed and moved. Once the server is back, the controller applies the current state of each
 //! object.
 //!
-//! Several hubs may serve one cluster: `lease` decides which of them takes new objects, and `claim` which one
-//! serves each existing object.
+//! Several hubs may serve one cluster. The holder of a Kubernetes Lease *claims* each new object by writing
+//! its id into an annotation; that hub serves the object from then on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -83,9 +83,11 @@ impl TrackedObject {
     }
 }
 
-/// The Lease held by the hub that claims new objects. A machine that is paused while holding it may still act
-/// once afterwards. That is harmless, because each claim is conditional on the object's resource version
-/// ([`claim`](super::claim)) and outlasts the Lease.
+/// Name of the Lease whose holder claims new objects.
+///
+/// A machine that is paused while holding it may still act once afterwards. That is harmless: a claim
+/// ([`claim`](super::claim)) succeeds only if the object's resource version is unchanged, and stays valid
+/// without the Lease.
 const LEASE: &str = "codeco-hub";
 /// Duration of the Lease in seconds, as for Kubernetes' own controllers.
 const LEASE_SECONDS: i32 = 15;
@@ -111,7 +113,8 @@ struct Controller {
     lease_expiry: LeaseExpiry,
     recorder: AppEventRecorder,
     objects: BTreeMap<Key, TrackedObject>,
-    /// Keys received during a relist. Objects that are not among them at its end have been deleted.
+    /// Keys received while the watch lists all objects anew. Objects that are not among them at the end have
+    /// been deleted.
     relisted: Option<Vec<Key>>,
 }
 
@@ -244,8 +247,7 @@ impl Controller {
         else {
             return;
         };
-        // If a home is unreachable, an application that is not listed may still exist, so its absence proves
-        // nothing.
+        // A warning means that a home is unreachable, so an application that is not listed may still exist.
         let is_list_complete = apps.warnings.is_empty();
         let (apps, replicas) = (apps.items, replicas.items);
         let (hub_id, alive) = (self.server.hub_id, (self.server.alive_members)());
@@ -296,6 +298,7 @@ impl Controller {
 async fn may_have_unlisted(fleet: &dyn Fleet, namespace: &str, name: &str) -> bool {
     let (Ok(namespace), Ok(app)) = (Namespace::new(namespace), AppName::new(name)) else { return false };
     let filter = Filter { namespace: Some(namespace), app: Some(app), ..Filter::default() };
+    // Absence is proven only by an answer with neither items nor warnings.
     !fleet.apps(filter).await.is_ok_and(|found| found.items.is_empty() && found.warnings.is_empty())
 }
 
@@ -435,6 +438,7 @@ mod tests {
             written_at: BootTime(0),
         };
         let now = BootTime(CONFLICT_RETRY.0);
+        // Generation 1 was refused. Without a retry time, only generation 2 is due.
         assert!(!refused(None).is_due(1, now) && refused(None).is_due(2, now));
         assert!(!refused(Some(now + CONFLICT_RETRY)).is_due(1, now));
         assert!(refused(Some(now)).is_due(1, now));

@@ -1,9 +1,9 @@
 //! The custom resource definitions, generated from the types that parse the resources so that the two always
 //! agree.
 //!
-//! Group, version and fields are the published ones; `spec.placement` and most of the status are optional
-//! extensions. The API server itself rejects violations of this schema, naming the field and the expected
-//! value. A hub finds all other errors when it reads the object, and reports them in the status.
+//! Group, version and fields are those of CODECO's published API; `spec.placement` and most of the status are
+//! optional extensions. The API server itself rejects violations of this schema, naming the field and the
+//! expected value. A hub finds all other errors when it reads the object, and reports them in the status.
 
 use codeco_protocol::api::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, CONTAINERS_MAX, EdgeClusterSpec, EdgeClusterStatus, KIND,
@@ -83,7 +83,7 @@ fn definition(names: &Names, columns: &Value, spec: &Value, status: &Value) -> V
 #[must_use]
 pub fn codeco_app() -> Value {
     let mut spec = structural::<AppSpec>();
-    refine(&mut spec);
+    add_constraints(&mut spec);
     // Manifests exported from a cluster may carry the status of another operator.
     let mut status = structural::<AppStatus>();
     status["x-kubernetes-preserve-unknown-fields"] = true.into();
@@ -149,7 +149,8 @@ fn simplify(schema: &mut Value) {
         schema.as_array_mut().into_iter().flatten().for_each(simplify);
         return;
     };
-    // `anyOf: [X, null]` is X, which may be null.
+    // Rewrite `anyOf: [X, null]` as X with `nullable: true`. X is the first choice that has a `type`; its
+    // fields move up into this schema.
     if let Some(Value::Array(choices)) = fields.remove("anyOf") {
         for (key, value) in choices
             .into_iter()
@@ -164,7 +165,7 @@ fn simplify(schema: &mut Value) {
         }
         fields.insert("nullable".into(), true.into());
     }
-    // Manifests use an empty string for an unset class.
+    // Every enum of strings also accepts the empty string, which manifests write for an unset value.
     if fields.get("type") == Some(&json!("string"))
         && let Some(Value::Array(variants)) = fields.get_mut("enum")
     {
@@ -191,13 +192,14 @@ fn strip_doc_links(description: &str) -> String {
 }
 
 /// Adds the constraints that the Rust types do not express.
-fn refine(spec: &mut Value) {
+fn add_constraints(spec: &mut Value) {
     let services = &mut spec["properties"]["codecoapp-msspec"];
     services["minItems"] = 1.into();
     services["maxItems"] = SERVICES_MAX.into();
     services["x-kubernetes-list-type"] = "map".into();
     services["x-kubernetes-list-map-keys"] = json!(["serviceName"]);
     let service = &mut services["items"]["properties"];
+    // A DNS label has at most 63 characters.
     service["serviceName"]["maxLength"] = 63.into();
     service["serviceChannels"]["maxItems"] = CHANNELS_PER_SERVICE_MAX.into();
     let legacy_field = json!({ "type": "string", "description": "Of an earlier version. Nothing reads it." });
@@ -237,9 +239,9 @@ mod tests {
 
     use super::*;
 
-    /// `CODECO_RENEW_CRDS=1 cargo test -p codeco-hub --lib definitions` regenerates the files: those to apply
-    /// by hand, and a duplicate of each in the chart that installs it, because a chart must be
-    /// self-contained.
+    /// Each definition is deployed twice: as a file to apply by hand, and inside the Helm chart that installs
+    /// it, because a chart must be self-contained.
+    /// `CODECO_RENEW_CRDS=1 cargo test -p codeco-hub --lib definitions` regenerates both.
     #[test]
     fn deployed_definitions_match_the_types() {
         let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy");

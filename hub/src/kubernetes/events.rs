@@ -60,12 +60,13 @@ pub(super) fn events_since(
     if let Some(more) = new_placements.len().checked_sub(REPLICA_EVENTS_MAX).filter(|more| *more > 0) {
         events.push(scheduled(format!("Successfully assigned {more} more replicas: see status.placements")));
     }
+    // A pending replica's message gives the obstacle, unless it only says that bids are being collected.
     let is_unschedulable = |replica: &&ReplicaView| {
         replica.phase == ReplicaPhase::Pending
             && !replica.message.is_empty()
             && replica.message != ASKING_FOR_BIDS
     };
-    // Warn only when the error has changed in more than its numbers.
+    // Warn only if the status's error message has changed in more than its digits.
     if before.is_none_or(|before| before.without_numbers().error_msg != current.without_numbers().error_msg)
         && let Some(first) = replicas.iter().find(is_unschedulable)
     {
@@ -133,6 +134,7 @@ mod tests {
     use super::*;
     use crate::kubernetes::AppHealth;
 
+    /// Returns a status in which replica `i` of the service `front` runs on `nodes[i]`.
     fn status(nodes: &[&str], message: &str) -> AppStatus {
         let placed = nodes.iter().zip(0..).map(|(node, index)| Placed {
             service_name: "front".into(),
@@ -177,8 +179,10 @@ mod tests {
         let one = status(&["n1"], "");
         assert_eq!(notes(None, &one), ["Successfully assigned front-0 to edge-1/n1"]);
         assert_eq!(notes(Some(&one), &one), [""; 0]);
+        // Replica 0 moves to `n2`, and replica 1 is new.
         let moved = status(&["n2", "n1"], "");
         assert_eq!(notes(Some(&one), &moved).len(), 2);
+        // Of 40 replicas, 32 get their own event; one more event counts the other 8.
         let many = notes(None, &status(&["n"; 40], ""));
         assert_eq!(many.len(), REPLICA_EVENTS_MAX + 1);
         assert!(many[REPLICA_EVENTS_MAX].contains("8 more replicas"), "{many:?}");

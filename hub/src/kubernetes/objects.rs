@@ -1,4 +1,5 @@
-//! Reads `CodecoApp` objects and patches their finalizer, claim and status.
+//! Reads `CodecoApp` objects and patches their finalizer, their status and their claim: the annotation that
+//! names the hub that serves the object.
 
 use std::time::Duration;
 
@@ -97,10 +98,11 @@ pub(super) async fn write_status(
     status: &AppStatus,
 ) -> Result<(), String> {
     let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
-    // A merge patch removes a field only if it is null; an omitted field would keep its old value.
+    // A merge patch removes a field only if it is an explicit null, so add one for each field that
+    // serialization has omitted.
     for field in ["errorMsg", "energy"] {
         if status[field].is_null() {
-            // This is not a no-op: reading a missing field yields null, and assigning inserts it.
+            // Indexing yields null for a missing field; the assignment inserts that null.
             status[field] = Value::Null;
         }
     }

@@ -1,4 +1,4 @@
-//! The status of a `CodecoApp`: the published fields and this implementation's extensions.
+//! The status of a `CodecoApp`: the fields of CODECO's published API, and this implementation's extensions.
 
 use codeco_protocol::api::StatusCondition;
 use codeco_protocol::api::{AppPhase, AppView, EnergyView, ReplicaView};
@@ -74,6 +74,7 @@ impl AppStatus {
         let ready = format!("{}/{}", app.replicas_ready + app.replicas_finished, app.replicas_wanted);
         let clusters: Vec<&str> =
             app.clusters.iter().map(codeco_protocol::ids::ClusterName::as_str).collect();
+        // The first replica that is neither ready nor finished, and says why.
         let waiting = replicas.iter().find(|replica| {
             !replica.ready
                 && replica.phase != codeco_protocol::api::ReplicaPhase::Finished
@@ -130,6 +131,7 @@ impl AppStatus {
     /// fields keep their values.
     pub(super) fn waiting(before: Option<&Self>, generation: i64, message: &str, now: &str) -> Self {
         let accepted = condition("Accepted", false, "HubNotHeard", message, generation, now);
+        // Without an earlier status, start from that of a refusal: it has no replicas, and generation 0.
         let mut status = before.cloned().unwrap_or_else(|| Self::refused(0, message, now));
         (status.status, status.error_msg) = (AppHealth::Warning, message.to_owned());
         status.conditions.retain(|existing| existing.kind != accepted.kind);
@@ -167,6 +169,7 @@ impl AppStatus {
 fn round_energy(energy: &EnergyView) -> EnergyView {
     let mut rounded = energy.clone();
     for used in &mut rounded.used {
+        // The place value of the second digit: 100 for 1,234.
         let step = 10_u64.pow(used.microjoules.0.checked_ilog10().unwrap_or(0).saturating_sub(1));
         used.microjoules.0 -= used.microjoules.0 % step;
     }

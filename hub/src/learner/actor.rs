@@ -1,4 +1,5 @@
-//! The learner's actor: feeds the nodes' load summaries to the learner, and publishes the resulting models.
+//! The learner's actor: feeds the nodes' load summaries to the learner, and publishes the load forecasting
+//! models that it trains. The learner works in *slices*: a few training steps per tick.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::{Learner, LearnerConfig};
 
-/// Number of polls of the fleet per load step.
+/// Number of polls of the fleet per load step, the interval that one value of a load summary covers.
 const POLLS_PER_STEP: u32 = 4;
 
 /// Messages of the learner's actor.
@@ -59,6 +60,7 @@ impl Actor for LearnerActor {
         message: Self::Msg,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
+        // `open` unwraps the message; anything but `Panic` is a tick.
         if let LearnerMessage::Panic = message.open() {
             panic!("a fault was injected");
         }
@@ -90,7 +92,7 @@ impl LearnerActor {
         self.member.shared_state.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
             let summaries = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
-            // A gate is a lead's report of the model versions that it uses and has on trial.
+            // Each lead publishes a *gate*: the model version that it uses, and the one that it has on trial.
             let gates = views.iter().filter_map(|view| view.gate());
             let at_leads = gates.map(|gate| gate.version.max(gate.trial.unwrap_or(0)));
             let published = views.iter().filter_map(|view| view.model()).map(|model| model.version);
@@ -104,7 +106,8 @@ impl LearnerActor {
 
     async fn publish_and_save(&self, fact: ModelFact) {
         self.publish(&FactKey::Model, fact.clone());
-        // The first loss is the model's and the others are the baselines', all in millionths.
+        // A loss is a forecast's error, in millionths. The first is the model's; the others are those of the
+        // baselines, simple forecasts such as the mean.
         let losses_from = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);
         let (model_loss, baseline_loss) =
             (losses_from(0).next().unwrap_or(0.0), losses_from(1).fold(f64::INFINITY, f64::min));
@@ -137,6 +140,7 @@ pub fn learner_child(
 ) -> (ChildSpec, ChildRef<LearnerMessage>) {
     let period = Duration::from_millis(u64::from(config.step_ms / POLLS_PER_STEP).clamp(20, 1_000));
     let member = Arc::clone(member);
+    // The mailbox holds at most 4 messages.
     let (spec, child) = ChildSpec::tracked("learner", policy, 4, move || {
         (
             LearnerActor {

@@ -1,4 +1,7 @@
 //! Training examples: a window of load that a node reported, and the load that followed it.
+//!
+//! Time is counted in numbered *steps* of `step_ms`. A node's *summary* holds its load in the last `WINDOW`
+//! steps, and a forecast covers the next `HORIZON` steps.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,9 +26,10 @@ pub struct Example {
 /// The recent summaries of one node.
 #[derive(Debug, Default)]
 struct NodeHistory {
-    // The last step of the newest summary.
+    // Number of the last step in the newest summary.
     newest: u64,
-    // Windows of CPU and memory load, each with its last step, that wait for the load that follows them.
+    // Windows that wait for the load that follows them: the number of the last step, then the windows of CPU
+    // and of memory.
     pending: VecDeque<(u64, [ForecastInput; 2])>,
 }
 
@@ -68,6 +72,7 @@ impl Dataset {
                 break;
             }
             history.pending.pop_front();
+            // Pair each pending window with the latest one of the same resource.
             for (past, latest) in pasts.into_iter().zip(&latest) {
                 if let Some(actual) = actual_after(latest, last_step, fact.newest) {
                     self.examples.push_back(Example { past, actual });
@@ -126,6 +131,8 @@ impl Dataset {
 /// Returns the load in the steps after `last_step`, taken from the window `latest`, which ends at step
 /// `newest`. `None` if that window does not cover them.
 fn actual_after(latest: &ForecastInput, last_step: u64, newest: u64) -> Option<[f32; HORIZON]> {
+    // The wanted steps begin at `last_step + 1`. Count back to it from `newest`, which has the index
+    // `WINDOW - 1`.
     let steps_before_newest = usize::try_from(newest.checked_sub(last_step + 1)?).ok()?;
     let first = (WINDOW - 1).checked_sub(steps_before_newest)?;
     latest.window.get(first..first + HORIZON)?.try_into().ok()

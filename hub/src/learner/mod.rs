@@ -2,7 +2,8 @@
 //! publishes it.
 //!
 //! [`Dataset`] turns summaries into examples, and [`Training`] is a hand-written loop over `burn` tensors.
-//! [`Learner`] owns both and does one slice of work at a time; [`learner_child`] is its actor.
+//! [`Learner`] owns both and does one slice of work, a few training steps, at a time; [`learner_child`] is
+//! its actor.
 
 mod actor;
 mod dataset;
@@ -25,13 +26,13 @@ pub use training::{Training, TrainingConfig};
 pub const EXAMPLES_MIN: usize = 300;
 /// The newest examples, one in this many, are held out for validation.
 const VALIDATION_ONE_IN: usize = 5;
-/// Training steps between two checks of the mailbox.
+/// Training steps in one slice of work. The actor checks its mailbox between slices.
 const STEPS_PER_SLICE: u32 = 10;
 
 /// Configuration of a learner.
 #[derive(Debug, Clone)]
 pub struct LearnerConfig {
-    /// Length of a step of load, in milliseconds.
+    /// Interval that one value of a load summary covers, in milliseconds.
     pub step_ms: u32,
     /// Parameters of the training loop.
     pub training: TrainingConfig,
@@ -47,6 +48,7 @@ pub struct Learner {
     /// Total number of examples ever added when the last training began.
     added_at_last_run: u64,
     runs: u64,
+    // A description of the learner's current work, for its status.
     activity: String,
 }
 
@@ -54,7 +56,7 @@ pub struct Learner {
 struct TrainingRun {
     training: Training,
     validation: Arc<[Example]>,
-    // Number of training examples.
+    // Number of training examples; each holds one window of past load.
     windows: usize,
     nodes: usize,
 }
@@ -170,11 +172,13 @@ impl Learner {
     }
 }
 
-/// Returns the mean loss of a model, and of each baseline that is defined for all `examples`.
+/// Returns the mean loss (forecast error) of a model, and that of each baseline: a simple forecast such as
+/// the last value. A baseline's loss is `None` if it cannot forecast every example.
 #[must_use]
 pub fn mean_losses(model: &Forecaster, examples: &[Example]) -> (f64, [Option<f64>; BASELINES.len()]) {
     #[allow(clippy::cast_precision_loss)]
     let count = examples.len().max(1) as f64;
+    // The first value that `loss` returns is the loss itself.
     let total_loss: f64 = examples
         .iter()
         .map(|example| model.forecast(&example.past).map_or(f64::NAN, |f| loss(&f, &example.actual).0))

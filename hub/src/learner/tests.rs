@@ -7,15 +7,18 @@ use super::*;
 
 const STEP_MS: u32 = 1_000;
 
-/// A periodic load with a period of sixteen steps and a little noise.
+/// Returns a load in thousandths: a sine wave with a period of sixteen steps, shifted for each node, plus
+/// noise.
 fn load(node: u64, step: u64) -> u16 {
     let phase = ((step + 5 * node) % 16) as f64 / 16.0;
+    // The top six bits of a hash: 0 to 63.
     let noise = (step.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ node.wrapping_mul(0xD6E8_FEB8_6659_FD93)) >> 58;
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     let wave = (450.0 + 300.0 * (phase * std::f64::consts::TAU).sin()) as u16;
     wave + u16::try_from(noise).unwrap()
 }
 
+/// Returns a node's load summary, whose window ends at step `newest`.
 fn fact(node: u64, newest: u64) -> LoadFact {
     let window = (newest + 1 - WINDOW as u64..=newest).map(|step| load(node, step)).collect();
     let series = LoadSeries { window, season: vec![], mean: 480, median: 480 };
@@ -45,6 +48,7 @@ fn train_until_published(learner: &mut Learner, from: u64, versions_seen: u64) -
 #[test]
 fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     let mut first = learner(7);
+    // Feed load from step 1,000 on; the highest model version seen so far is 4.
     let fact = train_until_published(&mut first, 1_000, 4);
     assert_eq!(fact.version, 5, "one above the highest version seen");
     let loss = |name: &str| fact.losses.iter().find(|(n, _)| n == name).map(|(_, loss)| *loss);
@@ -54,6 +58,7 @@ fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
     }
     assert_eq!(loss("seasonal"), None, "no season is known");
     assert!(Forecaster::decode(&fact).is_ok());
+    // The same seed gives the same weights, and another seed different ones.
     assert_eq!(train_until_published(&mut learner(7), 1_000, 4).checksum, fact.checksum);
     assert_ne!(train_until_published(&mut learner(8), 1_000, 4).checksum, fact.checksum);
 }
@@ -62,6 +67,8 @@ fn learner_beats_the_baselines_on_periodic_load_and_is_deterministic() {
 fn dataset_ignores_repeated_and_invalid_summaries_and_stays_bounded() {
     let mut dataset = Dataset::new(STEP_MS);
     for newest in 1_000..1_030 {
+        // Node 1 sends each summary twice, node 2 has the wrong step length, and node 3 reports more than
+        // full load (1,000).
         dataset.add_summary(MemberId(1), &fact(1, newest));
         dataset.add_summary(MemberId(1), &fact(1, newest));
         dataset.add_summary(MemberId(2), &LoadFact { step_ms: 7, ..fact(2, newest) });
@@ -85,6 +92,7 @@ fn dataset_ignores_repeated_and_invalid_summaries_and_stays_bounded() {
 fn training_does_not_grow_in_memory() {
     let resident = || {
         let status = std::fs::read_to_string("/proc/self/statm").unwrap();
+        // The second field counts resident pages of 4,096 bytes.
         status.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4_096
     };
     let mut dataset = Dataset::new(STEP_MS);
@@ -94,6 +102,7 @@ fn training_does_not_grow_in_memory() {
     let (train, validation) = dataset.split(5);
     let config = TrainingConfig { steps: 2_000, batch: 16, ..TrainingConfig::default() };
     let mut training = Training::new(config, &train, validation.into());
+    // Warm up before measuring.
     training.run(300);
     let before = resident();
     training.run(1_000);

@@ -1,5 +1,6 @@
-//! The training loop: pinball loss of two quantiles, gradients from `burn`, and the Adam optimiser with
-//! decoupled weight decay (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
+//! The training loop of the load forecaster, which predicts the median (P50) and the 95th percentile (P95).
+//! It minimises their pinball loss, with gradients from `burn` and the Adam optimiser with decoupled weight
+//! decay (Loshchilov and Hutter, «Decoupled weight decay regularization», 2019).
 //!
 //! Weights are stored in plain vectors between steps. No part of a step's graph outlives it, so memory does
 //! not grow during long training.
@@ -16,7 +17,8 @@ use codeco_protocol::gossip::HORIZON;
 use super::dataset::Example;
 use super::mean_losses;
 
-/// Shapes of the trained parts, in the order of [`PARTS`]; the calibration is not trained.
+/// Shapes of the trained parts, in the order of [`PARTS`]: linear layer, its bias, hidden layer, its bias,
+/// output layer. The sixth part, the calibration, holds offsets of the P95 that `finish` computes.
 const SHAPES: [[usize; 2]; 5] =
     [[INPUTS, OUTPUTS], [1, OUTPUTS], [INPUTS, HIDDEN], [1, HIDDEN], [HIDDEN, OUTPUTS]];
 /// Maximum number of examples on which progress is measured.
@@ -69,8 +71,8 @@ impl Training {
         let mut rng = fastrand::Rng::with_seed(config.seed);
         let lens: [usize; 5] = std::array::from_fn(|part| PARTS[part]);
         let mut parts = lens.map(|len| vec![0.0; len]);
-        // Only the hidden layer starts with random weights. All others are zero, so the untrained model is
-        // the moving average.
+        // Only the hidden layer, part 2, starts with random weights (Glorot's uniform initialisation). All
+        // others are zero, so the untrained model is the moving average.
         #[allow(clippy::cast_precision_loss)]
         let limit = (6.0 / (INPUTS + HIDDEN) as f32).sqrt();
         for weight in &mut parts[2] {
@@ -149,7 +151,7 @@ impl Training {
         const BETA_2: f32 = 0.999;
         let step_number = i32::try_from(self.steps_done + 1).unwrap_or(i32::MAX);
         let (unbias_first, unbias_second) = (1.0 - BETA_1.powi(step_number), 1.0 - BETA_2.powi(step_number));
-        // Biases do not decay.
+        // Biases, the parts with one row, do not decay.
         let decay = if SHAPES[part][0] > 1 { rate * self.config.decay } else { 0.0 };
         let (first, second) = &mut self.moments[part];
         for (((weight, slope), first), second) in
@@ -200,12 +202,15 @@ fn tensor(values: Vec<f32>, shape: [usize; 2], device: &Device) -> Tensor<2> {
     Tensor::from_data(TensorData::new(values, shape), device)
 }
 
+/// Returns the pinball loss of the quantile `q`: a forecast that is too low costs `q` per unit, one that is
+/// too high `1 - q`.
 fn pinball(q: f32, actual: Tensor<2>, forecast: Tensor<2>) -> Tensor<1> {
     let above = actual - forecast;
     (relu(above.clone()).mul_scalar(q) + relu(-above).mul_scalar(1.0 - q)).mean()
 }
 
-/// Returns the training target: the actual load, normalised for level and scale.
+/// Returns the training target: the actual load minus the moving average of the past load, divided by its
+/// scale.
 fn target(example: &Example) -> [f32; HORIZON] {
     let (level, scale) = (example.past.ewma(), example.past.scale());
     example.actual.map(|value| (value - level) / scale)

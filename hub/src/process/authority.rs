@@ -1,4 +1,6 @@
-//! The hub's certificate authority: issuing, revocation, and hand-over to a successor.
+//! The hub's certificate authority: issuing, revocation, and hand-over to a successor authority.
+//!
+//! Members learn the trusted authorities and the revocations from a signed, versioned *trust list*.
 //!
 //! A hand-over has three steps, and each waits until every member has followed the previous one. First the
 //! new authority is *announced*: both are trusted, and the old one issues. Then the new one *issues*, and
@@ -36,7 +38,8 @@ const MEMBERS_FILE_LEN_MAX: u64 = 16 << 20;
 /// Maximum number of certified members on record. Further members are certified but not recorded.
 const MEMBERS_MAX: usize = 20_000;
 
-/// Returns `true` if a member may receive an issuer certificate for its cluster.
+/// Returns `true` if a member may receive an issuer certificate, with which it certifies the nodes of its
+/// cluster.
 pub(super) type IssuerPolicy = Arc<dyn Fn(&Identity) -> bool + Send + Sync>;
 
 struct Inner {
@@ -52,6 +55,7 @@ struct Inner {
 /// The hub's certificate authority, with its trust list and its record of certified members.
 pub(super) struct Authority {
     folder: PathBuf,
+    // Admits new members that present a join token.
     registrar: Registrar,
     clock: TrustClock,
     certificate_life: Duration,
@@ -92,8 +96,8 @@ impl Authority {
             .map_err(|e| HubError::Tls(e.to_string()))?;
         let trust_path = folder.join(TRUST_FILE);
         let former = load(&folder.join(FORMER_FILE))?;
-        // `ca.pem` is replaced before any list that only the successor signs is written, so the loaded
-        // authority can verify the list.
+        // The loaded authority can always verify the list: `ca.pem` is replaced before the old authority
+        // stops signing.
         trust.load(&trust_path).map_err(|e| state_error(&trust_path, e.to_string()))?;
         let (mut ca, mut next) = (ca, load(&folder.join(NEXT_FILE))?);
         // The list already names the successor as active: a crash came before the key files were swapped.
@@ -276,8 +280,8 @@ impl CertAuthority for Authority {
                 "{REVOCATIONS_MAX} revocations are listed, which is the limit: `codeco ca rotate` begins a new list"
             ));
         }
-        // Close the join tokens that have been used, or the revoked member could rejoin with its original
-        // one.
+        // A used join token still admits the member that used it, its bearer. End that, or the revoked member
+        // could rejoin.
         let at = self.clock.now();
         self.registrar.with_book(|book| book.forget_bearers(at)).map_err(|e| e.to_string())?;
         self.publish_list(&inner, |list| list.revoked.push(Revocation { target, at }))?;
@@ -313,10 +317,12 @@ impl CertAuthority for Authority {
         let (list, handover) = (self.trust.list(), self.handover());
         let has_followed = |status: &TrustStatus| match handover {
             Handover::None => true,
+            // `status.trust` is the version of the member's trust list.
             Handover::Announced => status.trust >= list.version,
             Handover::Reissuing => status.authority == list.active,
         };
         let members = self.inner().members.clone();
+        // A member is awaited unless it is revoked or its status shows that it has followed.
         members
             .into_values()
             .filter(|member| !self.trust.is_member_revoked(member.identity.id))
@@ -381,9 +387,10 @@ mod tests {
         Identity { role: Role::Node(ClusterName::new("north").unwrap()), id: MemberId(id) }
     }
 
-    fn request(issuer: bool) -> RenewRequest {
+    /// Returns a renewal request, which also asks for an issuer certificate if `wants_issuer`.
+    fn request(wants_issuer: bool) -> RenewRequest {
         let request = || MemberKey::generate().unwrap().signing_request().unwrap();
-        RenewRequest { signing_request: request(), issuer_request: issuer.then(request) }
+        RenewRequest { signing_request: request(), issuer_request: wants_issuer.then(request) }
     }
 
     fn trust_status(list_version: u64, authority: KeyHash) -> TrustStatus {
@@ -400,6 +407,8 @@ mod tests {
         }
         assert!(authority.rotate().unwrap() && !authority.rotate().unwrap(), "one at a time");
         assert_eq!((authority.handover(), authority.trust().version()), (Handover::Announced, 1));
+        // Member 1 has version 1 of the trust list, which announces the successor; member 2 still has version
+        // 0.
         let mut statuses =
             BTreeMap::from([(MemberId(1), trust_status(1, old)), (MemberId(2), trust_status(0, old))]);
         assert_eq!(authority.step(&statuses).unwrap(), None);

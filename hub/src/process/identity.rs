@@ -49,8 +49,8 @@ pub(super) struct HubIdentity {
     pub(super) authority: Arc<Authority>,
 }
 
-/// Loads or creates the authority and the hub's identity. The hub's own certificate is reissued at each
-/// start.
+/// Loads or creates the authority, the hub's identity, and the registrar, which admits members by their join
+/// tokens. The hub's own certificate is reissued at each start.
 pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIdentity, HubError> {
     let state_error =
         |path: &Path, e: std::io::Error| HubError::State { path: path.into(), detail: e.to_string() };
@@ -73,6 +73,7 @@ pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIde
     let saved =
         if certificate_path.exists() { Some(Credentials::load(&key_path, &certificate_path)?) } else { None };
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { new_key(&key_path)? };
+    // The hub keeps the id in its saved certificate; at the first start it draws one.
     let id = saved.map_or_else(MemberId::random, |credentials| credentials.identity().id);
     let identity = Identity { role: Role::Hub, id };
     let credentials = issue(config, &ca, &key, &identity, clock)?;
@@ -111,8 +112,9 @@ pub(super) fn renew_own(
     Ok(credentials)
 }
 
-/// Creates the first administrator's token if needed, and keeps the address in its file up to date.
-pub(super) fn admin_access(
+/// Creates the first administrator's token if needed, and keeps the API's address and the authorities in its
+/// file up to date. Returns the file's path.
+pub(super) fn ensure_admin_access(
     config: &HubConfig,
     tokens: &ApiTokens,
     ca_pem: String,
@@ -139,7 +141,8 @@ pub(super) fn admin_access(
     Ok(path)
 }
 
-/// Updates the authorities in the first administrator's file during a hand-over.
+/// Updates the trusted authorities in the first administrator's file, which change while one authority
+/// replaces another.
 pub(super) fn refresh_access(config: &HubConfig, ca_pem: &str) -> Result<(), String> {
     let path = config.state.join(ADMIN_FILE);
     let bytes = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;

@@ -1,4 +1,5 @@
-//! The hub's answers to inspection requests of members: certificate renewal and lists of applications.
+//! The hub's answers to inspection requests, which members send to each other directly: renewing a
+//! certificate, listing applications, and forgetting a member.
 
 use std::time::Duration;
 
@@ -31,12 +32,13 @@ impl Inspector for HubInspector {
                 let issued = ca.issue(&signing_request, from, validity).map_err(|e| e.to_string())?;
                 Ok(issued.der)
             }
+            // One page of the list; `after` marks the end of the previous page.
             InspectRequest::Apps(after) => {
                 let reply = ask(&self.home, move |home, _, _| page(home, after)).await;
                 let pages = reply.map_err(|e| e.to_string())?;
                 codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
-            // Only the hub itself may have a member forgotten.
+            // Forgetting removes a member permanently, so only this hub itself may ask for it.
             InspectRequest::Forget(member) if *from == self.identity => self
                 .links
                 .send(LinksMessage::Forget(member))

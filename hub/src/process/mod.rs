@@ -114,12 +114,14 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         None => None,
     };
     let clock = TrustClock::system();
+    // The clock that checks certificates saves its time in this file.
     let time_path = config.state.join("time");
     let time = ClockFile::open(&time_path, &clock)
         .map_err(|e| HubError::State { path: time_path.clone(), detail: e.to_string() })?;
     let established = identity::establish(&config, &clock)?;
     let (registrar, credentials) = (established.registrar, established.credentials);
     let authority = established.authority;
+    // The slot holds the hub's current credentials; each renewal replaces them.
     let slot = CredentialsSlot::new(credentials.clone());
     let member_config = MemberConfig {
         name: config.name.to_string(),
@@ -127,6 +129,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         listen: config.listen,
         dial_out_only: false,
         began: time.began(),
+        // Readiness conditions, each with the reason why it is not met yet.
         conditions: vec![("home", "the journal of applications is being read")],
         faults: config.faults,
         trust: authority.trust().clone(),
@@ -138,11 +141,12 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     let http = listen(config.http, "/healthz, /readyz and /metrics").await?;
     let tokens = Arc::new(ApiTokens::open(&config.state.join("api-tokens.json"))?);
     let api_address = api.local_addr().unwrap_or(config.api);
-    let admin = identity::admin_access(&config, &tokens, authority.pem(), api_address)?;
+    let admin = identity::ensure_admin_access(&config, &tokens, authority.pem(), api_address)?;
 
     {
         let member = Arc::clone(&member);
-        // Cannot fail: this is the only place that sets the value.
+        // Only a cluster's lead may get a certificate for certifying nodes. `set` cannot fail: this is its
+        // only call.
         let _ = authority
             .issuer_policy
             .set(Arc::new(move |identity| observer::leads_its_cluster(&member.shared_state, identity)));
@@ -176,6 +180,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
             crate::kubernetes::Server { client, fleet, hub_id: member.shared_state.own.id, alive_members };
         tokio::spawn(server.keep_serving(stopped.clone()))
     });
+    // `refusals` counts the API's refusals, for the metrics.
     let (api_server, refusals) = serve_api(&member, api, slot, fleet, tokens, stopped.clone())
         .map_err(|e| HubError::Tls(e.to_string()))?;
     let samples = samples(Arc::clone(&member), home, refusals);
@@ -248,6 +253,7 @@ fn build_supervision_tree(
     };
     let links_observer: Arc<dyn LinksObserver> =
         Arc::new(observer::HubObserver { member: Arc::clone(member) });
+    // A hub is given no addresses to dial.
     let (hubs, peers, relays) = (Vec::new(), Vec::new(), Vec::new());
     let links_config =
         LinksConfig { hubs, peers, relays, observer: links_observer, membership: config.membership, seed };
@@ -282,6 +288,7 @@ fn build_supervision_tree(
             .boxed()
         })
     };
+    // Register the actors that an injected fault can crash, each with the message that makes it panic.
     let faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
         .with("links", panic_by(&links_ref, || LinksMessage::Panic))
         .with("home", panic_by(&home_ref, || CoreMessage::Panic))
@@ -325,8 +332,8 @@ struct Keys {
 }
 
 impl Keys {
-    /// Updates the administrator's file, advances a hand-over, and renews the hub's certificate when it is
-    /// due.
+    /// Updates the administrator's file, advances the replacement of the authority by a successor, and renews
+    /// the hub's certificate when it is due.
     fn tick(&self, config: &HubConfig, member: &Member) -> Result<(), String> {
         let version = self.authority.trust().version();
         if self.admin_file_version.load(Ordering::Relaxed) != version {

@@ -15,6 +15,7 @@ pub(super) struct HubObserver {
 }
 
 impl LinksObserver for HubObserver {
+    /// A hub belongs to no cluster, so it has no lead.
     fn lead(&self) -> Option<MemberId> {
         None
     }
@@ -26,6 +27,7 @@ impl LinksObserver for HubObserver {
         };
         let name =
             self.member.shared_state.view(member.id).and_then(|view| view.member().map(|f| f.name.clone()));
+        // Name a node as `cluster/name`, a hub by its name, and a member of unknown name by its identity.
         let object = match (member.cluster(), name) {
             (Some(cluster), Some(name)) => format!("{cluster}/{name}"),
             (None, Some(name)) => name,
@@ -57,6 +59,7 @@ pub(super) fn leads_its_cluster(
 ) -> bool {
     let Some(cluster) = member.cluster() else { return false };
     shared_state.with_views(|views| {
+        // Collect the term and id of each member that publishes this cluster's summary under its own term.
         let claimants =
             views.iter().filter(|view| view.identity.cluster() == Some(cluster)).filter_map(|view| {
                 let fact = view.cluster()?;

@@ -95,9 +95,9 @@ pub struct HubConfig {
     pub state: PathBuf,
     /// Folder of the authority.
     pub ca: PathBuf,
-    /// Name.
+    /// Name of this hub.
     pub name: HubName,
-    /// UDP address.
+    /// UDP address on which members reach the hub.
     pub listen: SocketAddr,
     /// TCP address of the API.
     pub api: SocketAddr,
@@ -113,7 +113,7 @@ pub struct HubConfig {
     pub membership: RingConfig,
     /// The learning mode; the hub trains models unless it is off.
     pub learning: Learning,
-    /// Length of a load step, in milliseconds.
+    /// Interval that one value of a node's load history covers, in milliseconds.
     pub load_step_ms: u32,
     /// Kubeconfig of the cluster whose `CodecoApp`s are served.
     pub kubeconfig: Option<String>,
@@ -122,7 +122,8 @@ pub struct HubConfig {
 }
 
 impl HubOptions {
-    /// Reads the configuration file and merges it with flags and environment.
+    /// Returns these options, which come from flags and environment, merged with those of the configuration
+    /// file.
     ///
     /// # Errors
     /// [`ConfigError`].

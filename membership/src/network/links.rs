@@ -18,7 +18,7 @@ const WINDOW: Micros = Micros::from_secs(30);
 const JITTER_DIVISOR: f64 = 8.0;
 /// Weight of the old value in QUIC's smoothed round trip (RFC 9002 §5.3).
 const SMOOTHING: f64 = 7.0 / 8.0;
-/// Acknowledgements between two readings beyond which more add no information.
+/// Cap on the acknowledgements counted between two readings; more would add no information.
 const ACKS_MAX: u64 = 64;
 /// Decay factor, per reading, of the packet counts from which loss is computed.
 const LOSS_MEMORY: f64 = 0.98;
@@ -49,6 +49,7 @@ pub struct Link {
     jitter_ns: Option<f64>,
     min_round_trip_ns: WindowedMin,
     packets_sent: f64,
+    // Packet counts that decay by `LOSS_MEMORY` with each reading.
     packets_lost: f64,
     probes: u32,
     last_probe: Option<BootTime>,
@@ -236,6 +237,7 @@ impl Link {
     #[allow(clippy::cast_precision_loss)]
     fn record_path(&mut self, now: BootTime, path: PathSample) -> bool {
         let smoothed = u64::try_from(path.smoothed.as_nanos()).unwrap_or(u64::MAX);
+        // The previous reading counts only if it is of the same connection.
         let before = self.last_path.replace(path).filter(|last| last.connection == path.connection);
         let Some(before) = before else {
             // A new connection has only one value, measured during its handshake.
@@ -284,6 +286,8 @@ mod tests {
             Self { sample, link: Link::new(BootTime(0)), now: BootTime(0) }
         }
 
+        /// Takes a reading a second later, with two more packets sent. `measured` is the round trip of a new
+        /// acknowledgement. Returns `true` if the link got a fresh measurement.
         fn step(&mut self, measured: Option<Duration>) -> bool {
             self.now = self.now + Micros::from_secs(1);
             self.sample.sent += 2;
@@ -325,8 +329,8 @@ mod tests {
             }
             path.link.jitter().unwrap().0
         };
-        // Two values drawn uniformly from 10 ms differ by a third of that on average; the jitter is a moving
-        // average.
+        // Two values drawn uniformly from a range of 10 ms differ by 3.3 ms on average. The bounds are wide
+        // because the jitter is a moving average.
         for acks in [1, 3, 8] {
             assert!((1_800..5_500).contains(&jitter(acks)), "{acks}: {} µs", jitter(acks));
         }

@@ -1,4 +1,4 @@
-//! Network Management and Adaptation: measures this member's links and publishes the results.
+//! Network Management and Adaptation (NetMA): measures this member's links and publishes the results.
 //!
 //! The pure core, [`Netma`], receives the transport's counters and the members' liveness at least once a
 //! second. It keeps a [`Link`] for each member it has been connected to, and updates its own network
@@ -174,14 +174,19 @@ impl Netma {
             .collect();
         let members = |list: &[(MemberId, Micros)]| list.iter().map(|(m, _)| *m).collect::<BTreeSet<_>>();
         let (current, reported) = (members(&round_trips), members(&self.reported_round_trips));
+        // Before `ROUND_TRIPS_EVERY` has passed, only a new member justifies a report.
         if since.is_some_and(|since| since < ROUND_TRIPS_EVERY) && current.is_subset(&reported) {
             return None;
         }
+        // Unchanged means the same members, each with a round trip whose change is negligible, or small and
+        // not yet due.
         let is_unchanged = current == reported
-            && round_trips
-                .iter()
-                .zip(&self.reported_round_trips)
-                .all(|((_, a), (_, b))| !differs(*a, *b) || (ignores_small_changes && !differs_much(*a, *b)));
+            && round_trips.iter().zip(&self.reported_round_trips).all(
+                |((_, current_trip), (_, reported_trip))| {
+                    !differs(*current_trip, *reported_trip)
+                        || (ignores_small_changes && !differs_much(*current_trip, *reported_trip))
+                },
+            );
         if is_unchanged {
             return None;
         }
@@ -199,6 +204,7 @@ impl Netma {
             None => !self.links.is_empty(),
             Some(reported) => {
                 let usable = |c: Coordinate| c.error_permille <= ERROR_USABLE_PERMILLE;
+                // A halved error counts only if the reported error was above 25 %.
                 let has_halved_error =
                     reported.error_permille > 250 && point.error_permille * 2 < reported.error_permille;
                 usable(reported) != usable(point)
@@ -210,6 +216,7 @@ impl Netma {
             return None;
         }
         let links = self.links.values().filter(|link| link.state() == LinkState::Up).count();
+        // The interval starts at one pace per link, counting 2 to 16 links, and doubles with each report.
         let first_interval = self.pace.0.saturating_mul(links.clamp(2, 16) as u64);
         self.next_point = now + Micros(first_interval << self.point_reports.min(16)).min(POINT_EVERY_MAX);
         self.point_reports += 1;
@@ -250,6 +257,7 @@ fn differs(a: Micros, b: Micros) -> bool {
     change > CHANGE_MIN.0 && Micros(change).as_f64() > b.as_f64() * CHANGE_SHARE
 }
 
+/// Returns `true` if the round trips differ by more than `CHANGE_MUCH` and by more than the smaller one.
 fn differs_much(a: Micros, b: Micros) -> bool {
     let change = a.0.abs_diff(b.0);
     change > CHANGE_MUCH.0 && change > b.0.min(a.0)

@@ -17,12 +17,13 @@ use super::{Link, LinkState};
 const PROBES_FIRST: u32 = 10;
 /// Maximum number of probes per update.
 const PROBES_PER_UPDATE_MAX: usize = 16;
-/// Paces between probes of established links while the own coordinate is uncertain.
+/// Paces between probes of established links, those past their initial probes, while the own coordinate is
+/// uncertain.
 const PACES_UNSURE: u64 = 5;
 /// Paces between probes of established links once the own coordinate is accurate.
 const PACES_SURE: u64 = 20;
-/// Maximum number of probes of established links at the faster rate, until a new link appears. If so many
-/// have not made the coordinate accurate, more will not either.
+/// Budget of probes at the rate of `PACES_UNSURE`; a new link renews it. If so many have not made the
+/// coordinate accurate, more will not either.
 const PROBES_UNSURE: u32 = 60;
 /// A coordinate with at most this relative error counts as accurate.
 pub(super) const ERROR_SURE_PERMILLE: u16 = 250;

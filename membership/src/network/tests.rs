@@ -6,6 +6,8 @@ use super::*;
 
 const SECOND: Micros = Micros::from_secs(1);
 
+/// Returns the counters of a path with a round trip of `millis` at reading number `step`. Each reading adds
+/// one acknowledgement.
 fn path(millis: u64, step: u64) -> PathSample {
     let smoothed = Duration::from_millis(millis);
     PathSample { connection: 1, smoothed, acks: step, sent: 2 * step, lost: 0, mtu: 1_452 }
@@ -16,8 +18,8 @@ fn peer_sample(path: Option<PathSample>, liveness: Liveness) -> PeerSample {
     PeerSample { path, liveness: Some(liveness), point: Some(point), echo: None }
 }
 
-/// Updates the core for `seconds` with members 1 to 4, whose round trips `round_trip` gives. Returns all
-/// reports.
+/// Updates the core once a second for `seconds`, starting at second `from`, with members 1 to 4. `round_trip`
+/// maps a member's id and the second to milliseconds. Returns all reports.
 fn collect_reports(
     netma: &mut Netma,
     from: u64,
@@ -58,6 +60,7 @@ fn changed_round_trip_is_reported_once_and_rate_limited() {
     assert_eq!(round_trips.len(), 1, "{reports:#?}");
     assert_eq!(round_trips[0][0], (MemberId(1), Micros::from_millis(80)));
     let flapping = collect_reports(&mut netma, 360, 60, |_, second| if second % 2 == 0 { 10 } else { 200 });
+    // Round trips are reported at most every 5 s, so at most 13 times in this minute.
     assert!(flapping.iter().filter(|report| report.round_trips.is_some()).count() <= 13, "{flapping:#?}");
     assert!(flapping.iter().filter(|report| report.coordinate.is_some()).count() <= 2, "{flapping:#?}");
 }
@@ -83,6 +86,7 @@ fn dead_member_has_no_reported_round_trip() {
 fn new_member_is_reported_sooner_than_a_changed_round_trip() {
     let mut netma = Netma::new(1, BootTime(0));
     let mut reports = vec![];
+    // Time runs in tenths of a second. A second member appears at 0.3 s, and the round trips rise at 2 s.
     for tenth in 0..40_u64 {
         let links = if tenth < 3 { 1 } else { 2 };
         let millis = if tenth < 20 { 10 } else { 90 };
@@ -93,6 +97,7 @@ fn new_member_is_reported_sooner_than_a_changed_round_trip() {
             reports.push((tenth, list.len()));
         }
     }
+    // Each entry is (tenth, members reported). The rise is not reported within these 4 s.
     assert_eq!(reports, [(0, 1), (3, 2)]);
 }
 
@@ -112,6 +117,7 @@ fn link_exists_from_first_connection_until_idle_timeout() {
 
 #[test]
 fn point_reports_are_rarer_with_more_links_or_a_slower_pace() {
+    // Counts the coordinate reports in two minutes. The pace is the period of the membership's probes.
     let report_count = |links: u128, pace| {
         let mut netma = Netma::new(1, BootTime(0));
         netma.set_pace(pace);
@@ -161,6 +167,7 @@ fn probes_are_frequent_on_new_links_and_rare_once_accurate() {
         let first: usize = sent[..usize::try_from(9 * pace + 1).unwrap()].iter().sum();
         assert_eq!(first, 10 * usize::try_from(links).unwrap(), "ten of each link, at its pace");
         let later: usize = sent[600..].iter().sum();
+        // In the last 600 s, all links together get one probe every 20 paces.
         assert_eq!(later, usize::try_from(600 / (20 * pace)).unwrap(), "{links} links, pace {pace} s");
     }
     let hub = probes(1_000, SECOND, 60, true);
@@ -179,6 +186,7 @@ fn uncertain_point_causes_a_bounded_number_of_extra_probes() {
 /// Returns the coordinates that a hub and two clusters of two nodes have reported after five minutes. Round
 /// trips are 80 to 200 µs, but during the first seconds nine in ten take up to 16 ms longer.
 fn points_after_a_busy_start(seed: u64) -> Vec<Option<Coordinate>> {
+    /// The linked pairs. Member 0 is the hub; the clusters are 1 with 2, and 3 with 4.
     const PAIRS: [(usize, usize); 7] = [(0, 1), (0, 2), (0, 3), (0, 4), (1, 2), (3, 4), (1, 3)];
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut members: Vec<Netma> = (0..5).map(|_| Netma::new(rng.u64(..), BootTime(0))).collect();
@@ -210,6 +218,7 @@ fn points_after_a_busy_start(seed: u64) -> Vec<Option<Coordinate>> {
 fn estimates_recover_from_a_busy_start() {
     for seed in 0..20 {
         let points = points_after_a_busy_start(seed);
+        // Members 2 and 4 have no link, so their round trip can only be estimated.
         let estimate = points[2].zip(points[4]).and_then(|(here, there)| here.estimate(&there));
         let is_near = estimate.is_some_and(|estimate| estimate.round_trip < Micros::from_millis(3));
         assert!(is_near, "seed {seed}: {estimate:?} from {points:?}");

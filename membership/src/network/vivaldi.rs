@@ -9,8 +9,9 @@
 //!
 //! A member that lies about its point can affect only the members that measure it. A point that fits much
 //! worse than most is ignored ([`Vivaldi::fitting`]). The size of a step is bounded (`FORCE_MAX_US`), and so
-//! is the confidence that a peer can claim (`ERROR_TRUSTED`). Each peer is sampled once per round, by the
-//! measuring member's clock. Misleading a member therefore takes half of its neighbours.
+//! is the confidence that a peer can claim (`ERROR_TRUSTED`). Each peer is sampled once per round of
+//! measurements, which the measuring member times. Misleading a member therefore takes half of its
+//! neighbours.
 
 use codeco_protocol::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX_PERMILLE, EXTENT_MAX_US, RESOLUTION};
 use codeco_protocol::units::Micros;
@@ -24,7 +25,8 @@ const ERROR_STEP: f64 = 0.25;
 const ERROR_FIRST: f64 = 1.5;
 /// Lower bound on the error that a peer may claim.
 const ERROR_TRUSTED: f64 = 0.05;
-/// Minimum height: every path has some latency.
+/// Minimum height. The height is the latency of a member's access link, and adds to its distance from every
+/// other point.
 const HEIGHT_MIN_US: f64 = 10.0;
 /// Largest misfit that counts in one step.
 const FORCE_MAX_US: f64 = 100_000.0;
@@ -152,11 +154,11 @@ impl Vivaldi {
         }
         // The point moves further the less certain it is, relative to the peer.
         let weight = self.error / (self.error + their_error);
-        // The other point may be stale by up to the resolution. Relative to a shorter round trip, that error
-        // alone would keep this coordinate unusable forever.
-        let misfit = (distance - measured).abs() / measured.max(RESOLUTION.as_f64());
+        // The other point may be stale by up to `RESOLUTION`, so the misfit is taken relative to at least
+        // that. Otherwise staleness alone would keep a member with short round trips unusable forever.
+        let relative_misfit = (distance - measured).abs() / measured.max(RESOLUTION.as_f64());
         let share = ERROR_STEP * weight;
-        self.error = (misfit * share + self.error * (1.0 - share)).clamp(0.001, ERROR_FIRST);
+        self.error = (relative_misfit * share + self.error * (1.0 - share)).clamp(0.001, ERROR_FIRST);
         let force = STEP * weight * (measured - distance).clamp(-FORCE_MAX_US, FORCE_MAX_US);
         for (axis, offset) in self.position.iter_mut().zip(offset) {
             *axis += force * offset / offset_length;

@@ -1,4 +1,7 @@
-//! Connection management, rumor dissemination, and anti-entropy exchange of member lists.
+//! Connection management, rumor dissemination, and anti-entropy exchange of member lists. The graph assigns
+//! each member the neighbours that it keeps connections to; an edge is the state of one connection. An
+//! outsider is a connected member that is not of our cluster. A vote is an observer's claim that a neighbour
+//! is silent. A member refutes a report of its death by announcing a higher `Life`.
 
 use codeco_protocol::gossip::{LIST_MAX, Life, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
@@ -15,7 +18,7 @@ const REDIAL_MAX: Micros = Micros::from_secs(60);
 /// Number of members that a cut-off member dials every `SEARCH_EVERY`.
 const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
-/// A member with fewer connections than this also dials members whose life is still unknown.
+/// A member with fewer connections than this also dials unmet members: those whose life is still unknown.
 const CONTACTS: usize = 8;
 
 impl Ring {
@@ -152,6 +155,7 @@ impl Ring {
     pub(super) fn on_dial_failed(&mut self, now: BootTime, member: MemberId) {
         let Some(index) = self.members.find(member) else { return };
         let is_neighbour = self.is_neighbour(index);
+        // A failed dial does not matter if a connection has come up meanwhile.
         if self.edges.is_connected(index) {
             return;
         }
@@ -198,6 +202,7 @@ impl Ring {
                 }
                 let known_start = self.members.life(sender).started;
                 let (is_news, _) = self.on_alive(now, from, (member, *life), sender, out);
+                // The sender has announced its own life.
                 if member.id == from {
                     let known_life = self.members.life(sender);
                     // Only a restarted member needs the lists; one that only refuted already has them.
@@ -322,6 +327,8 @@ impl Ring {
         }
         let Some(index) = self.members.find(member) else { return false };
         let known_life = self.members.life(index);
+        // The accusation counts if it names the known life or a later one, and the member is living and not
+        // yet accused.
         if life >= known_life && self.members.is_living(index) && !self.accused.contains_key(&index) {
             self.accused.insert(index, now);
             return true;
@@ -474,6 +481,7 @@ impl Ring {
         }
     }
 
+    /// Sends the member lists to each peer whose view has differed from ours for long enough.
     fn sync_member_lists(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let due = self.edges.iter_mut().filter_map(|(index, edge)| edge.poll_sync(now).then_some(index));
         let due: Vec<MemberId> = due.map(|index| self.members.id(index)).collect();

@@ -1,5 +1,5 @@
-//! Per-connection state. It is kept only for the few members that are connected or being dialled, regardless
-//! of cluster size.
+//! Per-connection state, called an edge. It is kept only for the few members that are connected or being
+//! dialled, regardless of cluster size. In this file a view is a member's list of alive and dead members.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::probe_state::ProbeState;
 
 /// Up to this many connections, a linear search is fastest.
 const LINEAR_SEARCH_MAX: usize = 32;
-/// Upper bound of [`Edge::false_alarms`].
+/// Upper bound of [`Edge::false_alarms`]. A false alarm is a probe timeout although the peer was alive.
 const FALSE_ALARMS_MAX: u32 = 2;
 /// Time without a false alarm after which an edge's count is decremented.
 const FALSE_ALARM_DECAY: Micros = Micros::from_secs(30);
@@ -30,6 +30,7 @@ pub(super) struct Edge {
     pub(super) stale_since: Option<BootTime>,
     pub(super) probe_state: ProbeState,
     pub(super) next_dial: BootTime,
+    // Back-off counter of the dials since the last connection.
     pub(super) dials: u32,
     /// Time since which the peer's view has differed from ours, or time of the last list exchange.
     pub(super) differs_since: Option<BootTime>,
@@ -126,13 +127,14 @@ impl Edge {
     }
 }
 
-/// Edges to members of our cluster, by member index. A missing entry is a blank edge.
+/// Edges to members of our cluster, by member index. A missing entry stands for a new, unconnected edge.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Edges {
     /// Edges that must be checked on each tick.
     active: BTreeMap<u32, Edge>,
     /// Idle edges that still hold back-off state.
     idle: BTreeMap<u32, Edge>,
+    // Id and index of each connected member.
     connected: Vec<(MemberId, u32)>,
 }
 
@@ -142,7 +144,8 @@ impl Edges {
         self.connected.len()
     }
 
-    /// Returns the index of a connected member. Searches only if there are few connections.
+    /// Returns the index of a connected member. Returns `None` without searching if there are more than
+    /// `LINEAR_SEARCH_MAX` connections.
     pub(super) fn find(&self, id: MemberId) -> Option<u32> {
         let few = Some(&self.connected).filter(|connected| connected.len() <= LINEAR_SEARCH_MAX)?;
         few.iter().find(|(connected, _)| *connected == id).map(|(_, index)| *index)

@@ -1,4 +1,5 @@
-//! The steady-state fast path, which handles only pings and their replies.
+//! The steady-state fast path of the failure detector, `Ring`. It handles only pings and their replies, and
+//! leaves everything else to the ring's regular code, the full path.
 //!
 //! Most members are idle most of the time, and then memory access dominates the cost, both for an agent and
 //! for thousands of members in a simulation. The state needed while idle is therefore stored compactly, apart
@@ -16,7 +17,7 @@ use crate::MembershipOutput;
 pub(super) struct FastPath {
     /// `None` while the fast path is inactive.
     params: Option<FastPathParams>,
-    /// Connections in probe order, members of our cluster first.
+    /// Connections in probe order: members of our cluster, then all others, called outsiders.
     contacts: Vec<(MemberId, ProbeState)>,
     /// Number of `contacts` that are members of our cluster.
     peers: usize,
@@ -36,13 +37,14 @@ pub(super) struct FastPathParams {
     pub(super) timing: ProbeTiming,
     /// Probe timeout.
     pub(super) window: Micros,
-    /// See [`super::RingConfig::late`].
+    /// A gap between ticks longer than this means that the process has stalled; see
+    /// [`super::RingConfig::late`].
     pub(super) late: Micros,
 }
 
 impl FastPathParams {
-    /// Returns the time of the next tick, given each connection's next deadline. Never returns an immediate
-    /// tick.
+    /// Returns the time of the next tick: the earliest of the connections' deadlines, but at most half of
+    /// `late` and at least half of `retry` from now.
     pub(super) fn next_tick(&self, now: BootTime, deadlines: impl Iterator<Item = BootTime>) -> BootTime {
         deadlines
             .fold(now + Micros(self.late.0 / 2), BootTime::min)
@@ -97,6 +99,8 @@ impl FastPath {
         }
         self.last_tick = now;
         for (id, state) in &mut self.contacts {
+            // `own < *id` tells whether this member has the lower id of the pair. `reverse_path_ok` is the
+            // ping's claim that the peer's packets reach us.
             if let Some(reverse_path_ok) = state.poll_ping(now, own < *id, &timing) {
                 self.sequence = self.sequence.wrapping_add(1);
                 let probe = Probe::Ping { sequence: self.sequence, reverse_path_ok, view };

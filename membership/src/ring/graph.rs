@@ -10,10 +10,11 @@ use codeco_protocol::ids::MemberId;
 
 use super::roster::{BitSet, Roster};
 
-/// Number of members that the first search visits. Later searches soon run into a region of this size.
+/// Number of members that the first search of a reachability check visits. The later searches soon run into a
+/// region of this size, and stop there.
 const INITIAL_SEARCH_SIZE: usize = 256;
 
-/// The neighbours of each member, by member index.
+/// The neighbours of each member, by its index in the `Roster` of member ids.
 #[derive(Debug)]
 pub(super) struct Graph {
     rings: u64,
@@ -46,6 +47,7 @@ impl Graph {
             for ring in 0..rings {
                 let mut order: Vec<(u64, u32)> =
                     all.iter().map(|member| (ring_position(roster.id(*member), ring), *member)).collect();
+                // Order by position on the ring; the id breaks ties.
                 order.sort_unstable_by(|(a, x), (b, y)| {
                     a.cmp(b).then_with(|| roster.id(*x).cmp(&roster.id(*y)))
                 });
@@ -60,6 +62,7 @@ impl Graph {
         let end = |adjacency: &Vec<u32>| u32::try_from(adjacency.len()).unwrap_or(u32::MAX);
         for index in (0..).take(roster.len()) {
             starts.push(end(&adjacency));
+            // `ring_neighbours` has an entry for every index if there are rings, and none for a full mesh.
             if let Some(neighbours) = ring_neighbours.get_mut(index as usize) {
                 neighbours.sort_unstable();
                 neighbours.dedup();
@@ -115,21 +118,18 @@ impl Graph {
         absent: &BTreeSet<u32>,
         broken: impl Iterator<Item = (u32, u32)>,
     ) -> Reachability {
-        let mut cut = BitSet::with_capacity(self.adjacency.len());
+        let mut broken_edges = BitSet::with_capacity(self.adjacency.len());
         let mut borders = Vec::new();
         for (a, b) in broken {
             for (from, to) in [(a, b), (b, a)] {
                 if let Some(edge) = self.edge(from, to) {
-                    cut.set(edge, true);
+                    broken_edges.set(edge, true);
                     borders.push(from);
                 }
             }
         }
-        let mut search = Search {
-            graph: self,
-            broken_edges: cut,
-            states: vec![VisitState::Unvisited; self.starts.len() - 1],
-        };
+        let mut search =
+            Search { graph: self, broken_edges, states: vec![VisitState::Unvisited; self.starts.len() - 1] };
         for index in absent {
             search.states[*index as usize] = VisitState::Absent;
             borders.extend(self.neighbours(*index));
@@ -137,7 +137,7 @@ impl Graph {
         let mut unreached = Vec::new();
         let (start_region, outcome) = search.explore(start, INITIAL_SEARCH_SIZE);
         search.mark(&start_region, VisitState::Reached);
-        // The region around `start` is complete, so all other members are unreached.
+        // If this search ran out of members, all that it did not visit are unreached.
         if outcome == SearchOutcome::Exhausted {
             let rest =
                 self.members.iter().filter(|index| search.states[*index as usize] == VisitState::Unvisited);
@@ -233,8 +233,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns a member's position on a ring: a hash of both (SplitMix64), so that the rings' orders are
-/// independent.
+/// Returns a member's position on a ring: a SplitMix64 hash of its id and the ring's number, so that the
+/// rings' orders are independent.
 fn ring_position(member: MemberId, ring: u64) -> u64 {
     let [high, low] = halves(member);
     mix(mix(low ^ ring.wrapping_mul(0x9e37_79b9_7f4a_7c15)) ^ high)
@@ -257,6 +257,7 @@ pub(super) fn mix(value: u64) -> u64 {
 mod tests {
     use super::*;
 
+    /// Returns a roster of `count` members with arbitrary ids, and the set of all their indices.
     fn members(count: u128) -> (Roster, BitSet) {
         let roster = Roster::new((0..count).map(|at| MemberId(at * 7_919 + 1)).collect());
         let mut all = BitSet::with_capacity(roster.len());
@@ -264,6 +265,7 @@ mod tests {
         (roster, all)
     }
 
+    /// Builds a graph of four rings, or a full mesh for up to 16 members.
     fn graph(count: u128) -> Graph {
         let (roster, all) = members(count);
         Graph::build(&roster, &all, 4, 16)
@@ -340,12 +342,14 @@ mod tests {
             assert_eq!(reach, reference_reachability(&graph, start, &absent, &broken), "round {round}");
             separated += usize::from(!reach.unreached.is_empty());
         }
+        // The rounds must cover both outcomes: graphs that fall apart, and graphs that do not.
         assert!((100..550).contains(&separated), "{separated}");
     }
 
     #[test]
     fn added_member_changes_few_neighbours() {
         let (roster, mut all) = members(201);
+        // The graphs have four rings, so member 100 has at most eight neighbours.
         let after = Graph::build(&roster, &all, 4, 16);
         all.set(100, false);
         let before = Graph::build(&roster, &all, 4, 16);

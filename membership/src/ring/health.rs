@@ -76,6 +76,7 @@ mod tests {
         let mut health = LocalHealth::new(at(0));
         assert_eq!(health.scale(second), Micros::from_secs(4), "it has just started");
         assert!(!health.is_degraded());
+        // The multiplier starts at 3 and falls by one every 2 s.
         health.decay(at(5_999));
         assert_eq!(health.scale(second), Micros::from_secs(2));
         health.decay(at(6_000));
@@ -88,6 +89,7 @@ mod tests {
             health.record_slowness(at(millis));
             health.decay(at(millis));
         }
+        // The multiplier has reached its maximum of 7.
         assert_eq!(health.scale(second), Micros::from_secs(8));
         assert!(health.is_degraded());
         health.decay(at(80_000));

@@ -11,7 +11,7 @@ use super::graph::{halves, mix};
 use super::roster::{BitSet, Roster};
 use crate::Liveness;
 
-/// One member.
+/// One member. `started` and `refutations` are the fields of its `Life`.
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     started: u64,
@@ -21,7 +21,8 @@ struct Entry {
 }
 
 const VACANT: Entry = Entry { started: 0, refutations: 0, liveness: None };
-/// A member counts as departed until its life is reported: an unknown member is never alive.
+/// The entry of an unmet member: one that is known by id, but whose life has not been reported yet. It counts
+/// as departed, so that it is never taken for alive.
 const UNMET: Entry = Entry { started: 0, refutations: 0, liveness: Some(Liveness::Left) };
 
 /// The members of our cluster, by index. Counts and sets are maintained incrementally to avoid full scans.
@@ -37,7 +38,8 @@ pub(super) struct Members {
     suspects: BTreeSet<u32>,
     dead: BTreeSet<u32>,
     unmet: BTreeSet<u32>,
-    /// Sum of the hashes of all alive, suspect and dead members: a digest that can be updated per member.
+    /// Sum of the hashes of all alive, suspect and dead members. It is the basis of the digest by which
+    /// members compare their lists, and can be updated per member.
     sum: u64,
 }
 
@@ -239,6 +241,7 @@ mod tests {
         let mut members = Members::with_only(MemberId(1));
         for _ in 0..5_000 {
             let id = MemberId(rng.u128(2..40));
+            // An unknown member is added. A known one is removed, or gets a random life or liveness.
             match (members.find(id), rng.u8(..8)) {
                 (None, _) => members.add(id),
                 (Some(index), 0) => members.remove(index),
@@ -256,6 +259,7 @@ mod tests {
             };
             assert_eq!(*members.suspects(), with(Liveness::Suspect));
             assert_eq!(*members.dead(), with(Liveness::Dead));
+            // Index 0 is this member itself, which is always living.
             let living: BTreeSet<u32> =
                 with(Liveness::Alive).into_iter().chain(with(Liveness::Suspect)).chain([0]).collect();
             assert_eq!(members.living().iter().collect::<BTreeSet<u32>>(), living);

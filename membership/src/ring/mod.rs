@@ -2,8 +2,9 @@
 //! several observers must agree before a member is declared dead.
 //!
 //! SWIM probes random members, but over QUIC every pair that communicates costs a connection. Instead, each
-//! member keeps about eight connections, probes them in turn, and disseminates a vote over them when one
-//! times out. The submodules hold the rules and their reasons:
+//! member keeps about eight connections, called edges, and probes them in turn. If one times out, it spreads
+//! a vote: its claim that the peer is silent. The peer can refute the vote by announcing a higher `Life`. A
+//! member's view is here its list of alive and dead members. The submodules hold the rules and their reasons:
 //!
 //! | file | concept |
 //! |---|---|
@@ -117,6 +118,7 @@ impl RingConfig {
 #[derive(Debug, Clone, Copy, Default)]
 struct OwnVote {
     active: bool,
+    // Rises with each change of the vote, so that peers can tell the latest.
     number: u64,
     /// Earliest time of the next vote, and the current back-off.
     not_before: BootTime,
@@ -170,13 +172,14 @@ pub struct Ring {
     reachability: Option<Reachability>,
     /// Times of the first and last view change since the graph was rebuilt.
     unsettled: Option<(BootTime, BootTime)>,
+    // Time since which all peers have been silent.
     cut_off: Option<BootTime>,
     /// This member's contribution to [`Ring::view_digest`].
     own_hash: u64,
     next_redial: BootTime,
     health: LocalHealth,
     /// Earliest time at which all edges may be probed at once again.
-    next_check: BootTime,
+    next_probe_all: BootTime,
     fast_path: FastPath,
 }
 
@@ -218,6 +221,7 @@ impl Ring {
         let life = Life { started, refutations: 0 };
         Self {
             config,
+            // `false`: this member is not dead.
             own_hash: member_hash(own.id, life, false),
             own,
             life,
@@ -239,7 +243,7 @@ impl Ring {
             cut_off: None,
             next_redial: now,
             health: LocalHealth::new(now),
-            next_check: now,
+            next_probe_all: now,
             fast_path: FastPath::new(fastrand::Rng::with_seed(seed), now),
         }
     }
@@ -344,8 +348,8 @@ impl Ring {
             || self.accusing.iter().any(|index| self.members.liveness(*index) == Liveness::Alive)
     }
 
-    /// Returns `true` if, as long as all peers answer, only probing is needed until dead members are next
-    /// redialled.
+    /// Returns `true` if nothing but probing is needed until the next redial of dead members, provided that
+    /// all peers answer.
     fn is_steady(&self) -> bool {
         !self.has_pending_timers()
             && self.accusing.is_empty()

@@ -1,4 +1,5 @@
-//! Probe state of one connection: the last sign of life and the time of the next ping.
+//! Probe state of one connection: the last sign of life and the time of the next ping. One ping per period
+//! serves both ends: the active end sends it, and the passive end pings only if none has arrived.
 
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -16,7 +17,8 @@ pub(super) struct ProbeTiming {
 }
 
 impl ProbeTiming {
-    /// Returns the time that the passive end waits after a sign of life before it sends its own ping.
+    /// Returns the time that the passive end waits after a sign of life before it sends its own ping: just
+    /// over 1.1 periods.
     fn passive_timeout(&self) -> Micros {
         Micros(self.period.0 + self.period.0 / 10 + 1)
     }
@@ -37,8 +39,7 @@ impl ProbeState {
         Self { last_contact: now, awaiting: None, next_ping: now }
     }
 
-    /// Returns `Some` if a ping is due now; the value is `true` if the peer was recently responsive. One ping
-    /// per period serves both ends: the active end sends it, and the passive end pings only if none arrived.
+    /// Returns `Some` if a ping is due now; the value is `true` if the peer was recently responsive.
     pub(super) fn poll_ping(
         &mut self,
         now: BootTime,
@@ -73,8 +74,8 @@ impl ProbeState {
         if !is_active_end {
             self.next_ping = now + timing.passive_timeout();
         } else if was_awaiting || self.next_ping <= now + timing.soon {
-            // Add jitter, or connections opened together would be probed in step forever. The range extends
-            // beyond one period to make up for pings that are sent early.
+            // Wait 88 to 108 % of a period, or connections opened together would be probed in step forever.
+            // The range extends beyond one period to make up for pings that are sent early.
             self.next_ping = now + Micros(rng.u64(timing.period.0 * 22 / 25..=timing.period.0 * 27 / 25));
         }
     }

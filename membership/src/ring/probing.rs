@@ -1,4 +1,5 @@
-//! Probing of all connections, and detection of isolation and of failed outsiders.
+//! Probing of all connections, and detection of isolation and of failed outsiders. An outsider is a hub or a
+//! member of another cluster; an edge is the state of one connection.
 
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::MemberId;
@@ -21,6 +22,8 @@ impl Ring {
 
     pub(super) fn probe_timing(&self) -> ProbeTiming {
         let RingConfig { retry, window, .. } = self.config;
+        // `soon` is the time by which a ping may be sent early. It equals the configured `retry`, which only
+        // the field `retry` stretches under overload.
         ProbeTiming { period: self.period(), soon: retry, retry: self.health.scale(retry), window }
     }
 
@@ -28,12 +31,14 @@ impl Ring {
     pub(super) fn probe(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
         let (own, timing, view) = (self.own.id, self.probe_timing(), self.view_digest());
         let mut sequence = self.fast_path.sequence;
-        // Looking up an id is likely a cache miss, so do it only for edges that may be due.
+        // The id is passed as a function, because looking it up is likely a cache miss and is needed only for
+        // edges that may be due.
         let mut ping_if_due = |id: &dyn Fn() -> MemberId, edge: &mut Edge| {
             if !edge.connected || edge.probe_state.next_ping > now + timing.soon {
                 return;
             }
             let to = id();
+            // The member with the lower id is the active end, which sends the regular pings.
             if let Some(reverse_path_ok) = edge.probe_state.poll_ping(now, own < to, &timing) {
                 sequence = sequence.wrapping_add(1);
                 out.push(MembershipOutput::Send {
@@ -95,6 +100,7 @@ impl Ring {
             let member = outsider.identity.clone();
             out.push(MembershipOutput::Changed { member, liveness: Liveness::Alive });
         }
+        // Contact with any known peer, which is one that has an edge, ends the isolation.
         if self.cut_off.is_some() && self.edge_mut(from, now).is_some() {
             self.cut_off = None;
             out.push(MembershipOutput::CutOff(false));
@@ -118,6 +124,8 @@ impl Ring {
             return;
         }
         let window = self.window();
+        // Yields the edges that are connected or await a reply, each with its member's index. Outsiders have
+        // no index, and only living ones are included.
         let all_edges = || {
             let peers = self.edges.iter().map(|(index, edge)| (Some(index), edge));
             let outsiders = self.outsiders.values().filter(|outsider| counts_as_living(outsider.liveness));
@@ -129,7 +137,8 @@ impl Ring {
             return;
         }
         let (mut edges, mut silent) = (0, 0);
-        // Outsiders have no index, and `all_edges` yields only living ones.
+        // Count only edges to living members. The cluster's members are filtered here, after the early
+        // return.
         for (_, edge) in
             all_edges().filter(|(index, _)| index.is_none_or(|index| self.members.is_living(index)))
         {

@@ -1,4 +1,4 @@
-//! Maps member ids to dense indices. Ids are long, so per-member state is stored by index.
+//! The roster maps member ids to dense indices. Ids are long, so per-member state is stored by index.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -72,13 +72,14 @@ impl Roster {
             if self.id(index) == id {
                 return Some(index);
             }
+            // The number of slots is a power of two, so the mask wraps around.
             slot = (slot + 1) & (self.slots.len() - 1);
         }
     }
 
     pub(super) fn add(&mut self, id: MemberId) -> u32 {
         self.ids.push(id);
-        let index = self.last();
+        let index = self.last_index();
         if 2 * self.ids.len() > self.slots.len() {
             self.rebuild_slots();
         } else {
@@ -93,7 +94,7 @@ impl Roster {
         self.rebuild_slots();
     }
 
-    fn last(&self) -> u32 {
+    fn last_index(&self) -> u32 {
         u32::try_from(self.ids.len() - 1).unwrap_or(u32::MAX)
     }
 
@@ -114,14 +115,14 @@ impl Roster {
 
     fn rebuild_slots(&mut self) {
         self.slots = vec![0; (4 * self.ids.len()).next_power_of_two().max(16)];
-        for index in 0..=self.last() {
+        for index in 0..=self.last_index() {
             self.insert_slot(index);
         }
     }
 }
 
-/// A roster and graph cache shared by the rings of one process. It makes large simulations smaller and
-/// faster, and does not change behaviour.
+/// A roster and a cache of monitoring graphs, shared by the failure detectors (`Ring`) of one process. It
+/// makes large simulations smaller and faster, and does not change behaviour.
 #[derive(Debug)]
 pub struct SharedTopology {
     pub(super) roster: Arc<Roster>,

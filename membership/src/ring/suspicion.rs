@@ -1,8 +1,11 @@
 //! Suspicion and refutation: observers' votes, and the rules for declaring a member dead.
 //!
-//! A vote does not time out. It stays active until its observer withdraws it or its target refutes it with a
-//! later life. One observer's own link may be at fault, so a majority of the target's observers must vote
-//! before it is declared dead.
+//! A member's observers are its neighbours in the monitoring graph. A vote is an observer's claim that the
+//! member, its target, is silent; an accusation is a peer's report that it is dead.
+//!
+//! A vote does not time out. It stays active until its observer withdraws it, or its target refutes it by
+//! announcing a higher `Life`. One observer's own link may be at fault, so a majority of the target's
+//! observers must vote before it is declared dead.
 
 use std::collections::BTreeSet;
 
@@ -29,8 +32,8 @@ const VOTE_BACKOFF_MAX: Micros = Micros::from_secs(300);
 /// silent.
 const SUSPECTS_ALARM: usize = 3;
 const SILENT_ALARM: usize = 2;
-/// A partition with fewer members than this (or than a tenth of the cluster) searches for peers for
-/// `SMALL_PART_DELAY` before it declares unreachable members dead.
+/// A partition is small if it has fewer members than `PART_MIN`, or than the cluster's size divided by
+/// `PART_DIVISOR`. It then waits `SMALL_PART_DELAY` longer before it declares unreachable members dead.
 const PART_MIN: usize = 3;
 const PART_DIVISOR: usize = 10;
 const SMALL_PART_DELAY: Micros = Micros::from_secs(1);
@@ -61,6 +64,7 @@ impl Ring {
     fn update_own_votes(&mut self, now: BootTime, window: Micros, out: &mut Vec<MembershipOutput>) -> usize {
         let (me, own_id) = (self.me, self.own.id);
         let mut had_false_alarm = false;
+        // Each entry is (target, its life, `true` if cast and `false` if withdrawn).
         let mut changed_votes = Vec::new();
         let mut silent = 0;
         let concerned: BTreeSet<u32> =
@@ -113,11 +117,12 @@ impl Ring {
         self.reachability = None;
     }
 
+    /// Probes every edge without recent contact, at most once per probe timeout.
     fn probe_all_edges(&mut self, now: BootTime) {
-        if now < self.next_check {
+        if now < self.next_probe_all {
             return;
         }
-        self.next_check = now + self.window();
+        self.next_probe_all = now + self.window();
         let recent = self.config.retry;
         for (_, edge) in
             self.edges.iter_mut().filter(|(_, edge)| now.since(edge.probe_state.last_contact) > recent)
@@ -210,7 +215,8 @@ impl Ring {
         self.accused.remove(&index);
         self.unreachable.remove(&index);
         let was_accusing = self.accusing.remove(&index);
-        // A restart clears the member's record; a refutation within the same life adds to it.
+        // A restart clears what we hold against the member. A refutation, which keeps `started`, is
+        // remembered.
         if life.started > before.started {
             self.refuted.remove(&index);
             if let Some(vote) = self.own_votes.get_mut(&index) {
@@ -280,6 +286,7 @@ impl Ring {
         Micros(self.config.grace.0 * if self.health.is_degraded() { 2 } else { 1 })
     }
 
+    /// Returns the suspects whose suspicion timeout has passed and against which enough observers have voted.
     fn voted_dead(&self, now: BootTime) -> BTreeSet<u32> {
         let is_dead = |target: &u32| {
             let votes = self.active_votes(*target).count();
@@ -300,10 +307,12 @@ impl Ring {
         self.members.suspects().iter().copied().filter(is_dead).collect()
     }
 
-    /// Returns the members that have been unreachable over unbroken edges for the whole suspicion timeout.
+    /// Returns the members that have been unreachable for the whole suspicion timeout. An active vote breaks
+    /// the edge between its observer and its target.
     fn unreachable_past_timeout(&mut self, now: BootTime) -> Vec<u32> {
         let targets = || self.votes.dead_targets().iter().chain(self.votes.living_targets());
-        // Dead and departed members also break paths.
+        // Skip the search if no member is unreachable and nothing breaks a path: no dead or departed member,
+        // and no active vote.
         if self.unreachable.is_empty()
             && self.absent.is_empty()
             && !targets().any(|target| self.has_active_votes(*target))

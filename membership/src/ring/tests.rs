@@ -1,4 +1,6 @@
-//! Tests of failure detection: inputs to a ring, and the outputs expected.
+//! Tests of failure detection: inputs to a `Ring`, the detector of member 1, and the outputs expected. A vote
+//! is an observer's claim that a member is silent; the member refutes it by announcing a higher `Life`.
+//! Members are given by their ids, and times in ms.
 
 use codeco_protocol::gossip::{LIST_MAX, Probe};
 use codeco_protocol::ids::{ClusterName, Role};
@@ -24,6 +26,7 @@ fn life(started: u64, refutations: u32) -> Life {
 
 /// Returns a healthy ring for member 1, connected to `others`, which are all alive in life 1.
 fn ring_of(others: &[u128]) -> Ring {
+    // The life starts at 1, and the seed is 7.
     let mut ring = Ring::new(RingConfig::lan(), member(1), 1, 7, ms(0));
     ring.health.decay(ms(10_000));
     for other in others {
@@ -44,7 +47,7 @@ fn announce_life(ring: &mut Ring, millis: u64, other: u128, life: Life) -> Vec<M
     feed(ring, millis, MembershipInput::Rumor { from: MemberId(other), rumor })
 }
 
-/// Ticks every 50 ms; those in `answering` answer every ping.
+/// Ticks every 50 ms in `from..to`; the members in `answering` answer every ping.
 fn run(ring: &mut Ring, from: u64, to: u64, answering: &[u128]) -> Vec<MembershipOutput> {
     let mut all = Vec::new();
     for at in (from..to).step_by(50) {
@@ -71,6 +74,7 @@ fn changes(out: &[MembershipOutput]) -> Vec<(u128, Liveness)> {
         .collect()
 }
 
+/// Returns `observer`'s active vote against `life` of `target`. A higher `number` supersedes a lower one.
 fn vote(observer: u128, target: u128, life: Life, number: u64) -> Rumor {
     Rumor::Vote { observer: MemberId(observer), target: MemberId(target), life, active: true, number }
 }
@@ -99,6 +103,7 @@ fn membership_accepts_a_refutation_and_backs_off() {
     let rumor = Rumor::Alive { member: member(4), life: life(1, 1) };
     let out = feed(&mut ring, 3_000, MembershipInput::Rumor { from: MemberId(2), rumor });
     assert_eq!(changes(&out), [(4, Liveness::Alive)]);
+    // Member 4 stays silent, but a refuted observer does not vote again for 10 s.
     let out = run(&mut ring, 3_050, 12_000, &[2, 3]);
     assert!(changes(&out).is_empty(), "{:?}", changes(&out));
     let out = run(&mut ring, 12_000, 16_000, &[2, 3]);
@@ -141,6 +146,7 @@ fn membership_false_alarms_lengthen_the_probe_timeout() {
         at += 4_000;
     }
     assert!(waits[0] < 2_500, "{waits:?}");
+    // Each false alarm doubles the probe timeout, up to two times.
     assert!(waits[1] >= waits[0] + 700 && waits[2] >= waits[1] + 1_500, "{waits:?}");
     assert!(waits[3] < 6_000, "within bounds: {waits:?}");
 }
@@ -150,6 +156,7 @@ fn membership_list_exchanges_back_off_while_views_differ() {
     let mut ring = ring_of(&[2]);
     let mut exchanged = vec![];
     for at in (0..30_000).step_by(50) {
+        // The digest 77 differs from the ring's own, so the views never agree.
         let probe = Probe::Pong { sequence: 0, view: 77 };
         feed(&mut ring, at, MembershipInput::Probe { from: MemberId(2), probe });
         let out = feed(&mut ring, at, MembershipInput::Tick);
@@ -168,6 +175,7 @@ fn membership_resumes_from_its_later_life_after_a_clock_reset() {
     let rumor = Rumor::Alive { member: member(1), life: life(9, 3) };
     feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor });
     assert_eq!(ring.life, life(9, 4));
+    // The peer announces an earlier life than the known one, and is corrected.
     let out = announce_life(&mut ring, 200, 2, life(0, 5));
     let correction = MembershipOutput::SendRumor {
         to: MemberId(2),
@@ -298,6 +306,7 @@ fn membership_rebuilds_its_graph_under_constant_churn() {
             rebuilt_at = Some(at);
         }
     }
+    // The graph is rebuilt at most 9 s, three times `settle`, after the first change.
     assert!(rebuilt_at.is_some_and(|at| at <= 4_000 + 9_000), "{rebuilt_at:?}");
 }
 
@@ -465,6 +474,7 @@ fn membership_splits_long_member_lists() {
         }
     }
     assert_eq!(lists, [LIST_MAX, 10]);
+    // The counts are of alive, suspect and dead members.
     assert_eq!(receiver.counts(), (LIST_MAX + 9, 0, 0), "all but itself");
 }
 
@@ -535,6 +545,7 @@ fn membership_fast_path_matches_the_full_path() {
                 assert_eq!(feed(&mut full_path, at, input), out, "seed {seed}, {at} ms");
                 for output in out {
                     match output {
+                        // 99 of 100 pings are answered.
                         MembershipOutput::Send { to, probe: Probe::Ping { sequence, .. } }
                             if rng.u8(..100) > 0 =>
                         {

@@ -1,4 +1,5 @@
-//! The latest vote of each observer, indexed by target.
+//! The latest vote of each observer, indexed by target. A vote is an observer's claim that another member,
+//! its target, is silent. Members are given by their index.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +10,11 @@ use codeco_protocol::units::BootTime;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Vote {
     pub(super) observer: u32,
+    // False once the observer has withdrawn the vote.
     pub(super) active: bool,
+    // The target's life that the vote is against.
     pub(super) life: Life,
+    // Rises with each change of the vote; the highest is the latest.
     pub(super) number: u64,
     pub(super) since: BootTime,
 }

@@ -17,8 +17,8 @@ const DELIVERY_TIMEOUT: Micros = Micros::from_millis(400);
 /// Time before a peer that failed to deliver is asked again, so that other peers with the same map get their
 /// turn.
 const SAME_PEER_RETRY: Micros = Micros::from_secs(2);
-/// Maximum number of requests for one offer. The offer is repeated at the next change and on the next
-/// connection.
+/// Maximum number of requests for one offer, which is here a peer's announcement of a map version. The offer
+/// is repeated at the next change and on the next connection.
 const TRIES_MAX: u32 = 4;
 
 /// A map version that the peer has offered and this member lacks.
@@ -95,6 +95,7 @@ impl LazyPush {
         due: &mut Vec<MemberId>,
     ) {
         self.offered.retain(|owner, offered| {
+            // Drop an offer that is no longer needed, or was requested too often.
             if !lacks(*owner, offered.version) || offered.tries >= TRIES_MAX {
                 return false;
             }
@@ -127,6 +128,7 @@ impl LazyPush {
 /// The peer that this process has asked for each map. If several peers offer a map, one is asked at a time.
 #[derive(Debug, Default)]
 pub struct MapRequests {
+    // The peer asked and the time of the request, by the map's owner.
     asked: BTreeMap<MemberId, (MemberId, BootTime)>,
 }
 
@@ -181,7 +183,7 @@ mod tests {
     }
 
     fn map_version(version: u64) -> MapVersion {
-        MapVersion { incarnation: 1, version }
+        MapVersion { life: 1, version }
     }
 
     #[test]
@@ -196,6 +198,8 @@ mod tests {
                 |owner| requests.borrow_mut().try_request(now, owner, peer),
             )
         };
+        // `a` and `b` are the connections to the peers `A` and `B`. `|_, _| true` means that the map is
+        // lacking.
         a.on_offer(ms(0), vec![(OWNER, map_version(3))], |_, _| true);
         b.on_offer(ms(10), vec![(OWNER, map_version(3))], |_, _| true);
         assert_eq!(ask(&mut a, ms(10), A), [OWNER]);

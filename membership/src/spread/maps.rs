@@ -1,4 +1,5 @@
-//! Compares versions of fact maps, to find the maps of a cluster's members that a peer lacks.
+//! Compares versions of fact maps, to find the maps of a cluster's members that a peer lacks. A map holds all
+//! facts of one member, its owner; a delta holds its changes between two versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +11,7 @@ use crate::{View, Views};
 /// Returns `true` if a map at version `theirs` is older than one at version `ours`.
 #[must_use]
 pub fn is_behind(theirs: MapVersion, ours: MapVersion) -> bool {
-    theirs.incarnation < ours.incarnation
-        || (theirs.incarnation == ours.incarnation && theirs.version < ours.version)
+    theirs.life < ours.life || (theirs.life == ours.life && theirs.version < ours.version)
 }
 
 fn of_cluster<'a>(views: &'a Views, cluster: Option<&'a ClusterName>) -> impl Iterator<Item = &'a View> {
@@ -91,8 +91,8 @@ pub fn requested_deltas(
     ours.filter_map(|view| {
         let (local, at_peer) =
             (view.map_version(), peer_versions.get(&view.identity.id).copied().unwrap_or_default());
-        let from = if at_peer.incarnation == local.incarnation { at_peer.version } else { 0 };
-        // Facts that their owner sent unsigned are not forwarded.
+        let from = if at_peer.life == local.life { at_peer.version } else { 0 };
+        // Only signed facts are forwarded: `sealed` is `None` if the owner sent them unsigned.
         let sealed = is_behind(at_peer, local).then(|| view.sealed(from)).flatten();
         sealed.filter(|sealed| !sealed.delta.facts.is_empty())
     })

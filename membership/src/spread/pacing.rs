@@ -12,7 +12,8 @@ use codeco_protocol::units::{BootTime, Micros};
 const PER_MEMBER: Micros = Micros::from_millis(50);
 /// Upper bound of the interval between updates.
 const PERIOD_MAX: Micros = Micros::from_secs(10);
-/// Burst allowance of the whole cluster. Each member gets an equal share, but at least one update.
+/// Number of updates that the whole cluster may send without delay. Each member gets an equal share, but at
+/// least one.
 const BURST_OF_ALL: u64 = 64;
 /// Upper bound of a member's burst, and the burst for urgent updates.
 const BURST_MAX: u64 = 8;
@@ -56,6 +57,7 @@ impl Pacing {
 mod tests {
     use super::*;
 
+    /// Returns the delay of each of `changes` simultaneous changes in a cluster of `members`.
     fn delays_ms(members: usize, changes: u64) -> Vec<u64> {
         let mut pacing = Pacing::default();
         let now = BootTime(1_000_000);
@@ -72,6 +74,7 @@ mod tests {
     #[test]
     fn urgent_changes_go_at_once_up_to_the_burst() {
         let (mut pacing, now) = (Pacing::default(), BootTime(1_000_000));
+        // With 100 members the interval is 5 s. The first `BURST_MAX` changes pass.
         let allowed: Vec<bool> = (0..10).map(|_| pacing.try_send_urgent(now, 100)).collect();
         assert_eq!(allowed, [true, true, true, true, true, true, true, true, false, false]);
         assert!(pacing.try_send_urgent(now + Micros::from_secs(5), 100), "what was refused costs nothing");

@@ -1,8 +1,11 @@
 //! The gossip sender: the pure core that decides the content and timing of messages on one gossip stream.
 //!
-//! A member's own facts go to every connected peer. For other members' facts only the versions are offered,
-//! and the facts are sent on request ([`LazyPush`]). Changes are delayed briefly so that they can be batched,
-//! and rumors do not wait for facts. An idle stream sends a periodic heartbeat.
+//! A member's facts form a versioned map, whose changes travel as deltas. The own facts go to every connected
+//! peer. Of other members' maps only the versions are announced, in an offer, and the facts are sent on
+//! request ([`LazyPush`]). A hint tells the peer another member's address.
+//!
+//! Changes are delayed briefly so that they can be batched, and rumors do not wait for facts. An idle stream
+//! sends a periodic heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -67,8 +70,8 @@ pub trait GossipSource {
     ) -> Vec<SealedDelta>;
     /// Returns the local version of one member's map.
     fn map_version(&self, owner: MemberId) -> Option<MapVersion>;
-    /// Returns `true` if a peer's version `mark` of a map is newer than the local one.
-    fn is_news(&self, owner: MemberId, mark: MapVersion) -> bool;
+    /// Returns `true` if a peer's `version` of a map is newer than the local one.
+    fn is_news(&self, owner: MemberId, version: MapVersion) -> bool;
     /// Returns `true` if `peer` may be asked for a map because no other request for it is pending, and
     /// records the request in that case.
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool;
@@ -104,10 +107,11 @@ pub struct GossipSender {
     /// True if the peer is in the same cluster, so that other members' facts are forwarded to it.
     same_cluster: bool,
     opened: bool,
-    /// Version of the own facts sent to the peer. `own_due` forces a send even without changes;
-    /// `latest_version` is the last flushed version seen, and `send_own_at` the time to send it.
+    /// Version of the own facts sent to the peer.
     sent_version: u64,
+    // Forces a send of the own facts even without changes.
     own_due: bool,
+    // The last flushed version seen, and the time to send it.
     latest_version: u64,
     send_own_at: Option<BootTime>,
     lazy_push: LazyPush,
@@ -193,6 +197,7 @@ impl GossipSender {
         source: &mut impl GossipSource,
     ) -> Result<Vec<GossipMessage>, Unsigned> {
         let mut messages = Vec::new();
+        // The first poll opens the stream.
         if !std::mem::replace(&mut self.opened, true) && self.same_cluster {
             // No maps are forwarded until the peer has sent its own versions.
             messages.push(GossipMessage::Offer(source.map_versions()));
@@ -345,7 +350,7 @@ impl GossipSender {
                 return;
             }
             for sealed in deltas {
-                let version = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
+                let version = MapVersion { life: sealed.delta.life, version: sealed.delta.to };
                 self.lazy_push.record_peer_versions([(sealed.owner.id, version)]);
                 messages.push(GossipMessage::Sealed(sealed));
             }
@@ -367,6 +372,7 @@ impl GossipSender {
         self.hinted_at_change = address_changes;
         let pause = Micros(PAUSE_PER_HINT.0.saturating_mul(hints.len() as u64).min(HINTS_PAUSE_MAX.0));
         (self.hints_due, self.next_hints_at) = (false, now + pause);
+        // Keep only the hints whose address differs from the one last sent, and remember them.
         hints.retain(|hint| self.hinted.insert(hint.identity.id, hint.address) != Some(hint.address));
         if !hints.is_empty() {
             messages.push(GossipMessage::Hints(hints));

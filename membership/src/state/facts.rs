@@ -84,7 +84,8 @@ impl View {
         }
     }
 
-    /// Returns the cluster's gate, which decides if the forecast model is used, if the member is the lead.
+    /// Returns the cluster's gate, if the member is the lead. The gate decides if the model for load
+    /// forecasts is used.
     #[must_use]
     pub fn gate(&self) -> Option<&gossip::GateFact> {
         match self.fact(&FactKey::Gate) {

@@ -1,4 +1,6 @@
-//! Single-writer maps: a member's facts about itself, and other members' views of them.
+//! Single-writer maps: a member's facts about itself, and other members' views of them. Each change raises
+//! the map's version. A delta holds the changes between two versions, and a seal is the owner's signature of
+//! one change.
 
 mod facts;
 mod seal;
@@ -70,19 +72,20 @@ impl Map {
         }
     }
 
-    /// Returns the checksum after applying `delta`, or `None` if the delta may be truncated or contains
-    /// nothing new.
+    /// Returns the checksum after applying `delta`. Returns `None` if the delta contains nothing new, or is
+    /// so long that it may have been cut at `FACTS_PER_DELTA`.
     fn sum_after(&self, delta: &Delta) -> Option<u64> {
         if delta.facts.is_empty() || delta.facts.len() >= FACTS_PER_DELTA {
             return None;
         }
-        let is_same_life = delta.incarnation == self.latest.incarnation;
+        let is_same_life = delta.life == self.latest.life;
         if is_same_life && delta.to <= self.latest.version {
             return None;
         }
         let starts_over = !is_same_life || delta.from == 0;
         let mut sum = if starts_over { 0 } else { self.sum };
-        // One key may be removed and set again.
+        // The delta may remove a key and set it again, so track each key's version so far; `None` means
+        // removed.
         let mut changed: BTreeMap<&str, Option<u64>> = BTreeMap::new();
         for (key, version, fact) in &delta.facts {
             let stored_version =
@@ -109,8 +112,8 @@ impl Map {
             .filter(|(_, (version, _))| *version > from)
             .map(|(key, (version, fact))| (*version, (key.clone(), Some(Arc::clone(fact)))))
             .collect();
-        // Always include the newest change, so that the last entry of a complete delta shows the map's
-        // version.
+        // A partial delta carries all removals since `from`. A whole map carries a removal only if that is
+        // the newest change, so that its last entry shows the map's version.
         let first_removal = if from > 0 { from.saturating_add(1) } else { self.latest.version };
         for (version, key) in self.removals.range(first_removal..) {
             changes.insert(*version, (key.clone(), None));
@@ -120,7 +123,7 @@ impl Map {
         let last = entries.last().map(|(version, _)| *version);
         let to = if complete { self.latest.version } else { last.unwrap_or(self.latest.version) };
         let facts = entries.into_iter().map(|(version, (key, fact))| (key, version, fact)).collect();
-        Delta { incarnation: self.latest.incarnation, from, to, facts }
+        Delta { life: self.latest.life, from, to, facts }
     }
 
     /// Returns the seals for the facts in `delta`, or `None` if one is missing.
@@ -135,10 +138,8 @@ impl Map {
     /// effect.
     fn apply(&mut self, delta: Delta, seals: Vec<Seal>) {
         // A new life, or a newer whole map, replaces everything.
-        if delta.incarnation != self.latest.incarnation || (delta.from == 0 && delta.to > self.latest.version)
-        {
-            *self =
-                Self { latest: MapVersion { incarnation: delta.incarnation, version: 0 }, ..Self::default() };
+        if delta.life != self.latest.life || (delta.from == 0 && delta.to > self.latest.version) {
+            *self = Self { latest: MapVersion { life: delta.life, version: 0 }, ..Self::default() };
             // Earlier removals are unknown, so this map cannot build deltas from older versions.
             self.forgotten_up_to = if delta.from == 0 { delta.to } else { delta.from };
         }
@@ -175,16 +176,17 @@ pub struct OwnState {
 }
 
 impl OwnState {
-    /// Creates an empty map. `incarnation` must be higher than in any earlier life of this member.
+    /// Creates an empty map. `life` identifies this run of the member, and must be higher than in any earlier
+    /// one.
     #[must_use]
-    pub fn new(incarnation: u64) -> Self {
-        Self { map: Map { latest: MapVersion { incarnation, version: 0 }, ..Map::default() }, signer: None }
+    pub fn new(life: u64) -> Self {
+        Self { map: Map { latest: MapVersion { life, version: 0 }, ..Map::default() }, signer: None }
     }
 
     /// Like `new`, but signs its changes so that other members can forward them.
     #[must_use]
-    pub fn signed(incarnation: u64, signer: Signer) -> Self {
-        Self { signer: Some(signer), ..Self::new(incarnation) }
+    pub fn signed(life: u64, signer: Signer) -> Self {
+        Self { signer: Some(signer), ..Self::new(life) }
     }
 
     /// Records the map's current checksum. The signature is added lazily, when the change is first sent.
@@ -239,7 +241,7 @@ impl OwnState {
         self.map.latest.version
     }
 
-    /// Returns the current incarnation and version.
+    /// Returns the current life and version.
     #[must_use]
     pub fn map_version(&self) -> MapVersion {
         self.map.latest
@@ -260,7 +262,7 @@ impl OwnState {
             let Some(seal) = self.map.seals.get_mut(version) else { continue };
             if seal.signature.is_empty() {
                 let entry = (key.as_str(), *version, fact.as_deref());
-                seal.signature = signer.signature(delta.incarnation, entry, seal.sum)?;
+                seal.signature = signer.signature(delta.life, entry, seal.sum)?;
             }
         }
         let seals = self.map.seals_of(&delta)?;
@@ -335,7 +337,7 @@ impl View {
         self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
     }
 
-    /// Returns the known incarnation and version of the map.
+    /// Returns the known life and version of the map.
     #[must_use]
     pub fn map_version(&self) -> MapVersion {
         self.map.latest
@@ -398,6 +400,7 @@ impl Views {
         from_owner: bool,
     ) -> Result<(), StateError> {
         let SealedDelta { owner, delta, seals, .. } = sealed;
+        // The last seal holds the checksum that the map must have after the delta.
         if let Some(last) = seals.last() {
             let empty = Map::default();
             let map = self.views.get(&owner.id).map_or(&empty, |view| &view.map);
@@ -417,7 +420,7 @@ impl Views {
     pub fn is_newer(&self, owner: MemberId, delta: &Delta) -> bool {
         self.views.get(&owner).is_none_or(|view| {
             let local = view.map_version();
-            delta.incarnation != local.incarnation || delta.to > local.version
+            delta.life != local.life || delta.to > local.version
         })
     }
 
@@ -438,10 +441,10 @@ impl Views {
             return Err(StateError::TooMuch { member, what: "facts in one delta" });
         }
         let local = existing.map(View::map_version).unwrap_or_default();
-        if delta.incarnation < local.incarnation {
+        if delta.life < local.life {
             return Err(StateError::Old { member });
         }
-        let have = if delta.incarnation == local.incarnation { local.version } else { 0 };
+        let have = if delta.life == local.life { local.version } else { 0 };
         if delta.from > have {
             return Err(StateError::Gap { member, from: delta.from, have });
         }
@@ -464,7 +467,7 @@ impl Views {
     /// of an earlier life never becomes fresh.
     pub fn refresh_life(&mut self, now: BootTime, member: MemberId, started: u64) {
         if let Some(view) = self.views.get_mut(&member)
-            && (started == 0 || started == view.map.latest.incarnation)
+            && (started == 0 || started == view.map.latest.life)
         {
             view.fresh_at = now;
         }

@@ -1,8 +1,8 @@
 //! Facts signed by their owner, so that other members can forward them but not alter them.
 //!
-//! Each change to a map is signed once. The signature covers the trust domain, owner, map incarnation, key,
-//! version, value, and a checksum of the whole map at that version. The checksum reveals entries that a
-//! forwarder has omitted.
+//! A member's facts form a versioned map. Each change to it is signed once, in a seal. The signature covers
+//! the trust domain, the owner and its life, the key, version and value, and a checksum of the whole map at
+//! that version. The checksum reveals entries that a forwarder has omitted.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub type Sign = Arc<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 /// Makes the owner's signatures.
 #[derive(Clone)]
 pub struct Signer {
-    /// Name of the trust domain.
+    /// Name of the fleet's trust domain, so that a signature is valid in one fleet only.
     pub domain: String,
     /// The signing member.
     pub owner: Identity,
@@ -44,7 +44,7 @@ impl fmt::Debug for Signer {
 struct Statement {
     domain: String,
     owner: Identity,
-    incarnation: u64,
+    life: u64,
     key: String,
     version: u64,
     sum: u64,
@@ -60,11 +60,11 @@ impl WireMessage for Statement {
 impl Signer {
     pub(super) fn signature(
         &self,
-        incarnation: u64,
+        life: u64,
         (key, version, fact): (&str, u64, Option<&Fact>),
         sum: u64,
     ) -> Option<Vec<u8>> {
-        (self.sign)(&signed_bytes(&self.domain, &self.owner, incarnation, (key, version, fact), sum)?)
+        (self.sign)(&signed_bytes(&self.domain, &self.owner, life, (key, version, fact), sum)?)
     }
 }
 
@@ -72,14 +72,14 @@ impl Signer {
 fn signed_bytes(
     domain: &str,
     owner: &Identity,
-    incarnation: u64,
+    life: u64,
     (key, version, fact): (&str, u64, Option<&Fact>),
     sum: u64,
 ) -> Option<Vec<u8>> {
     let statement = Statement {
         domain: domain.to_owned(),
         owner: owner.clone(),
-        incarnation,
+        life,
         key: key.to_owned(),
         version,
         sum,
@@ -143,10 +143,9 @@ pub fn verify(
             key: key.chars().take(80).collect(),
             version: *version,
         };
-        let incarnation = sealed.delta.incarnation;
-        let message =
-            signed_bytes(domain, &sealed.owner, incarnation, (key, *version, fact.as_deref()), seal.sum)
-                .ok_or_else(bad_signature)?;
+        let life = sealed.delta.life;
+        let message = signed_bytes(domain, &sealed.owner, life, (key, *version, fact.as_deref()), seal.sum)
+            .ok_or_else(bad_signature)?;
         if !is_signed(&message, &seal.signature) {
             return Err(bad_signature());
         }

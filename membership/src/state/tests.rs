@@ -1,4 +1,5 @@
-//! Tests of deltas and signatures, including forwarding and tampering.
+//! Tests of deltas and signatures, including forwarding and tampering. A delta holds the changes to a
+//! member's facts between two versions; a seal is the owner's signature of one change.
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use codeco_protocol::ids::{ClusterName, NodeName, Role};
@@ -11,6 +12,7 @@ fn key_of(number: u32) -> FactKey {
     FactKey::App(codeco_protocol::ids::AppUid(number.into()))
 }
 
+/// Returns an arbitrary fact. `mandates` only serves to make facts differ.
 fn fact(mandates: u32) -> Fact {
     Fact::Cluster(Box::new(codeco_protocol::gossip::ClusterFact {
         cluster: ClusterName::new("c").unwrap(),
@@ -73,13 +75,14 @@ fn state_from_deltas_equals_state_from_the_whole_map() {
 #[test]
 fn state_rejects_deltas_with_a_gap_or_from_an_earlier_life() {
     let mut views = Views::default();
+    // The owner is in life 2.
     let mut own = OwnState::new(2);
     own.set(&key_of(0), fact(1));
     catch_up(&own, &mut views, 0);
     let before = views.clone();
-    let after_gap = Delta { incarnation: 2, from: 9, to: 10, facts: vec![] };
+    let after_gap = Delta { life: 2, from: 9, to: 10, facts: vec![] };
     assert!(matches!(views.apply(BootTime(2), &owner(), after_gap), Err(StateError::Gap { .. })));
-    let old = Delta { incarnation: 1, from: 0, to: 1, facts: vec![] };
+    let old = Delta { life: 1, from: 0, to: 1, facts: vec![] };
     assert!(matches!(views.apply(BootTime(2), &owner(), old), Err(StateError::Old { .. })));
     assert_eq!(views, before);
 }
@@ -90,6 +93,7 @@ fn verify_with(sealed: &SealedDelta, domain: &str, key: &[u8]) -> Result<(), Sea
     })
 }
 
+/// Returns an empty state in life 1 that signs for the trust domain `d`, and its public key.
 fn signed_state() -> (OwnState, Vec<u8>) {
     let key = Ed25519KeyPair::generate().unwrap();
     let public = key.public_key().as_ref().to_vec();
@@ -119,6 +123,7 @@ fn state_forwarded_with_signatures_verifies_and_converges() {
             let version =
                 views[receiver].get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
             let from = version.saturating_sub(rng.u64(..3));
+            // The delta comes from the owner, or is forwarded from one of the two views.
             let sealed = match rng.usize(..3) {
                 0 => own.sealed(from, &[]),
                 other => views[other - 1].get(MemberId(1)).and_then(|view| view.sealed(from)),
@@ -162,10 +167,12 @@ fn state_rejects_forged_or_incomplete_deltas() {
         change(&mut sealed);
         sealed
     };
+    // The forgeries change: a value, a key, the life, the owner, a checksum, a signature, the number of
+    // seals, the end version, and the order.
     for forged in [
         forge(|s| s.delta.facts[0].2 = Some(Arc::new(fact(99)))),
         forge(|s| s.delta.facts[0].0.push('x')),
-        forge(|s| s.delta.incarnation += 1),
+        forge(|s| s.delta.life += 1),
         forge(|s| s.owner.id = MemberId(2)),
         forge(|s| s.seals[1].sum += 1),
         forge(|s| s.seals[1].signature[0] ^= 1),
@@ -196,7 +203,7 @@ fn state_at_the_maximum_version_does_not_overflow() {
     let mut views = Views::default();
     let to = u64::MAX;
     for (from, key, version) in [(0, "a", 1), (1, "b", to)] {
-        let delta = Delta { incarnation: 1, from, to: version, facts: vec![(key.to_owned(), version, None)] };
+        let delta = Delta { life: 1, from, to: version, facts: vec![(key.to_owned(), version, None)] };
         views.apply(BootTime(1), &owner(), delta).unwrap();
     }
     let view = views.get(MemberId(1)).unwrap();
@@ -209,6 +216,7 @@ fn state_of_an_earlier_life_is_never_fresh() {
     own.set(&key_of(0), fact(1));
     let mut views = Views::default();
     views.apply_sealed(BootTime(5), own.sealed(0, &[]).unwrap(), false).unwrap();
+    // The view is of life 1, so news of life 2 does not refresh it.
     views.refresh_life(BootTime(7), MemberId(1), 2);
     assert_eq!(views.get(MemberId(1)).unwrap().fresh_at, BootTime(0));
     views.refresh_life(BootTime(8), MemberId(1), 1);
@@ -234,6 +242,7 @@ fn state_forwarded_in_any_order_converges() {
                 views[receiver].get(MemberId(1)).map(|v| v.map_version().version).unwrap_or_default();
             let from = version.saturating_sub(rng.u64(..3));
             let source = rng.usize(..4);
+            // Sources 0 to 2 are the receivers' views, and 3 is the owner.
             let delta = match source {
                 3 => own.delta(from),
                 other => match views[other].get(MemberId(1)) {

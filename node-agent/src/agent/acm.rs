@@ -42,6 +42,7 @@ pub(super) fn children(
     policy: Policy,
 ) -> (Vec<ChildSpec>, HomeRef) {
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
+    // This actor sends the home the current views of the clusters, whenever the fleet or a session changes.
     let (clusters, _) = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
         let interval = IntervalBounds { min: Duration::from_millis(100), max: Duration::from_secs(1) };
@@ -58,7 +59,8 @@ pub(super) fn children(
     (vec![home, clusters, token_sync], home_ref)
 }
 
-/// Starts the API server, if an API address is configured.
+/// Starts the API server, if an API address is configured. Returns its task and its counters of refused
+/// requests.
 pub(super) async fn serve(
     config: &AgentConfig,
     member: &Arc<Member>,
@@ -72,7 +74,9 @@ pub(super) async fn serve(
         .await
         .map_err(|source| AgentError::Api { address, detail: source.to_string() })?;
     publish_api_address(member, listener.local_addr().unwrap_or(address));
+    // The slot holds the member's current certificate, also after a renewal.
     let slot = member.shared_state.transport.credentials_slot();
+    // Only a hub has a registrar, which admits members, and a certificate authority.
     let fleet =
         Arc::new(MemberFleet { member: Arc::clone(member), home, registrar: None, faults, authority: None });
     serve_api(member, listener, slot, fleet, tokens, stop)

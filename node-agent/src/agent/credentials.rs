@@ -1,4 +1,5 @@
-//! Obtains the agent's first certificate. Renewal is in the `renewal` module.
+//! Obtains the agent's first certificate by joining the fleet with a token, which is called enrolling.
+//! Renewal is in the `renewal` module.
 
 use std::time::{Duration, Instant};
 
@@ -61,6 +62,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
         config.join.clone().ok_or_else(|| EnrolError::NoToken(certificate_path.display().to_string()))?;
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
     key.save(&key_path)?;
+    // `founds` is `true` if the token makes this node the first voter of its cluster.
     let (credentials, founds) = join(config, clock, &token, &key).await?;
     // The node has a new identity, so any journals in the state folder belong to a previous member.
     super::swm::set_journals_aside(&config.state).map_err(EnrolError::PreviousJournals)?;
@@ -77,8 +79,9 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
 /// Tries the hubs in turn until one accepts. Returns the credentials, and `true` if this node founds the
 /// cluster's electorate.
 ///
-/// A timeout is retried and a refusal is final, with one exception: once a hub has not responded, «unknown
-/// token» or «unavailable» from another hub is retried too, because the unresponsive hub may know the token.
+/// A timeout is retried, and a refusal is final. The exception is a refusal as «unknown token» or
+/// «unavailable» after some hub has not responded: it is retried, because the unresponsive hub may know the
+/// token.
 async fn join(
     config: &AgentConfig,
     clock: &TrustClock,

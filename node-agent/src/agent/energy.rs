@@ -1,4 +1,6 @@
-//! Energy accounting on this node: periodically reads one source and updates the accounts (docs/energy.md).
+//! Energy accounting on this node: periodically reads one source and updates the accounts, which are the
+//! running totals of the node and of each application (docs/energy.md). The source is Kepler (an exporter of
+//! energy metrics), RAPL (the CPU's energy counters), or a curve that estimates power from the load.
 
 use std::fs::File;
 use std::io::{BufReader, Read as _, Write as _};
@@ -141,9 +143,13 @@ impl EnergyReader {
 }
 
 struct State {
+    // The accounts.
     meter: Meter,
+    // Learns the idle and full-load power from the readings.
     range: PowerRange,
+    // Limits how often the energy fact is published.
     throttle: EnergyThrottle,
+    // Measures the CPU load.
     sampler: Sampler,
     /// Time of the last save of the accounts.
     saved_at: Option<BootTime>,
@@ -158,7 +164,7 @@ struct State {
 
 /// The energy accounting of this node.
 pub(super) struct Energy {
-    origin: EnergyReader,
+    reader: EnergyReader,
     declared_range: Option<(MilliWatts, MilliWatts)>,
     rapl: Option<PathBuf>,
     path: PathBuf,
@@ -197,7 +203,7 @@ impl Energy {
             failures: 0,
         };
         Arc::new(Self {
-            origin,
+            reader: origin,
             declared_range: config.power,
             rapl: config.energy.rapl.clone(),
             path,
@@ -213,7 +219,7 @@ impl Energy {
         let workload = &replica.workload;
         let spec = &workload.spec;
         // Only Kepler measures the energy of individual pods.
-        let is_measured_per_pod = self.runs_pods && self.origin.source() == Some(EnergySource::Kepler);
+        let is_measured_per_pod = self.runs_pods && self.reader.source() == Some(EnergySource::Kepler);
         MeteredReplica {
             app: workload.replica.app,
             name: (spec.namespace.to_string(), spec.app.to_string()),
@@ -228,6 +234,7 @@ impl Energy {
         let now = boot_now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let state = &mut *state;
+        // The argument is the number of the current step of the load history.
         let load = state.sampler.sample(wall_now().0 / self.load_step_ms.max(1)).map(|(cpu, _)| cpu);
         match self.read(state, now, load, replicas, capacity) {
             Ok(Some(reading)) => {
@@ -265,9 +272,9 @@ impl Energy {
         replicas: Vec<MeteredReplica>,
         capacity: MilliCpu,
     ) -> Result<Option<Reading>, String> {
-        let Some(source) = self.origin.source() else { return Ok(None) };
+        let Some(source) = self.reader.source() else { return Ok(None) };
         let mut pods = Default::default();
-        let node = match &self.origin {
+        let node = match &self.reader {
             EnergyReader::Kepler(agent, address) => {
                 let failed = |error: &dyn std::fmt::Display| format!("Kepler at {address}: {error}");
                 let mut response = agent.get(address).call().map_err(|e| failed(&e))?;
@@ -276,6 +283,7 @@ impl Energy {
                     state.meter.is_tracking(pod)
                         || replicas.iter().any(|replica| replica.pod.as_ref() == Some(pod))
                 };
+                // A zone is one RAPL counter, and its range is the value at which it wraps.
                 let counter_range = |zone: &str| rapl::max_energy_range(self.rapl.as_deref()?, zone);
                 let metrics = read_kepler(body, is_wanted, counter_range).map_err(|e| failed(&e))?;
                 if !metrics.has_pods && replicas.iter().any(|replica| replica.pod.is_some()) {
@@ -315,7 +323,7 @@ impl Energy {
         // The idle power is published only if it was learned, not declared.
         let unless_declared = |idle| self.declared_range.is_none().then_some(idle);
         EnergyFact {
-            source: self.origin.source(),
+            source: self.reader.source(),
             problem: state.last_error.clone(),
             power: state.power,
             range: state.reported_range.map(|(low, full)| (unless_declared(low), full)),
@@ -333,7 +341,7 @@ impl Energy {
     pub(super) fn metrics(&self) -> Vec<Metric> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let from = |source: EnergySource| ("source", source.as_str().to_owned());
-        let power = self.origin.source().zip(state.power);
+        let power = self.reader.source().zip(state.power);
         let power = power.map(|(source, power)| (vec![from(source)], power.as_f64() / 1e3));
         let node = state.meter.node().map(|(source, energy)| (vec![from(source)], energy.joules()));
         let apps = state.meter.apps().map(|(_, source, account)| {
@@ -408,6 +416,7 @@ mod tests {
     #[test]
     fn invalid_energy_options_report_the_expected_value() {
         let new = EnergyConfig::new;
+        // The arguments are Kepler's URL, the RAPL folder and the period in milliseconds.
         assert!(new(Some("http://10.0.0.7:28282/metrics"), None, None).is_ok());
         for invalid in ["https://k/metrics", "10.0.0.7:28282", "http://", "nonsense"] {
             let error = new(Some(invalid), None, None).unwrap_err().to_string();

@@ -26,7 +26,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// The channel to a command's task. Each request is the sender for its response.
 type OutputRequests = mpsc::Sender<oneshot::Sender<ExecView>>;
 
-/// The running commands.
+/// The running commands, by session id.
 #[derive(Default)]
 pub(super) struct Sessions(Mutex<BTreeMap<u32, OutputRequests>>);
 
@@ -35,7 +35,8 @@ impl Sessions {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts the command line `words`. The program must exit when its standard input closes.
+    /// Starts the command line `words`, and returns a view that holds only the new session id. The program
+    /// must exit when its standard input closes.
     pub(super) fn start(&self, words: &[OsString]) -> Result<ExecView, String> {
         let mut sessions = self.lock();
         sessions.retain(|_, requests| !requests.is_closed());
@@ -77,6 +78,8 @@ async fn serve(session: u32, mut child: Child, mut requests: mpsc::Receiver<ones
     while let Ok(Some(reply)) = timeout(ABANDONED_AFTER, requests.recv()).await {
         let (mut out, mut err, mut exit_code) =
             (Vec::with_capacity(CHUNK_LEN), Vec::with_capacity(CHUNK_LEN), None);
+        // Reads until there is output or an exit code. The exit is awaited only after both streams have
+        // closed.
         let read_chunk = async {
             while out.is_empty() && err.is_empty() && exit_code.is_none() {
                 tokio::select! {

@@ -25,9 +25,11 @@ pub(super) struct AgentInspector {
     pub(super) workloads: Arc<Workloads>,
     pub(super) cluster: ClusterName,
     pub(super) faults: Faults,
+    // The core that takes part in elections, and runs the lead while this node is elected.
     pub(super) elector: ChildRef<CoreMessage<Elector>>,
     pub(super) links: ChildRef<LinksMessage>,
     pub(super) rebalancer: Arc<Rebalancer>,
+    // The commands that operators run in replicas.
     pub(super) sessions: super::exec::Sessions,
     /// Notified when this node must stop permanently.
     pub(super) leave_requested: Arc<tokio::sync::Notify>,
@@ -53,6 +55,7 @@ impl Inspector for AgentInspector {
             return Err("only hubs and members of the same cluster are answered".into());
         }
         match request {
+            // `Keep` names the end of the list that survives if the response is too large.
             InspectRequest::Events => json(&self.member.events.list(), Keep::Last),
             InspectRequest::Decisions(app) => json(&self.member.decisions.list(app.as_ref()), Keep::First),
             InspectRequest::Actors => json(&self.member.actor_views(), Keep::First),
@@ -60,8 +63,9 @@ impl Inspector for AgentInspector {
                 self.logs(&replica, container, tail_bytes).await
             }
             InspectRequest::FollowLogs { replica, container, tail_bytes, after } => {
-                // Read the whole log, because the caller's mark may lie anywhere in it. The first request has
-                // no mark and gets the tail. The response starts with a line that holds the next mark.
+                // `after` is the caller's mark: the position up to which it has seen the log. It may lie
+                // anywhere, so the whole log is read. The first request has no mark and gets the tail. The
+                // response starts with a line that holds the next mark.
                 let log = self.logs(&replica, container, u32::MAX).await?;
                 let tail = &log[log.len().saturating_sub(tail_bytes as usize)..];
                 let unseen = after.map_or(tail, |mark| mark.after(&log));
@@ -82,7 +86,8 @@ impl Inspector for AgentInspector {
                     ask(&home, move |home, _, _| page(home, after)).await.map_err(|e| e.to_string())?;
                 codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
-            // An operator's request arrives through a hub or this member's own API. The lead forwards
+            // `Unenrol` asks the lead to remove a node, and `Forget` makes this member drop its links to one.
+            // An operator's request arrives through a hub or this member's own API. The lead also forwards
             // `Forget`.
             InspectRequest::Unenrol { node, forced }
                 if from.is_hub() || *from == self.member.shared_state.own =>
@@ -133,6 +138,7 @@ impl Inspector for AgentInspector {
 }
 
 impl AgentInspector {
+    /// Returns the shadow report, which compares CODECO's placements with those of another scheduler.
     fn shadow(&self) -> Result<Vec<u8>, String> {
         let scheduler = self.workloads.lead_scheduler.get().ok_or("does not run Kubernetes pods")?;
         let shadow = scheduler.shadow().ok_or("has observed no pods of others yet")?;
@@ -154,6 +160,7 @@ impl AgentInspector {
     /// replicas to move.
     async fn leave(&self) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
+        // A brief is the summary of one held copy, so this counts the copies.
         let reply = ask(ledger, |ledger, _, _| (ledger.maintenance(), ledger.held_briefs().len()));
         let (maintenance, held) =
             reply.await.map_err(|e| format!("it is not known what it has left: {e}"))?;
@@ -177,6 +184,7 @@ impl AgentInspector {
         Ok(Vec::new())
     }
 
+    /// Makes this node the only voter of its cluster.
     async fn replace_electorate(&self, version: u64, term: Term) -> Result<Vec<u8>, String> {
         let input = ElectorInput::Impose { version, term };
         let reply = ask(&self.elector, move |elector, now, out| elector.handle(now, input, out));
@@ -190,6 +198,7 @@ impl AgentInspector {
     /// Responds with the number of replicas that were held back, as a little-endian `u64`.
     async fn release_brake(&self) -> Result<Vec<u8>, String> {
         let reply = ask(&self.elector, |elector, now, out| elector.command(now, out, Lead::release_brake));
+        // The three errors, in order: no reply, this node is not the lead, and the lead's refusal.
         reply
             .await
             .map_err(|e| format!("it is not known whether the request took effect: {e}"))?
@@ -207,6 +216,7 @@ impl AgentInspector {
         let reply = ask(&self.elector, move |elector, now, out| {
             elector.command(now, out, |lead, now, out| lead.forget(now, node, forced, out))
         });
+        // The three errors, in order: no reply, this node is not the lead, and the lead's refusal.
         reply
             .await
             .map_err(|e| format!("it is not known whether the request took effect: {e}"))?

@@ -1,5 +1,6 @@
-//! Load forecasting (PDLC) on a node: measures and records the node's load. On the lead, it also makes and
-//! evaluates forecasts and sends them to the lead as advice.
+//! Load forecasting (PDLC) on a node: measures the node's load and records it in steps of fixed length. On
+//! the lead, it also makes and evaluates forecasts. The forecast peaks go to the lead as advice, which
+//! expires.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -62,7 +63,7 @@ struct LoadRecorder {
     sampler: Sampler,
     history: History,
     file: Option<HistoryFile>,
-    // The `newest` step of the last published summary.
+    // The number of the latest step in the last published summary.
     published_step: u64,
 }
 
@@ -112,6 +113,7 @@ fn load_child(
     member: &Arc<Member>,
     policy: Policy,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+    // `FINE_PER_STEP` is the number of samples in one step.
     let period = Duration::from_millis(u64::from(config.load_step_ms) / FINE_PER_STEP).max(POLL_MIN);
     let (recorder, member) = (Arc::new(Mutex::new(LoadRecorder::new(config))), Arc::clone(member));
     periodic_child("load", policy, period, move || {
@@ -164,6 +166,8 @@ impl ModelStore {
     }
 }
 
+/// Builds the actor that fetches the newest model and, while this node is the lead, sends it advice. The
+/// elector is the core that runs the lead.
 fn pdlc_child(
     config: &AgentConfig,
     evaluator: ForecastEvaluator,
@@ -219,6 +223,7 @@ fn advise(
     for (kind, message) in evaluator.observe(now, &observed, model) {
         record_event(member, kind, message);
     }
+    // The gate is the published verdict on whether to use the model.
     member.shared_state.publish_fact(&FactKey::Gate, Fact::Gate(Box::new(evaluator.fact())));
     let peaks = evaluator.peaks(now);
     Advice {
@@ -229,7 +234,8 @@ fn advise(
     }
 }
 
-/// Collects the load summaries that the nodes of this cluster have published, including this node's.
+/// Collects the load summaries that the nodes of this cluster have published, including this node's. Each
+/// comes with the node's id and name.
 fn summaries(member: &Member) -> Vec<(MemberId, String, LoadFact)> {
     let shared_state = &member.shared_state;
     let mut loads: Vec<_> = shared_state.with_views(|views| {

@@ -72,7 +72,7 @@ pub enum AgentError {
     /// The state for certificate renewal is unusable.
     #[error(transparent)]
     Renewal(#[from] RenewalError),
-    /// The agent could not start as a member of the fabric.
+    /// The agent could not start as a member of the fabric, the network of all members.
     #[error(transparent)]
     Member(#[from] MemberError),
     /// The process runtime could not be reached.
@@ -107,7 +107,7 @@ pub enum AgentError {
 pub struct Helpers {
     /// Command line that runs [`crate::guard::run`].
     pub guard: Vec<OsString>,
-    /// Command line that runs [`crate::guard::shim`].
+    /// Command line that runs [`crate::guard::shim`], the helper that starts a container's program.
     pub shim: Vec<OsString>,
 }
 
@@ -157,6 +157,7 @@ async fn run_until(
         listen: config.listen,
         dial_out_only: config.dial_out_only,
         began,
+        // The conditions of readiness, each with the reason that is shown until it is met.
         conditions: vec![("lease", "the cluster's lead has not granted one")],
         faults: config.faults,
         trust: renewals.trust().clone(),
@@ -173,6 +174,7 @@ async fn run_until(
             .filter(|(key, _)| !config.labels.iter().any(|(configured, _)| configured == key));
         let node_labels: Vec<(String, String)> = node_labels.cloned().collect();
         config.labels.extend(node_labels);
+        // An unfenced node cannot stop copies when its lease expires, so it takes no `fence` replicas.
         if let Some(reason) = runtime.unfenced_reason() {
             config.traits.unfenced = true;
             member.events.record(NewEvent {
@@ -184,6 +186,7 @@ async fn run_until(
             });
         }
         workloads.forward_capacity(runtime.watch_capacity());
+        // The lead sends the services that need network names through this channel.
         let (names, names_receiver) = tokio::sync::watch::channel(None);
         runtime.maintain_services(names_receiver);
         // Set once: there is one runtime.
@@ -222,7 +225,7 @@ async fn run_until(
     let api = acm::serve(&config, &member, home.clone(), faults, tokens, api_stopped).await?;
     let (stop_http, http_stopped) = tokio::sync::oneshot::channel::<()>();
     let refusals = api.as_ref().map(|(_, refusals)| Arc::clone(refusals));
-    let samples = samples(Arc::clone(&member), home, energy, refusals);
+    let samples = metrics_source(Arc::clone(&member), home, energy, refusals);
     let http_stopped = async { drop(http_stopped.await) }.boxed();
     let server = tokio::spawn(serve_health(http, member.readiness.clone(), samples, http_stopped));
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
@@ -312,8 +315,9 @@ struct AgentTree {
     leave_requested: Arc<tokio::sync::Notify>,
 }
 
-/// Builds the supervision tree: links, host facts (MDM), network measurements (NetMA), identity, and
-/// scheduling (SWM) with elector, workloads and ledger.
+/// Builds the supervision tree: links, host facts (MDM), network measurements (NetMA), identity, the home of
+/// applications (ACM), and scheduling (SWM). SWM holds the ledger, the workloads actor and the elector, which
+/// takes part in elections and runs the lead.
 fn build_supervision_tree(
     config: &AgentConfig,
     cluster: &ClusterName,
@@ -366,12 +370,14 @@ fn build_supervision_tree(
     // If the workloads actor restarts, the ledger restarts with it.
     let node = supervisor("node", Strategy::RestForOne, vec![workloads_spec, ledger]);
 
+    // `panic_by` registers the message that makes an actor panic, for fault injection.
     let mut faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
         .with("links", panic_by(&links_ref, || LinksMessage::Panic))
         .with("workloads", panic_by(&workloads_ref, || workloads::WorkloadsMessage::Panic))
         .with("ledger", panic_by(&ledger_ref, || CoreMessage::Panic));
     let (acm_children, home_ref) = acm::children(config, member, tokens, seed, policy);
     faults = faults.with("home", panic_by(&home_ref, || CoreMessage::Panic));
+    // A change of this value wakes the rebalancer for a drain.
     let (drain_sender, drain_receiver) = tokio::sync::watch::channel(0);
     let effects = swm::ElectorEffects {
         member: Arc::clone(member),
@@ -527,8 +533,9 @@ fn identity_child(
     })
 }
 
+// Returns the function that collects all metrics for `/metrics`.
 #[allow(clippy::cast_precision_loss)]
-fn samples(
+fn metrics_source(
     member: Arc<Member>,
     home: codeco_actors::acm::home::HomeRef,
     energy: Arc<energy::Energy>,

@@ -253,7 +253,7 @@ pub struct AgentConfig {
     pub power: Option<(MilliWatts, MilliWatts)>,
     /// Configuration of energy measurement.
     pub energy: EnergyConfig,
-    /// Properties that the node declares.
+    /// Properties that the node declares: security, compliance, portability, cost and link capacity.
     pub traits: NodeTraits,
     /// Capacity of the cluster's uplink.
     pub uplink: Option<BitsPerSecond>,
@@ -333,6 +333,7 @@ impl AgentOptions {
             return Err(invalid_value("moves-per-second", &moves_per_second.to_string(), "2 to 1000000"));
         }
         let duration = Micros::from_millis(lease_ms);
+        // The lease's safety margin is a fifth of its duration.
         let margin = Micros(duration.0 / 5);
         Ok(AgentConfig {
             state: self.state.clone().unwrap_or_else(|| "/var/lib/codeco/agent".into()),
@@ -356,6 +357,7 @@ impl AgentOptions {
             energy: EnergyConfig::new(self.kepler.as_deref(), self.rapl.as_deref(), self.energy_ms)?,
             traits: self.traits()?,
             uplink: self.uplink.as_deref().map(|text| bandwidth("uplink", text)).transpose()?,
+            // Clocks may drift by 10,000 parts per million, which is 1%.
             lease: LeaseConfig { duration, drift_ppm: 10_000, margin },
             moves_per_second,
             moves_per_hour,
@@ -392,7 +394,8 @@ impl AgentOptions {
             portability: self.portability.as_deref().map(|text| level("portability", text)).transpose()?,
             cost: self.cost.as_deref().map(cost).transpose()?,
             link: self.link.as_deref().map(|text| bandwidth("link", text)).transpose()?,
-            // Determined when the runtime starts.
+            // A node is unfenced if it cannot stop copies when its lease expires. This is determined when the
+            // runtime starts.
             unfenced: false,
         })
     }
@@ -556,6 +559,7 @@ mod tests {
             "cpu = 4\ncost = 0.05\nlog = 'debug'\nlink = '100m'\nlabels = ['zone = north', 'rack=2,row=7']";
         let options = read(text).unwrap();
         let config = options.resolve().unwrap();
+        // The cost is in thousandths.
         assert_eq!((config.capacity.cpu, config.traits.cost), (MilliCpu(4_000), Some(50)));
         assert_eq!(options.log.as_deref(), Some("debug"));
         let labels = [("zone", "north"), ("rack", "2"), ("row", "7")];
@@ -590,6 +594,7 @@ mod tests {
         let config = declared.resolve().unwrap();
         assert_eq!(config.traits.security, Some(Level::Good));
         assert_eq!(config.traits.compliance, None, "unknown, not none");
+        // The cost is in thousandths.
         assert_eq!((config.traits.cost, config.traits.link), (Some(50), Some(BitsPerSecond(1_000_000_000))));
         for (bad, option) in [
             (AgentOptions { security: Some("best".into()), ..Default::default() }, "security"),

@@ -1,4 +1,6 @@
-//! Reads the CPU's RAPL energy counters through the kernel's powercap interface (Intel and AMD).
+//! Reads the CPU's RAPL energy counters through the kernel's powercap interface (Intel and AMD). Each
+//! counter, or register, has a folder called a zone, such as `intel-rapl:0`. Its domain, such as `package-0`,
+//! names what it measures.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -43,13 +45,14 @@ impl Registers {
             found.push((domain, register));
         }
         let has_psys = found.iter().any(|(domain, _)| domain == "psys");
-        // `core` and `uncore` are included in `package`, which is included in `psys`, the whole platform.
-        let is_included = |domain: &str| {
+        // `core` and `uncore` are part of `package`, which is part of `psys`, the whole platform. Only the
+        // outermost domains are counted.
+        let is_counted = |domain: &str| {
             if has_psys { domain == "psys" } else { domain.starts_with("package") || domain == "dram" }
         };
         let mut registers: Vec<Register> = found
             .into_iter()
-            .filter(|(domain, _)| is_included(domain))
+            .filter(|(domain, _)| is_counted(domain))
             .map(|(_, register)| register)
             .collect();
         registers.sort_by(|a, b| a.name.cmp(&b.name));
@@ -121,6 +124,7 @@ mod tests {
         let readings = |registers: &Registers| -> Vec<u64> {
             registers.read().unwrap().iter().map(|zone| zone.value.0).collect()
         };
+        // `dram`, `package-0` and `package-1`, sorted by name. `core` and the `mmio` duplicate are left out.
         assert_eq!(readings(&registers), [7, 100, 200]);
         assert_eq!(
             registers.read().unwrap()[1].kind,

@@ -1,8 +1,8 @@
 //! Rebalances this node's cluster while the node is the lead: on request, when nodes are drained, and
 //! periodically.
 //!
-//! The lead provides a survey of the running replicas. The search runs on a separate thread, so it never
-//! delays the lead's decisions.
+//! The lead provides a survey: a snapshot of its nodes and replicas. The search for a plan of moves runs on a
+//! separate thread, so it never delays the lead's decisions.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,9 +52,11 @@ enum PlanReason {
 pub(super) struct Rebalancer {
     member: Arc<Member>,
     cluster: ClusterName,
+    // The core that runs the lead while this node is elected.
     elector: ChildRef<CoreMessage<Elector>>,
     elector_status: Arc<ElectorStatus>,
-    /// Initial state of automatic rebalancing, restored whenever this node is not the lead.
+    /// Initial state of the trigger, which decides when automatic moves are due and allowed. It is restored
+    /// whenever this node is not the lead.
     initial: RebalanceTrigger,
     current: Mutex<RebalanceTrigger>,
 }
@@ -114,6 +116,7 @@ impl Rebalancer {
             };
             let survey = lead.survey(now);
             if reason != PlanReason::Improve {
+                // Tells the lead that the search for a drain or for room has begun.
                 lead.on_room_search(now);
             }
             Some((reason, survey))
@@ -145,6 +148,7 @@ impl Rebalancer {
         let waiting: Vec<String> = survey.waiting.iter().map(name).collect();
         let replicas: Vec<ReplicaId> =
             survey.waiting.iter().map(|unplaced| unplaced.replica.clone()).collect();
+        // The search for an evacuation also places the waiting replicas.
         let steps = search(move || evacuate(&survey)).await?;
         // No moves can make room, so fall back to preemption.
         if steps.is_empty() {
@@ -243,6 +247,7 @@ impl Rebalancer {
                 app,
                 service: step.replica.service,
                 index: step.replica.index,
+                // `from` and `to` hold a node's id and its name.
                 from: step.from.1,
                 to: step.to.1,
                 gain: step.gain.unwrap_or_default(),
@@ -277,6 +282,7 @@ fn progress() -> impl FnMut() -> f64 {
     move || start.elapsed().as_secs_f64() / SEARCH_BUDGET.as_secs_f64()
 }
 
+/// Converts the steps of a plan to transfers, the lead's orders to move a replica.
 fn transfers(steps: &[Step]) -> Vec<Transfer> {
     let transfer = |step: &Step| Transfer {
         replica: step.replica.clone(),

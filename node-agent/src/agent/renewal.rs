@@ -1,5 +1,7 @@
 //! Certificate renewal, with or without a hub. An agent that was granted an issuer (an intermediate
-//! authority) also certifies the other nodes of its cluster.
+//! authority) also certifies the other nodes of its cluster. A grant is the answer to a renewal request. The
+//! trust list holds the authorities and revocations; its active authority is the one that signs new
+//! certificates.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -109,7 +111,8 @@ impl Renewals {
         let trust_path = config.state.join(TRUST_FILE);
         let trust = Trust::of(&credentials)?;
         trust.load(&trust_path).map_err(|source| RenewalError::Trust { path: trust_path.clone(), source })?;
-        // The current time cannot be earlier than the certificate's start of validity.
+        // The floor is the earliest time that the clock may report. The current time cannot be before the
+        // certificate's start of validity.
         clock.raise_floor(credentials.validity().not_before);
         let issuer = LocalIssuer::load(&config.state.join(ISSUER_FILE))?.map(Arc::new);
         let bounds = BackoffBounds { first: Duration::from_secs(1), max: Duration::from_secs(60) };
@@ -189,7 +192,7 @@ impl Renewals {
         if (is_due || wants_issuer) && Instant::now() >= self.state().next_attempt {
             self.renew(member, &current, lead, (is_due, wants_issuer)).await?;
         }
-        let state = {
+        let identity_state = {
             let state = self.state();
             let issuer = state.issuer.as_ref().filter(|issuer| self.may_issue(issuer));
             let issuer = issuer.and_then(|issuer| {
@@ -198,9 +201,11 @@ impl Renewals {
             });
             IdentityState { renewals: state.renewals, renewed: state.renewed_at, issuer }
         };
-        self.trust_updater.tick(member, state).await
+        self.trust_updater.tick(member, identity_state).await
     }
 
+    /// Returns `true` if this node has no issuer, or its issuer is due for renewal or belongs to an inactive
+    /// authority.
     fn wants_issuer(&self, now: WallTime) -> bool {
         let state = self.state();
         state.issuer.as_ref().is_none_or(|issuer| issuer.is_due(now) || !self.may_issue(issuer))
@@ -214,6 +219,7 @@ impl Renewals {
     /// Records an event when the wall clock falls behind the last known time, and when it recovers.
     fn report_clock_change(&self, member: &Member) {
         let is_behind = self.clock.is_behind();
+        // Returns unless `is_behind` differs from the value last reported.
         if std::mem::replace(&mut self.state().clock_warning_reported, is_behind) == is_behind {
             return;
         }
@@ -376,6 +382,7 @@ impl Renewals {
             return Err(format!("{source_name} answered with a certificate for {}", fresh.identity()));
         }
         let chain: Vec<Vec<u8>> = fresh.chain().iter().map(|der| der.to_vec()).collect();
+        // `key_of` is called only to verify the chain.
         self.trust
             .key_of(&chain)
             .map_err(|why| format!("{source_name} answered with an untrusted certificate: {why}"))?;

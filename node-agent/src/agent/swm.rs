@@ -1,4 +1,6 @@
-//! Restores this node's ledger and elector from their journals, and carries out their outputs.
+//! Restores this node's ledger and elector from their journals, and carries out their outputs. The elector is
+//! the core that takes part in elections, and runs the lead while this node is elected. A note is a core's
+//! output that becomes an event for users.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -60,7 +62,8 @@ pub(super) fn restore_ledger(
         let mut ledger_config = ledger_config.clone();
         let capacity = capacity.clone();
         async move {
-            // Start the nonces of this life at a different value than those of earlier lives.
+            // Nonces number the requests. Deriving the first from the time since boot sets it apart from
+            // those of earlier lives.
             ledger_config.first_nonce = boot_now().0 << 8;
             let opened = open(path).await?;
             let (ledger, outputs) = Ledger::recover(ledger_config, &opened.records, Incarnation::random());
@@ -92,12 +95,14 @@ pub(super) fn restore_elector(
     lead_config.plan_within = PLAN_WITHIN;
     // The wall time at which this machine booted, in milliseconds.
     lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
+    // The seed mixes the upper half of the member id with the time since boot.
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
     Arc::new(move || {
         let (path, lead_config) = (path.clone(), lead_config.clone());
         async move {
             let opened = open(path).await?;
-            // Start the nonces of this life at a different value than those of earlier lives.
+            // Nonces number the requests. Deriving the first from the time since boot sets it apart from
+            // those of earlier lives.
             let mut elector_config = ElectorConfig::new(lead_config, boot_now().0 << 8, seed);
             elector_config.first_term = Term::number_at(wall_now());
             let (core, outputs) =
@@ -283,7 +288,8 @@ pub(super) struct ElectorEffects {
     pub(super) workloads: Arc<Workloads>,
     /// Wakes the rebalancer: its value changes while replicas on drained nodes wait for a plan.
     pub(super) drained: tokio::sync::watch::Sender<u64>,
-    /// The last published digest and the time of its publication.
+    /// The time of the last publication, and its digest: a cheap summary of the lead's state, for detecting
+    /// changes.
     pub(super) published: Mutex<Option<(BootTime, LeadDigest)>>,
 }
 
@@ -315,8 +321,7 @@ impl Effects<Elector> for ElectorEffects {
             self.member.shared_state.notify_fleet_change();
         }
         match elected {
-            // A lead whose lease has expired publishes nothing. Other members see its last facts together
-            // with their age.
+            // This node is the lead, and its lease as lead is valid.
             Some(lead) if elector.is_leading(now) => {
                 if lead.needs_drain_plan(now) {
                     self.drained.send_replace(now.0);
@@ -330,6 +335,8 @@ impl Effects<Elector> for ElectorEffects {
                     self.publish(lead, elector, now);
                 }
             }
+            // The lead's lease has expired, so it publishes nothing. Other members see its last facts with
+            // their age.
             Some(_) => {}
             // This node is not the lead, so it withdraws everything that a lead publishes.
             None => {
@@ -375,6 +382,7 @@ impl ElectorEffects {
                 mandates().map(|(replica, m)| (key(replica, m), m.spec.generation)).collect();
             let current_generations =
                 current.as_ref().map(|known| known.iter().map(|(key, (generation, _))| (key, generation)));
+            // Nothing has changed if there still is a lead, and every service has the same generation.
             if current_generations.is_some_and(|current_generations| current_generations.eq(&generations))
                 && lead.is_some()
             {
@@ -400,9 +408,9 @@ impl ElectorEffects {
         }
         let shared_state = &self.member.shared_state;
         let before = shared_state.own_fact(&FactKey::Cluster);
-        let is_unchanged = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
+        let has_same_term_and_readiness = matches!(&before, Some(Fact::Cluster(known)) if (known.term, known.ready) == (fact.term, fact.ready));
         shared_state.publish_fact(&FactKey::Cluster, Fact::Cluster(Box::new(fact)));
-        if !is_unchanged {
+        if !has_same_term_and_readiness {
             // Publish at once: members have no lead until they receive this fact.
             shared_state.flush_facts();
         }

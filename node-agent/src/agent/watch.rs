@@ -43,8 +43,8 @@ struct HighestTerm {
     checked_version: Option<u64>,
 }
 
-/// The state of this process's elector, shared with other actors: the term in which it is leading, and its
-/// peers.
+/// The state of this process's elector, the core that takes part in elections. Other actors read from it the
+/// term in which it is leading, and its peers.
 #[derive(Debug, Default)]
 pub(super) struct ElectorStatus(Mutex<(Option<Term>, Vec<MemberId>)>);
 
@@ -119,10 +119,11 @@ impl LinksObserver for AgentWatcher {
             highest.checked_version = Some(change_count);
         }
         highest.term = highest.term.max(leading_term);
-        // If the highest term is this node's own but it no longer leads, there is no known lead.
+        // A term's owner is its lead. If that is this node but it no longer leads, there is no known lead.
         highest.term.map(|term| term.owner).filter(|lead| *lead != own || leading_term.is_some())
     }
 
+    /// Returns the members to stay connected to: the elector's peers and the lead.
     fn pinned_members(&self) -> Vec<MemberId> {
         let mut pinned = self.elector_status.peers();
         pinned.extend(self.lead());
@@ -168,6 +169,7 @@ impl LinksObserver for AgentWatcher {
         });
     }
 
+    /// Called when another process runs under this member's identity and replaces this one.
     fn on_superseded(&self) {
         self.member.report_superseded("Node", "it takes no more leases, so its `fence` replicas end");
     }
@@ -215,6 +217,7 @@ pub(super) fn follow_lead(
             }
             let electorate = watcher.electorate();
             let mut sent = last_sent.lock().unwrap_or_else(PoisonError::into_inner);
+            // A changed electorate is sent to the elector, and is remembered only if sending succeeds.
             if *sent != electorate
                 && let Some((term, voters)) = electorate.clone()
                 && elector

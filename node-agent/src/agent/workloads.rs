@@ -1,4 +1,6 @@
-//! The actor that carries out the ledger's decisions on the runtime, and reports the results to the ledger.
+//! The actor that carries out the ledger's decisions on the runtime, and reports the results to the ledger. A
+//! workload is a copy with its specification and fencing token. Probation is the time for which a copy must
+//! stay ready before it is reported as ready.
 
 mod events;
 mod hosts;
@@ -64,7 +66,7 @@ pub(super) struct RunStatus {
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
     probation: Probation,
-    /// True if the copy has channels to other services of its application.
+    /// True if the copy has peers: other services of its application to which it has channels.
     has_peers: bool,
 }
 
@@ -81,6 +83,7 @@ pub(super) struct Workloads {
     /// The scheduler that the lead runs in a Kubernetes cluster.
     pub(super) lead_scheduler: OnceLock<LeadScheduler>,
     runs: Mutex<BTreeMap<ReplicaId, RunStatus>>,
+    // The copies that should run. Each has a gate: a lock that is held while the copy is being started.
     wanted: DesiredCopies,
     /// Notified when a probation starts without a runtime event.
     probation_started: Notify,
@@ -121,6 +124,8 @@ impl Workloads {
         runs.get(replica).filter(|run| run.token == token).cloned()
     }
 
+    /// Applies `change` to the copy's status. A missing status, or one with another token, is first replaced
+    /// by a fresh one.
     fn update_run(&self, replica: &ReplicaId, token: Token, change: impl FnOnce(&mut RunStatus)) {
         let mut runs = self.runs();
         let fresh = RunStatus {
@@ -176,6 +181,7 @@ impl Workloads {
     /// retried.
     async fn start(&self, workload: Workload, tries: u32) -> Option<(Workload, u32)> {
         let (replica, token) = (workload.replica.clone(), workload.token);
+        // The gate is the copy's start lock. There is none if the copy is no longer wanted.
         let gate = self.wanted.gate_of(&replica, token)?;
         let _start_lock = gate.lock().await;
         // The semaphore is never closed.
@@ -193,6 +199,7 @@ impl Workloads {
                 self.update_run(&replica, token, |run| run.since = wall_now());
                 None
             }
+            // A copy with a newer token has superseded this one.
             Err(StartError::Stale { .. }) => None,
             Err(StartError::Rejected { reason, .. }) => {
                 self.record_workload_event(
@@ -325,7 +332,7 @@ impl Workloads {
 /// Returns the fact to report to the ledger when all attempts to start a copy were refused.
 fn refused_start_fact(refusal: &StartError) -> RuntimeFact {
     match refusal {
-        // Not a failure: the copy starts with the next lease.
+        // Not a failure: `Fenced` means stopped for want of a lease, and the copy starts with the next one.
         StartError::NoLease { .. } => RuntimeFact::Fenced,
         _ => RuntimeFact::Failed,
     }
@@ -370,8 +377,8 @@ impl Actor for WorkloadsActor {
             }
             WorkloadsMessage::Stop(replica, token) => {
                 let gate = self.shared.wanted.remove(&replica, token);
-                // Register here and not in the spawned task: only the first order holds the gate of the
-                // starts in progress.
+                // Register here and not in the spawned task: only the first stop order gets the gate, which
+                // it needs to wait for a start in progress.
                 if self.shared.register_stop(&replica, token) {
                     tokio::spawn(Arc::clone(&self.shared).stop(replica, token, gate));
                 }
@@ -393,6 +400,7 @@ pub(super) fn workloads_child(
     policy: Policy,
 ) -> (ChildSpec, ChildRef<WorkloadsMessage>) {
     let shared = Arc::clone(shared);
+    // The mailbox holds 4,096 messages.
     ChildSpec::tracked("workloads", policy, 4_096, move || {
         (WorkloadsActor { shared: Arc::clone(&shared) }, ())
     })

@@ -1,4 +1,5 @@
-//! The standalone binary for the guard and its shim. `codeco` has both as hidden subcommands.
+//! The standalone binary for the guard and its shim, the wrapper that starts a container's program. `codeco`
+//! has both as hidden subcommands.
 
 use std::ffi::OsString;
 use std::io::Write as _;

@@ -1,9 +1,10 @@
-//! Checkpoint files: each container can leave a small file with a reference for the replica's next copy. The
-//! files are in a per-run folder beside the logs.
+//! Checkpoint files: each container can leave a small file with a reference to its saved state, for the
+//! replica's next copy. A run is one copy under one fencing token. Its files are in `left/RUN/` in the
+//! replica's log folder.
 //!
-//! The guard commits a file, by moving it, once its container has exited successfully. Only committed files
-//! are read. The file of a killed or crashed container may be partial or outdated, and must not pass for its
-//! final checkpoint.
+//! The guard commits a file, by moving it to `left/RUN.kept/`, once its container has exited successfully.
+//! Only committed files are read. The file of a killed or crashed container may be partial or outdated, and
+//! must not pass for its final checkpoint.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _};
@@ -55,6 +56,7 @@ pub(super) fn prepare(file: &Path) -> io::Result<()> {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
+    // Creates both folders, and removes this container's old file from each.
     for (folder, file) in [(run, file.to_owned()), (committed.as_path(), committed.join(name))] {
         fs::create_dir_all(folder)?;
         match fs::remove_file(file) {
@@ -146,6 +148,7 @@ mod tests {
     fn checkpoint_is_read_only_from_its_own_run_and_validated() {
         let state = tempfile::tempdir().unwrap();
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 0 };
+        // The number in all calls below is the token's attempt, which identifies the run.
         let token = |attempt| Token { attempt: Attempt(attempt), ..Token::default() };
         let path_of = |attempt, container| file(state.path(), &replica, token(attempt), container);
         let checkpoint = |attempt| read(state.path(), &replica, token(attempt));

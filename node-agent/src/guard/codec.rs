@@ -85,8 +85,10 @@ mod tests {
 
     #[test]
     fn frame_with_garbage_or_left_over_bytes_is_refused() {
+        // A length prefix of 8, followed by eight bytes that are no message.
         let mut garbage = vec![8, 0, 0, 0, 255, 255, 255, 255, 255, 255, 255, 255];
         assert!(matches!(decode::<FromGuard>(&mut garbage), Err(CodecError::Malformed(_))));
+        // A valid message with one extra byte, which the length prefix includes.
         let mut frame = encode(&lease(1)).unwrap();
         frame.push(0);
         let len = u32::try_from(frame.len() - HEADER_LEN).unwrap();

@@ -1,4 +1,6 @@
-//! The guard's handle on one container: tracks its init process from the start until no process is left.
+//! The guard's handle on one container, from its start until no process is left. The guard tracks it through
+//! its init: the helper process that is the parent of the container's program. A `Slot` identifies the
+//! container.
 
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -30,7 +32,8 @@ pub(super) struct Container {
     needs_lease: bool,
     has_started: bool,
     has_exited: bool,
-    /// Set once the init is reaped: the time of the next check, and the current check interval.
+    /// Set once the init is reaped and the guard waits for the last processes to end: the time of the next
+    /// check, and the current check interval.
     draining: Option<(BootTime, Micros)>,
     /// True if the init died before its children. They are reparented to the guard, unless a PID namespace
     /// has killed them.
@@ -43,7 +46,7 @@ pub(super) struct Container {
 
 impl Container {
     pub(super) fn new(spawned: SpawnedInit) -> io::Result<Self> {
-        let SpawnedInit { init, socket: line, checkpoint, needs_lease } = spawned;
+        let SpawnedInit { init, socket, checkpoint, needs_lease } = spawned;
         let pidfd = pidfd_open(init, PidfdFlags::empty()).inspect_err(|_| {
             // The init must not run unwatched. It is an unreaped child, so its pid cannot have been reused.
             let _ = process::kill_process(init, process::Signal::KILL);
@@ -53,7 +56,7 @@ impl Container {
         Ok(Self {
             init,
             pidfd,
-            socket: line,
+            socket,
             needs_lease,
             has_started: started,
             has_exited: exited,
@@ -149,9 +152,10 @@ impl Container {
         self.checkpoint_saver = self.checkpoint.take().and_then(checkpoint_files::commit_in_background);
     }
 
-    /// Returns `true` if no process of the container is left. Children of the guard other than `inits` are
-    /// orphans and are killed.
+    /// Returns `true` if no process of the container is left and its checkpoint is saved. `inits` are those
+    /// of the live containers. Any other child of the guard is an orphan and is killed.
     pub(super) fn is_gone(&mut self, now: BootTime, inits: &[Pid]) -> bool {
+        // Nothing is checked before the init is reaped, or before the next check is due.
         let Some((_, interval)) = self.draining.filter(|(at, _)| now >= *at) else { return false };
         if self.has_orphans {
             let orphans = procfs::kill_descendants(inits);

@@ -10,10 +10,11 @@ use super::sources::{Source, Sources};
 use crate::replica::supervisor::{Signal, Slot, SpawnFailure};
 use crate::replica::{Exit, RuntimeEvent};
 
-/// A change in a container's state, for the supervisor.
+/// A change in a container's state, for the supervisor: the state machine that decides on starts and stops. A
+/// `Slot` identifies one container of one replica.
 #[derive(Debug)]
 pub(super) enum ContainerEvent {
-    /// A pending start has created the main process.
+    /// A pending start has created the main process. Holds its pid, if known.
     Started(Slot, Option<u32>),
     /// The container's program is running, and its probes pass.
     Running(Slot),

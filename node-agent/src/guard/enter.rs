@@ -18,7 +18,8 @@ use rustix::thread::move_into_link_name_space;
 
 use super::shim;
 
-/// The shim argument that selects this mode. It is followed by the program's pid and the command.
+/// The argument that selects this mode of the shim, the guard's helper program. It is followed by the pid of
+/// the container's program and the command.
 pub(crate) const ARGUMENT: &str = "--enter";
 
 /// Returns the command's exit code as a shell would.
@@ -46,6 +47,7 @@ fn enter(mut args: impl Iterator<Item = OsString>) -> io::Result<u8> {
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     let status = child.wait()?;
     waited?;
+    // The exit code, or 128 plus the signal, or else 1.
     Ok(status
         .code()
         .or(status.signal().map(|signal| 128 + signal))
@@ -86,6 +88,7 @@ fn enter_environment(process: &Path, command: &mut Command) -> io::Result<()> {
             namespaces.push(namespace);
         }
     }
+    // Despite its name, this call is `setns`. With `None` it joins a namespace of any type.
     namespaces.iter().try_for_each(|namespace| move_into_link_name_space(namespace.as_fd(), None))?;
     Ok(fchdir(folder)?)
 }

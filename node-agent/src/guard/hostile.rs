@@ -40,6 +40,7 @@ pub fn guard_samples(workload: &Workload) -> [Vec<u8>; 2] {
         RequestBody::Shutdown { stop_all: true },
     ];
     let requests = (1..).zip(requests).map(|(id, body)| encode(&Request { id, body }));
+    // The numbers in these samples are arbitrary.
     let running = RunningReplica {
         workload: workload.clone(),
         phase: ReplicaPhase::Failed { message: "x".to_owned() },
@@ -58,5 +59,6 @@ pub fn guard_samples(workload: &Workload) -> [Vec<u8>; 2] {
         FromGuard::TakenOver,
     ];
     let answers = answers.iter().map(encode);
+    // The first `flatten` drops encoding errors, and the second joins the frames' bytes.
     [requests.flatten().flatten().collect(), answers.flatten().flatten().collect()]
 }

@@ -1,4 +1,5 @@
-//! A container's init: the parent of its program and of all orphans that the program leaves.
+//! A container's init: the guard's helper process that is the parent of the container's program, and of all
+//! orphans that the program leaves. It is a mode of the shim, the guard's helper program.
 //!
 //! A process cannot escape its ancestors, even by changing its session, user or environment. An init without
 //! children therefore proves that nothing of the container is left. The init kills all descendants when the
@@ -109,6 +110,7 @@ fn serve() -> io::Result<()> {
         guard.send(&Report::Exited(Exit::Signal(Signal::TERM.as_raw())));
         return Ok(());
     }
+    // Starts the program inside the container's control groups. An `Err` holds the reason why it cannot run.
     let started = match prepared {
         Ok(prepared) => prepared.groups.inside(|| start(&prepared))?.map(|main| (main, prepared)),
         Err(why) => Err(shim::log_error(why)),
@@ -141,6 +143,7 @@ fn may_start(guard: &mut InitSocket, lease: &mut Option<BootTime>) -> bool {
             Order::Terminate => return false,
         }
     }
+    // The guard's socket must still be open, and the lease, if any, must not have expired.
     guard.fd().is_some() && lease.is_none_or(|until| now < until + LEASE_SLACK)
 }
 
@@ -164,6 +167,7 @@ fn start(prepared: &PreparedContainer) -> io::Result<Result<Pid, String>> {
     // The shim writes to this pipe, its standard input, why it cannot run the program. End of file without
     // data means success.
     let (mut error_reader, error_writer) = io::pipe()?;
+    // Only the shim gets the pipe. In a PID namespace the program starts directly, without input.
     let stdin = (!getpid().is_init()).then_some(error_writer).map_or_else(Stdio::null, Stdio::from);
     let spawned = prepared
         .environment
@@ -194,6 +198,7 @@ struct Init {
     main: Option<Pid>,
     lease: Option<BootTime>,
     probes: Probes,
+    // The container's grace period, for a probe that names none.
     grace: Micros,
     /// End of the grace period of a program that is being stopped for a failed probe.
     unhealthy_until: Option<BootTime>,
@@ -219,6 +224,8 @@ impl Init {
             if self.main.is_some() && now < kill_at {
                 self.run_probes(now);
             }
+            // A program that is being stopped for a failed probe is killed at the end of its grace period at
+            // the latest.
             let kill_at = self.unhealthy_until.map_or(kill_at, |until| until.min(kill_at));
             // Stop supervising if the guard has closed its socket, the program has exited, or the deadline
             // has passed.
@@ -256,7 +263,7 @@ impl Init {
     fn kill_all(&mut self) {
         self.signal(Signal::KILL);
         let mut pause = Duration::from_millis(1);
-        // Evaluate both, in this order: a probe may spawn a child after the last one was reaped.
+        // `|` evaluates both sides, in this order: a probe may spawn a child after the last one was reaped.
         while self.probes.may_spawn() | self.reap(WaitOptions::empty()) {
             procfs::kill_descendants(&[]);
             std::thread::sleep(pause);
@@ -278,8 +285,8 @@ impl Init {
             match wait(WaitOptions::NOHANG | options) {
                 Ok(Some((pid, status))) if self.main == Some(pid) => {
                     self.main = None;
-                    // A program stopped for a failed probe has not finished its work, even if it exits with
-                    // 0.
+                    // A program stopped for a failed probe has not finished its work, so its exit code 0 is
+                    // reported as SIGTERM.
                     let exit = Some(exit_of(status))
                         .filter(|exit| !exit.success() || self.unhealthy_until.is_none());
                     self.guard.send(&Report::Exited(exit.unwrap_or(Exit::Signal(Signal::TERM.as_raw()))));
@@ -292,6 +299,7 @@ impl Init {
     }
 }
 
+/// Converts a wait status. One with neither code nor signal counts as SIGKILL (9).
 pub(super) fn exit_of(status: WaitStatus) -> Exit {
     match status.exit_status() {
         Some(code) => Exit::Code(code),

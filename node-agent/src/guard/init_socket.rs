@@ -1,4 +1,5 @@
-//! The non-blocking socket between the guard and a container's init.
+//! The non-blocking socket between the guard and a container's init, the helper process that is the parent of
+//! the container's program.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;

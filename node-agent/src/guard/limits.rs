@@ -2,8 +2,9 @@
 //! it.
 //!
 //! The files are described in the kernel's admin-guide/cgroup-v2.rst, and for version 1 in
-//! cgroup-v1/memory.rst and scheduler/sched-bwc.rst. The init stays outside the group, so that the OOM killer
-//! hits the program and not the process that confirms its exit.
+//! cgroup-v1/memory.rst and scheduler/sched-bwc.rst. The container's init, the helper process that starts its
+//! program, stays outside the group. The OOM killer thus hits the program and not the process that confirms
+//! its exit.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -63,15 +64,18 @@ struct Group {
     folder: PathBuf,
     /// The group of this process.
     own_folder: PathBuf,
+    // True for cgroup version 2.
     unified: bool,
 }
 
 impl Group {
     /// Locates the group for `controller`. `membership` is the text of /proc/self/cgroup.
     fn find(root: &Path, membership: &str, controller: &str, name: &str) -> Option<Self> {
-        // Each line is `ID:CONTROLLERS:/PATH`. The line of version 2 lists no controllers.
+        // Each line is `ID:CONTROLLERS:/PATH`, and `lines` yields the last two. The line of version 2 lists
+        // no controllers.
         let lines = || membership.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"));
         let name = format!("{PREFIX}{name}");
+        // Version 1: the controller has its own hierarchy, and the group is a child of this process's group.
         if let Some((controllers, path)) =
             lines().find(|(list, _)| list.split(',').any(|known| known == controller))
         {
@@ -171,6 +175,7 @@ impl Drop for Groups {
 
 /// Returns `true` if both limits can be set, by trying them on an empty group.
 pub(crate) fn can_be_set() -> bool {
+    // Any valid limits will do: 10 millicores and 16 MiB.
     Groups::make(&[Limit::Cpu(MilliCpu(10)), Limit::Memory(Bytes(1 << 24))]).is_ok()
 }
 
@@ -189,6 +194,8 @@ mod tests {
         assert_eq!(folder("0::/system.slice/a.service\n"), Some("/c/system.slice/codeco-replica-x".into()));
         assert_eq!(folder("0::/\n"), Some("/c/codeco-replica-x".into()));
         assert_eq!(folder("1:name=systemd:/\n"), None);
+        // `true` selects version 2. 250 millicores are 25,000 µs per period, and 1 millicore is raised to
+        // `QUOTA_MIN`.
         assert_eq!(Limit::Cpu(MilliCpu(250)).file_and_text(true), ("cpu.max", "25000 100000".to_owned()));
         assert_eq!(Limit::Cpu(MilliCpu(1)).file_and_text(false), ("cpu.cfs_quota_us", "1000".to_owned()));
     }

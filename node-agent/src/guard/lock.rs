@@ -1,5 +1,5 @@
-//! The lock that allows only one guard per state folder, and the mark that identifies the guard's
-//! descendants.
+//! The lock that allows only one guard per state folder, and the folder's mark: a uuid that the guard's
+//! descendants carry in their environment, so that they can be found.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write as _};

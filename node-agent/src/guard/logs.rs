@@ -46,6 +46,7 @@ pub(crate) fn tail(
     len: usize,
 ) -> io::Result<Option<Vec<u8>>> {
     let Some((current, older)) = files(state_folder, replica, container) else { return Ok(None) };
+    // The current file must exist. The older one may be missing.
     let (Some(mut current_bytes), older_bytes) = (tail_of(&current, len)?, tail_of(&older, len)?) else {
         return Ok(None);
     };
@@ -143,6 +144,7 @@ impl Log {
 /// Removes the oldest log folders beyond the limit.
 fn prune(folder: &Path, running: &BTreeSet<String>) {
     let modified = |entry: &fs::DirEntry| entry.metadata().and_then(|data| data.modified());
+    // All folders except those of running replicas, each with its modification time.
     let mut folders: Vec<(SystemTime, PathBuf)> = fs::read_dir(folder)
         .into_iter()
         .flatten()

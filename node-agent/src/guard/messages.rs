@@ -11,8 +11,8 @@ use crate::replica::{RunningReplica, RuntimeEvent, StartError, StopError};
 /// Version of these messages. A guard outlives its agent, so an upgraded agent may meet an older guard.
 pub(crate) const VERSION: u32 = 1;
 
-/// Request id in the hello of an agent that understands
-/// [`Unready`](crate::replica::RuntimeEventKind::Unready); older agents send 0. [`VERSION`] cannot signal
+/// The request id with which an agent's hello announces that it understands
+/// [`Unready`](crate::replica::RuntimeEventKind::Unready). Older agents send 0. [`VERSION`] cannot signal
 /// this, because guards refuse any version but their own.
 pub(crate) const HELLO_KNOWS_UNREADY: u64 = 1;
 

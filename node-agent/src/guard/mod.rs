@@ -26,9 +26,9 @@
 //! | `lock` | one guard per folder |
 //! | `checkpoint_files`, `logs`, `scratch` | files that containers leave behind |
 //!
-//! Without a PID namespace, one gap remains: guard and init are killed together. The program dies with them,
-//! and the next guard kills all processes with the folder's mark in their environment. A descendant that has
-//! dropped the mark survives.
+//! Without a PID namespace, one gap remains if guard and init are killed together. The program dies with
+//! them, but its descendants do not. The next guard kills those that carry the folder's mark, a uuid, in
+//! their environment. A descendant that has dropped the mark survives.
 
 /// Writes a line to the guard's log. Unlike `eprintln!`, it does not panic if the log cannot be written.
 macro_rules! guard_log {

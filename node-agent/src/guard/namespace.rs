@@ -22,9 +22,9 @@ pub(super) fn spawn(command: &mut Command) -> io::Result<Child> {
 
 /// Sets up the namespace. Called by its first process.
 pub(super) fn set_up() -> io::Result<()> {
-    // Containers share /tmp and /run, where programs name files after their pid. Continue the numbering from
-    // this process's outer pid; otherwise every program would have pid 2. On a kernel without this file, only
-    // that precaution is lost.
+    // Containers share /tmp and /run, where programs name files after their pid, so not every program may
+    // have pid 2. The numbering therefore continues from this process's pid outside the namespace. On a
+    // kernel without `ns_last_pid`, only that precaution is lost.
     let outer = fs::read_link("/proc/self")?;
     let _ = fs::write("/proc/sys/kernel/ns_last_pid", outer.as_os_str().as_encoded_bytes());
     mount_own_proc()

@@ -7,11 +7,13 @@ use std::time::Duration;
 /// Options of a guard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GuardOptions {
-    /// Folder with the guard's lock, socket, mark and the logs of its containers. One guard per folder.
+    /// Folder with the guard's lock, its socket, the logs of its containers, and the uuid that marks its
+    /// processes. One guard per folder.
     pub state_folder: PathBuf,
     /// The value of `CODECO_NODE` in workloads.
     pub node: String,
-    /// Command line that runs [`shim`](super::shim()). Not needed for pods.
+    /// Command line that runs [`shim`](super::shim()), the helper that starts a container's program. Not
+    /// needed for pods.
     pub shim_command: Vec<OsString>,
     /// Socket of the container runtime (CRI). If set, the guard watches that runtime's pods instead of its
     /// own processes.

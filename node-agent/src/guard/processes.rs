@@ -1,4 +1,6 @@
-//! The engine that runs containers as child processes of the guard.
+//! The engine that runs containers as child processes of the guard. Each container, identified by a `Slot`,
+//! has an init: a helper process that is the parent of its program. The mark is a uuid in the environment of
+//! all these processes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -35,6 +37,7 @@ pub(super) struct Processes {
     containers: BTreeMap<Slot, Container>,
     /// Output pipe of each container. It is kept across restarts, so that one log thread serves all of them.
     outputs: BTreeMap<Slot, PipeWriter>,
+    // The folders of `emptyDir` volumes.
     scratch: Scratch,
 }
 
@@ -121,6 +124,7 @@ impl Engine for Processes {
     fn register_sources<'a>(&'a self, sources: &mut Sources<'a>) {
         for (slot, container) in &self.containers {
             if let Some(fd) = container.report_fd() {
+                // `false`: wait only for input.
                 sources.add(Source::Report(slot.clone()), fd, false);
             }
             if let Some(fd) = container.end_fd() {
@@ -173,8 +177,8 @@ impl Processes {
     }
 }
 
-/// Kills all processes with this folder's mark, and waits for the inits of an earlier guard, which kill their
-/// descendants and then exit.
+/// Kills all workload processes with this folder's mark, and waits for the inits of an earlier guard, which
+/// kill their descendants and then exit. Succeeds after `CLEAN_SCANS` scans in a row have found neither.
 fn sweep(mark: Uuid) -> Result<(), OpenError> {
     let started = Instant::now();
     let mut clean_scans = 0;

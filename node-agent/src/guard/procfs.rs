@@ -50,7 +50,8 @@ pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
     let (mut found, mut parents) = (Vec::new(), vec![getpid()]);
     while let Some(parent) = parents.pop() {
         for pid in children.remove(&parent).unwrap_or_default() {
-            // The pid may have been reused: open a pidfd, then check again.
+            // The pid may have been reused: open a pidfd, then check the parent again. It may now be this
+            // process, which adopts orphans.
             if let Ok(process) = pidfd_open(pid, PidfdFlags::empty())
                 && parent_of(pid)
                     .is_some_and(|current_parent| current_parent == parent || current_parent == getpid())
@@ -65,8 +66,8 @@ pub(super) fn kill_descendants(spared: &[Pid]) -> Vec<Pid> {
     found
 }
 
-/// Returns the pid of a process in the namespace for which `proc` was mounted (`pidfd_show_fdinfo` in Linux's
-/// fs/pidfs.c).
+/// Returns the pid of `process`, a pidfd, in the namespace of the open /proc folder `proc`
+/// (`pidfd_show_fdinfo` in Linux's fs/pidfs.c).
 pub(super) fn pid_in_namespace(proc: &fs::File, process: &OwnedFd) -> Option<u32> {
     let path = format!("self/fdinfo/{}", process.as_raw_fd());
     let file = fs::File::from(openat(proc, path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?);

@@ -1,4 +1,5 @@
-//! Folders for `emptyDir` volumes: one for each run of a replica, removed when it has ended.
+//! Scratch folders, which hold `emptyDir` volumes. Each run of a replica has its own, which is removed when
+//! the run ends.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,8 @@ impl Scratch {
         Self(BTreeMap::new())
     }
 
-    /// Returns the folder of a run, if it may need one. The run's init creates it.
+    /// Returns the folder of a run if its pod spec mentions `emptyDir`. The folder is created later, when a
+    /// container is set up.
     pub(super) fn folder_for(&mut self, state_folder: &Path, workload: &Workload) -> Option<PathBuf> {
         let name = workload
             .spec

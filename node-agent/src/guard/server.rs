@@ -1,4 +1,6 @@
-//! The guard's event loop: waits for events, passes them to the supervisor and carries out its actions.
+//! The guard's event loop: waits for events, passes them to the supervisor and carries out its actions. The
+//! supervisor is the state machine that decides on starts and stops. The engine runs the containers, each
+//! identified by a `Slot`.
 
 mod agent;
 
@@ -53,6 +55,7 @@ pub(super) struct Server<E> {
     supervisor: Supervisor,
     engine: E,
     agents: Agents,
+    // No connection is accepted before this time.
     accept_at: BootTime,
     idle_since: Option<BootTime>,
 }
@@ -100,8 +103,8 @@ impl<E: Engine> Server<E> {
                 guard_log!("the timer cannot be set: {error}");
             }
             let ready = self.wait(now);
-            // After a pause, inits may have killed containers whose lease expired. Handle the time first, so
-            // that this counts as lease expiry and not as a crash.
+            // Each container's init process enforces the lease too, and may have killed it while the guard
+            // was paused. Handle the time first, so that this counts as lease expiry and not as a crash.
             self.feed(Supervisor::handle_time);
             for source in ready {
                 self.handle(&source);
@@ -114,6 +117,7 @@ impl<E: Engine> Server<E> {
 
     fn wait(&self, now: BootTime) -> Vec<Source> {
         let mut sources = Sources::default();
+        // `false`: wait only for input.
         sources.add(Source::Timer, self.timer.as_fd(), false);
         if now >= self.accept_at {
             sources.add(Source::Listener, self.listener.as_fd(), false);
@@ -140,6 +144,7 @@ impl<E: Engine> Server<E> {
                     self.accept_at = boot_now() + ACCEPT_PAUSE;
                 }
             },
+            // A newcomer is a connection that has not sent a hello yet.
             Source::Newcomer => self.agents.on_newcomer_ready(),
             Source::Agent => self.on_agent_ready(),
             Source::Report(_) | Source::Exit(_) | Source::Pods => {
@@ -228,6 +233,7 @@ impl<E: Engine> Server<E> {
         if self.agents.finish_shutdown() || self.engine.is_leaving() {
             return true;
         }
+        // The guard is not idle while an agent is connected, the engine needs it, or it runs as a standby.
         if self.agents.are_present() || self.engine.is_needed() || self.options.standby {
             self.idle_since = None;
             return false;

@@ -1,4 +1,5 @@
-//! The shim: the first code that runs in a workload process without a PID namespace.
+//! The shim: the first code that runs in a workload process without a PID namespace. The same program also
+//! serves as a container's init, the helper process that is the workload's parent.
 //!
 //! It arranges to die with its parent, which only a process itself can do, and then executes the workload's
 //! program. Its standard input is a pipe to the parent. The pipe closes on a successful `exec`, and otherwise
@@ -23,7 +24,7 @@ const REPORT_LEN_MAX: usize = 1_024;
 pub(super) const EXIT_NOT_RUN: u8 = 127;
 
 /// Executes `PROGRAM`, given the arguments `PARENT-PID -- PROGRAM [ARG]…`, and returns only on failure. With
-/// `--init`, runs as a container's init instead.
+/// `--init`, it runs as a container's init instead. With `--enter`, it runs a command inside a container.
 pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mut args = args.into_iter().peekable();
     if args.peek().is_some_and(|first| first == init::ARGUMENT) {
@@ -37,6 +38,7 @@ pub fn shim(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         // Not fatal: the workload notices the problem when it writes.
         let _ = checkpoint_files::prepare(Path::new(&file));
     }
+    // Keeps a copy of the pipe to the parent, for the error message.
     let report = std::io::stdin().as_fd().try_clone_to_owned().map(File::from);
     let message = match become_program(args) {
         Ok(never) => match never {},

@@ -1,4 +1,5 @@
-//! The event sources on which the guard waits in a single `poll`.
+//! The event sources on which the guard waits in a single `poll`. An init is the guard's helper process that
+//! is the parent of a container's program, and a `Slot` identifies that container.
 
 use std::os::fd::BorrowedFd;
 
@@ -13,7 +14,7 @@ pub(super) enum Source {
     Listener,
     /// The current agent's connection.
     Agent,
-    /// A connection that has not sent a hello yet.
+    /// A connection that has not sent its first request, the hello, yet.
     Newcomer,
     /// The exit of an init.
     Exit(Slot),

@@ -1,4 +1,5 @@
-//! Spawns a container's init process.
+//! Spawns a container's init: the helper process that sets the container up and is the parent of its program.
+//! It is a mode of the shim, the guard's helper program.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -44,7 +45,8 @@ pub fn replica_label(replica: &ReplicaId) -> String {
     format!("{}/{}-{}", replica.app, replica.service, replica.index)
 }
 
-/// Returns the environment entry that identifies workload processes of the guard with this mark.
+/// Returns the environment entry that identifies the workload processes of a guard. `mark` is the uuid of its
+/// state folder.
 pub(super) fn guard_mark(mark: Uuid) -> String {
     format!("CODECO_GUARD={mark}")
 }
@@ -57,6 +59,7 @@ pub(super) fn init_mark(mark: Uuid) -> String {
 /// The guard-wide settings that apply to every container start.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SpawnSettings {
+    // The uuid that this guard's processes carry in their environment, so that a later guard can find them.
     pub(super) mark: Uuid,
     /// End of the node's lease.
     pub(super) lease: BootTime,
@@ -74,7 +77,8 @@ pub(super) struct SpawnedInit {
     pub(super) checkpoint: Option<PathBuf>,
 }
 
-/// Starts the init of a container.
+/// Starts the init of a container. `output` is the pipe to its log, and `scratch` the folder for its
+/// `emptyDir` volumes.
 pub(super) fn spawn(
     options: &GuardOptions,
     settings: SpawnSettings,
@@ -115,6 +119,8 @@ pub(super) fn spawn(
         scratch: scratch.map(bytes_of).unwrap_or_default(),
     };
     let mut command = Command::new(shim);
+    // The init's standard input is its socket to the guard, standard output holds the launch data, and
+    // standard error is the log.
     command
         .args(shim_args)
         .arg(init::ARGUMENT)

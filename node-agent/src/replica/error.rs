@@ -1,4 +1,5 @@
-//! The errors of runtime operations.
+//! The errors of runtime operations. A run is one copy of a replica under one fencing token, and an order is
+//! a request to start or stop it.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;

@@ -1,8 +1,8 @@
 //! Runtimes start, watch and stop the replicas of a node, behind one trait.
 //!
-//! All runtimes follow the same rules, because they feed the same state machine (`supervisor`): a replica
-//! runs under at most one token at a time, a `fence` replica runs only while the node's lease is valid, and a
-//! replica is reported as stopped only when none of its processes is left.
+//! All runtimes follow the same rules, because they feed the same state machine (`supervisor`). A replica has
+//! at most one run, a copy under one fencing token, at a time. A `fence` replica runs only while the node's
+//! lease is valid. A replica is reported as stopped only when none of its processes is left.
 
 pub mod kubernetes;
 pub mod process;

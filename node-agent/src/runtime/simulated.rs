@@ -57,9 +57,11 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
+    // The state machine that decides on starts and stops. A `Slot` identifies one of its containers.
     supervisor: Supervisor,
     /// Scheduled state changes of containers, by time.
     transitions: BTreeMap<(BootTime, Slot), ContainerTransition>,
+    // The callers that wait for a stop, by the number that the supervisor knows them by.
     waiters: BTreeMap<u64, oneshot::Sender<()>>,
     waiter_count: u64,
     /// Events that found the queue full: the newest one of each replica.
@@ -169,6 +171,7 @@ impl Shared {
                             .insert((now + self.options.start_delay.into(), slot), ContainerTransition::Runs);
                     }
                     Action::Signal(slot, signal) => {
+                        // The delay until the exit, and the number of SIGTERM or SIGKILL.
                         let (delay, number) = match signal {
                             Signal::Terminate => (self.options.stop_delay.into(), 15),
                             Signal::Kill => (Micros::ZERO, 9),
@@ -196,6 +199,7 @@ impl Shared {
         self.send_unsent(state);
         // An event must not overtake an unsent one of the same replica.
         let has_unsent = state.unsent.contains_key(&event.replica);
+        // The event is kept for later if an earlier one is waiting, or if the queue is full.
         if has_unsent || self.events.try_send(event.clone()).is_err() && !self.events.is_closed() {
             // Keep only the newest event of each replica, because only the latest phase matters.
             state.unsent.insert(event.replica.clone(), event);

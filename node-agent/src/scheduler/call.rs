@@ -8,7 +8,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CallError {
-    /// The API server returned an error status.
+    /// The API server returned an error: its HTTP status code and its message.
     #[error("{1}")]
     Refused(u16, String),
     /// The request may or may not have been executed.

@@ -23,7 +23,7 @@ const ZONE: &str = "topology.kubernetes.io/zone";
 /// The constraints that a pod's volumes put on its node.
 #[derive(Debug, Default)]
 pub(super) struct VolumeConstraints {
-    /// For each volume, the nodes that can reach it.
+    /// For each volume, the nodes that can reach it: those that match any of its node selector terms.
     pub(super) volumes: Vec<Vec<NodeTerm>>,
     /// Claims that only one pod at a time may use.
     pub(super) exclusive_claims: Vec<String>,
@@ -35,8 +35,10 @@ pub(super) struct VolumeConstraints {
 #[derive(Debug, Clone)]
 pub(super) struct PendingClaim {
     claim: String,
-    /// Suitable existing volumes, smallest first. Empty if the volume is provisioned dynamically.
+    /// Suitable existing volumes, smallest first, each with its name and the nodes that can reach it. Empty
+    /// if the volume is provisioned dynamically.
     candidates: Vec<(String, Vec<NodeTerm>)>,
+    // True if a provisioner creates the volume.
     is_dynamic: bool,
 }
 
@@ -96,6 +98,7 @@ pub(super) async fn volume_constraints(client: &Client, pod: &Pod) -> Result<Vol
                 ..NodeTerm::default()
             });
             let terms: Vec<NodeTerm> = terms.collect();
+            // No allowed topologies means no constraint.
             constraints.volumes.extend((!terms.is_empty()).then_some(terms));
         } else {
             constraints.volumes.push(candidates.iter().flat_map(|(_, terms)| terms.clone()).collect());
@@ -173,6 +176,7 @@ pub(super) async fn bind_volumes(
             let volume = call(Api::<PersistentVolume>::all(client.clone()).get(&name)).await?;
             if node_terms_of(&volume).is_some_and(|terms| !terms.iter().any(|term| term.matches(node))) {
                 let why = format!("persistentvolume \"{name}\" cannot be reached from {}", node.name);
+                // 409 is the status of a conflict.
                 return Err(CallError::Refused(409, why));
             }
             continue;

@@ -41,6 +41,7 @@ pub(super) struct PodEventWriter {
 /// Explains in one line why a node was chosen.
 pub(super) fn why(choice: &Choice) -> String {
     let mut text = format!("best of {} that fit, of {} nodes:", choice.fitting, choice.nodes);
+    // Each part of the score has a name, a value and a weight. Parts of zero are left out.
     for (name, part, weight) in choice.parts.iter().filter(|(_, part, _)| *part != 0.0) {
         // Writing into a String cannot fail.
         let _ = write!(text, " {name} {part:.2} x {weight},");
@@ -70,7 +71,8 @@ impl PodEventWriter {
         self.enqueue(pod, EventType::Normal, "Scheduled", text, None);
     }
 
-    /// Reports an unschedulable pod, once per distinct reason.
+    /// Reports an unschedulable pod, once per distinct reason. It is always reported if a node is
+    /// `nominated`, which means that pods are preempted there for it.
     pub(super) fn refused(&mut self, pod: &PodSpec, why: String, nominated: Option<String>) {
         if nominated.is_none() && self.last_reasons.get(&pod.uid) == Some(&why) {
             return;

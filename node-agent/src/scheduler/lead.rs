@@ -1,11 +1,12 @@
 //! Runs the scheduler on a cluster's lead.
 //!
-//! Its authority comes from the `EdgeCluster` object with the cluster's name, stored in the cluster itself.
-//! No hub can therefore raise the authority, and no hub needs to be reachable. The lead writes the cluster's
-//! status to the same object. If the CRD is not installed, the scheduler only observes.
+//! The scheduler's authority says if it may only observe, or also place pods, or also preempt them. It comes
+//! from the `EdgeCluster` object with the cluster's name, stored in the cluster itself. No hub can therefore
+//! raise the authority, and no hub needs to be reachable. The lead writes the cluster's status to the same
+//! object. If the CRD is not installed, the scheduler only observes.
 //!
-//! A `Lease` records the lead and its term. A deposed lead that has not noticed yet finds out from it, and
-//! stops placing and preempting pods.
+//! A Kubernetes `Lease` object records the lead and its term. A deposed lead that has not noticed yet finds
+//! out from it, and stops placing and preempting pods.
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ use super::{CapacityHold, SCHEDULER_NAMES, SchedulerOptions};
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 /// Duration of the lead's Lease in seconds; the same as a node's.
 const LEASE_SECONDS: i32 = 40;
-/// Capacity of the queue of holds.
+/// Capacity of the queue of holds. A hold is capacity reserved for a replica whose pod may not exist yet.
 const HOLDS_MAX: usize = 4_096;
 
 /// A handle to the task that runs the scheduler while this agent is the lead.
@@ -79,7 +80,8 @@ impl LeadScheduler {
         let _ = self.holds.try_send(hold);
     }
 
-    /// Returns the shadow report on foreign pods, or `None` if this agent is not the lead.
+    /// Returns the shadow report, which tells where CODECO would have placed foreign pods, or `None` if this
+    /// agent is not the lead.
     #[must_use]
     pub fn shadow(&self) -> Option<ShadowView> {
         self.shadow.borrow().clone()
@@ -98,6 +100,8 @@ async fn run_while_leading(
         let mut term_watch = leadership.clone();
         tokio::select! {
             () = serve(&client, &fact, &leadership, &mut holds, &shadow_view) => {}
+            // The second branch fires when the term changes or ends. An error means that the handle was
+            // dropped.
             left = term_watch.wait_for(|now| now.as_ref().map(|now| now.term) != Some(fact.term)) => if left.is_err() { return },
         }
         shadow_view.send_replace(None);
@@ -193,6 +197,7 @@ async fn watch_object(objects: &Api<DynamicObject>, name: &str, state: &watch::S
                 let spec: EdgeClusterSpec = serde_json::from_value(spec).unwrap_or_default();
                 let generation = object.metadata.generation.unwrap_or_default();
                 let latest = EdgeClusterState { generation, authority: spec.authority, exists: true };
+                // Stores the state, and notifies only if it has changed.
                 state.send_if_modified(|current| {
                     *current != latest && {
                         *current = latest;

@@ -63,9 +63,10 @@ const VOLUME_POLLS: usize = 240;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Retry delay for a pod that waits for a manually created volume.
 const VOLUME_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Interval between updates of the shadow report.
+/// Interval between updates of the shadow report, which tells where this scheduler would have placed the pods
+/// of others.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
-/// Time after which a hold expires if its pod has not appeared.
+/// Time after which a hold, the capacity reserved for a replica, is released if its pod has not appeared.
 const HOLD_FOR: Micros = Micros::from_secs(30);
 /// Pod annotation with the reason for its placement.
 const DECISION: &str = "codeco.he-codeco.eu/decision";
@@ -75,7 +76,8 @@ const DECISION: &str = "codeco.he-codeco.eu/decision";
 pub struct SchedulerOptions {
     /// The scheduler handles pods whose `schedulerName` is one of these.
     pub names: Vec<String>,
-    /// The permitted actions.
+    /// The permitted actions, in rising order: observing, placing pods (`Place`), and preempting them
+    /// (`Move`).
     pub authority: Authority,
 }
 
@@ -98,6 +100,7 @@ impl CapacityHold {
         format!("{replica}/{token:?}")
     }
 
+    /// Returns a placeholder pod that occupies the reserved capacity.
     fn pod(&self) -> PodSpec {
         let mut requests = Amounts::default();
         // `COMMON` starts with CPU and memory, and ends with the number of pods.
@@ -250,6 +253,7 @@ impl Shell {
             self.forget(&uid);
         } else if let Some(node) = spec.node_name.as_ref().filter(|node| !node.is_empty()) {
             self.dequeue(&uid);
+            // The two empty lists, here and below, are the volume constraints and the exclusive claims.
             let converted = Arc::new(read::pod(&pod, Vec::new(), Vec::new()));
             // The pod that a hold stood in for has appeared.
             if !self.holds.is_empty()
@@ -346,6 +350,8 @@ impl Shell {
                 Ok(choice) => self.bind(pod, &choice),
                 Err(unfit) => {
                     self.queue.refuse(&pod.uid, now);
+                    // With the authority to preempt, looks for a node on which evicting other pods makes
+                    // room.
                     let evicted = (self.options.authority >= Authority::Move)
                         .then(|| self.scheduler.make_room(&pod))
                         .flatten();
@@ -426,6 +432,7 @@ impl Shell {
             TaskResult::Bound(pod, _, Err(error)) => {
                 self.binding.remove(&pod.uid);
                 self.scheduler.remove_pod(&pod.uid);
+                // 404 means that the pod is gone, so there is nothing to retry.
                 if !matches!(error, CallError::Refused(404, _)) {
                     self.events.refused(&pod, format!("it was not bound: {error}"), None);
                     self.retry_later(pod, RETRY_DELAY);

@@ -39,6 +39,7 @@ fn amounts<'a>(list: impl IntoIterator<Item = (&'a String, &'a Quantity)>) -> Am
             _ => parse_count(text),
         };
         let amount = amount.unwrap_or_default();
+        // Common resources, such as CPU and memory, have fixed indices. All others are kept by name.
         match COMMON.iter().position(|common| common == name) {
             Some(index) => amounts.common[index] = amount,
             None => {
@@ -56,6 +57,7 @@ fn requests(pod: &KubernetesPod) -> Amounts {
         let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
         amounts(requests.into_iter().flatten())
     };
+    // `sum` holds the containers that keep running. `peak` is the highest use while any init container runs.
     let (mut sum, mut peak) = (Amounts::default(), Amounts::default());
     for container in pod.init_containers.iter().flatten() {
         let mut during = requests_of(container);
@@ -72,8 +74,10 @@ fn requests(pod: &KubernetesPod) -> Amounts {
     if let Some(pod_level) = pod.resources.as_ref().and_then(|resources| resources.requests.as_ref()) {
         // Pod-level requests override the containers' requests.
         let pod_level = amounts(pod_level);
-        for (own, whole) in sum.common.iter_mut().zip(pod_level.common).filter(|(_, whole)| *whole > 0) {
-            *own = whole;
+        for (container_sum, pod_amount) in
+            sum.common.iter_mut().zip(pod_level.common).filter(|(_, pod_amount)| *pod_amount > 0)
+        {
+            *container_sum = pod_amount;
         }
         sum.others.extend(pod_level.others);
     }
@@ -155,6 +159,7 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, exclusive_claims: Vec<
         preempts: spec.preemption_policy.as_deref() != Some("Never"),
         // CODECO's own replicas are preempted only by their lead.
         is_preemptible: pod.labels().get("app.kubernetes.io/managed-by").is_none_or(|by| by != "codeco"),
+        // A pinned pod belongs to its node and cannot run elsewhere.
         is_pinned: owners.iter().any(|owner| owner.kind == "DaemonSet" || owner.kind == "Node"),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
         started_at: started.map_or(i64::MAX, |time| time.0.as_second()),
@@ -171,6 +176,7 @@ pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, exclusive_claims: Vec<
     }
 }
 
+/// Converts the pod's demands on its node: selector, node affinity, tolerations and volumes.
 fn demand(spec: &KubernetesPod, affinity: &Affinity, volumes: Vec<Vec<NodeTerm>>) -> Demand {
     let affinity = affinity.node_affinity.clone().unwrap_or_default();
     let required = affinity.required_during_scheduling_ignored_during_execution;

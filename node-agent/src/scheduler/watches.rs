@@ -41,9 +41,11 @@ enum WatchEvent {
     Failed(watcher::Error),
 }
 
-/// The objects that a watch has reported, for detecting deletions after a relist.
+/// The objects that a watch has reported, for detecting deletions after a relist: the full listing with which
+/// a watch restarts.
 #[derive(Default)]
 struct WatchedKeys {
+    // True once the first listing is complete.
     is_listed: bool,
     // The keys of the objects that exist.
     current: BTreeSet<String>,
@@ -131,6 +133,7 @@ impl Watches {
                     Ok(namespace) => {
                         ClusterChange::Namespace(namespace.name_any(), namespace.labels().clone())
                     }
+                    // A deleted namespace is reported as one without labels.
                     Err(name) => ClusterChange::Namespace(name, Labels::new()),
                 });
             }),

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::support::*;
 use super::{log_of, wait_for_log};
 
-/// A node whose guard has a folder inside the agent's, as in a fleet.
+/// A test node whose guard has its folder inside the agent's state folder (`state`), as in a fleet.
 struct Site {
     node: Node,
     state: tempfile::TempDir,
@@ -67,6 +67,8 @@ async fn variables_resolve_references_node_files_and_replica_fields() {
     let script = r#"echo "$* $NAME $CODECO_FENCING_TOKEN"; exec sleep 1000"#;
     runtime.start(of_pod("web", &json!({"containers": [shell(script, container)]}))).await.unwrap();
     wait_for_log(&runtime, "web", "\n").await;
+    // The four arguments, then `$NAME` and the real fencing token. `NAME` is declared after `URL`, so it
+    // stays unexpanded there.
     assert_eq!(
         log_of(&runtime, "web").await,
         "se$(HOST)cret@db.example/$(NAME) $(URL) $(UNKNOWN) 0 trial-web-0 0.0.0.1\n"
@@ -140,6 +142,7 @@ async fn volumes_are_private_and_only_claims_persist() {
     let entries = |folder: PathBuf| fs::read_dir(folder).unwrap().count();
     // The mounts are invisible from the host.
     assert_eq!(["config", "data", "cache"].map(|name| entries(site.path(name))), [0; 3]);
+    // The scratch folder holds the `emptyDir` volumes.
     let scratch = site.node.folder.path().join("scratch");
     assert_eq!(entries(scratch.clone()), 1);
     runtime.stop(&replica("web"), token(1)).await.unwrap();
@@ -172,10 +175,12 @@ async fn run_as_user_applies_to_program_probe_and_checkpoint() {
 
 #[tokio::test]
 async fn container_blocked_on_a_file_stops_without_starting() {
+    // The grace period in seconds, and `true` if the blocked read ends during the stop.
     for (grace, unblocks) in [(0, false), (1_000, true)] {
         let (site, runtime, _events) = Site::new().await;
         site.write("secrets/default/db/other", "");
-        // The secret is a FIFO, so the init blocks while reading it.
+        // The secret is a FIFO, so the init, the helper process that sets up the container, blocks while
+        // reading it.
         let fifo = site.path("secrets/default/db/a");
         rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, rustix::fs::Mode::RWXU).unwrap();
         let container =

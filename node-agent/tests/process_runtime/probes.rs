@@ -16,8 +16,8 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
 
 use super::support::*;
 
-/// Builds a replica that runs `script`, with `probe` in `field`. It is probed every second, and one failure
-/// counts.
+/// Builds a replica that runs `script`, with `probe` in `field`. It is probed every second, and a single
+/// failure makes the probe fail.
 fn probed(field: &str, mut probe: Value, script: &str) -> Workload {
     probe["periodSeconds"] = 1.into();
     probe["failureThreshold"] = 1.into();
@@ -27,6 +27,7 @@ fn probed(field: &str, mut probe: Value, script: &str) -> Workload {
 }
 
 /// Checks that readiness goes from unready to ready and back, as `set_healthy` changes the probe's target.
+/// `failure` is a text that each `Unready` message must contain.
 async fn readiness_follows(probe: Value, failure: &str, set_healthy: impl Fn(bool)) {
     let node = Node::new();
     let (runtime, mut events) = node.connect().await;
@@ -146,11 +147,13 @@ async fn readiness_follows_the_health_protocol_of_grpc() {
                 tokio::spawn(async move {
                     assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
                     let mut request_body = request.into_body();
-                    // A gRPC frame is a flag byte, a four-byte length and the protobuf message.
+                    // A gRPC frame is a flag byte, a four-byte length and the protobuf message. Here field 1,
+                    // the service, is `db`.
                     assert_eq!(request_body.data().await.unwrap().unwrap(), b"\0\0\0\0\x04\x0a\x02db"[..]);
                     let head =
                         Response::builder().header("content-type", "application/grpc").body(()).unwrap();
                     let mut body = respond.send_response(head, false).unwrap();
+                    // A frame of two bytes: the tag of field 1 (8), and the status.
                     body.send_data(Bytes::from(vec![0, 0, 0, 0, 2, 8, status]), false).unwrap();
                     let trailers = [("grpc-status".try_into().unwrap(), HeaderValue::from_static("0"))];
                     body.send_trailers(HeaderMap::from_iter(trailers)).unwrap();
@@ -173,6 +176,7 @@ async fn hanging_liveness_probe_restarts_the_container_despite_exit_code_0() {
     runtime.start(probed("livenessProbe", probe, polite)).await.unwrap();
     let message = wait_for_unready(&mut events, &replica("web")).await;
     assert!(message.contains("its livenessProbe fails: sleep: no answer within 1 s"), "{message}");
+    // The script exits with 0, but the exit is reported as SIGTERM (15).
     let ended = RuntimeEventKind::Exited { container: "main".into(), exit: Exit::Signal(15) };
     wait_for_kind(&mut events, &replica("web"), &ended).await;
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;

@@ -50,7 +50,8 @@ impl Node {
         processes("cmdline", |args| args.contains(&b"--state".as_slice()) && args.contains(&folder))
     }
 
-    /// Returns all processes with this node's mark, regardless of their parent.
+    /// Returns all processes that carry this node's mark, the guard's uuid, in their environment. Their
+    /// parent does not matter.
     pub fn processes(&self) -> Vec<Pid> {
         let Ok(mark) = fs::read_to_string(self.folder.path().join("guard.id")) else { return Vec::new() };
         let mark = format!("CODECO_GUARD={mark}");
@@ -149,6 +150,7 @@ pub fn of_pod(service: &str, pod: &serde_json::Value) -> Workload {
         "spec": {"codecoapp-msspec": [{"serviceName": service, "podspec": pod}]},
     });
     let app = codeco_protocol::api::load_manifests("trial.json", &manifest.to_string()).unwrap().remove(0);
+    // 1 is the application's generation.
     let spec = app.resolve(1).unwrap().services.remove(0).workload;
     Workload { replica: replica(service), token: token(1), spec }
 }
@@ -184,6 +186,7 @@ pub async fn wait_for_unready(events: &mut Events, of: &ReplicaId) -> String {
     }
 }
 
+/// Waits for the event after which nothing of the replica runs, and returns its kind.
 pub async fn wait_for_end(events: &mut Events, of: &ReplicaId) -> RuntimeEventKind {
     wait_for(events, |event| event.replica == *of && event.kind.is_terminal()).await.kind
 }

@@ -156,7 +156,8 @@ impl Electorate {
         self.voters.len() / 2 + 1
     }
 
-    /// Returns the highest value that a majority has reached, or `None` if too few voters have a value.
+    /// Returns the highest value that a majority has reached, or `None` if too few voters have a value. For
+    /// three voters with the values 9, 7 and 2, that is 7.
     pub fn quorum_value<T: Ord>(&self, value: impl Fn(Voter) -> Option<T>) -> Option<T> {
         let mut values: Vec<T> = self.voters.keys().filter_map(|voter| value(*voter)).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
@@ -183,7 +184,8 @@ mod tests {
         let wins = |electorate: &Electorate, votes: u32| {
             electorate.quorum_value(|v| (votes & (1 << v.member.0) != 0).then_some(())).is_some()
         };
-        // Try every split of the six members into two sets.
+        // Try every split of the six members into two sets: `votes` has one bit per member, and `63 & !votes`
+        // is the rest.
         (0..64).any(|votes| wins(a, votes) && wins(b, 63 & !votes))
     }
 
@@ -197,6 +199,7 @@ mod tests {
     #[test]
     fn single_change_never_allows_disjoint_majorities() {
         let mut pairs = 0;
+        // Every set of one to five voters out of six members.
         for mask in (1u32..64).filter(|mask| mask.count_ones() <= 5) {
             let before = from_mask(mask);
             for after in changes(&before) {
@@ -210,6 +213,7 @@ mod tests {
 
     #[test]
     fn two_changes_at_once_can_allow_disjoint_majorities() {
+        // Every non-empty set of voters out of five members.
         let found = (1u32..32).any(|mask| {
             let before = from_mask(mask);
             changes(&before).iter().flat_map(changes).any(|after| can_be_disjoint(&before, &after))

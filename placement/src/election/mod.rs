@@ -6,7 +6,8 @@
 //!
 //! The protocol is Raft (Ongaro and Ousterhout, USENIX ATC 2014) without log reconciliation: a lead begins
 //! its term by installing its whole snapshot on each voter, and then appends in order. Every vote is also a
-//! lease (Gray and Cheriton, SOSP 1989): the voter counts from when it answered, the lead from when it asked.
+//! lease (Gray and Cheriton, SOSP 1989): while it lasts, the voter supports no other lead. The voter counts
+//! that time from its answer, the lead from its request.
 //!
 //! A voter is a member with one incarnation of its journal ([`electorate::Voter`]). A member that lost its
 //! disk is therefore not a voter until a lead replaces its old incarnation, one change at a time, so its

@@ -1,5 +1,6 @@
 //! Quorum tracking: derives the lease and the commit position of a candidate or lead from the voters'
-//! answers.
+//! answers. Each vote is a lease: for its duration, the voter supports no other lead. A term's records begin
+//! with a snapshot, at sequence number zero.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,10 @@ pub enum ChangeError {
 pub struct QuorumTracker {
     term: Term,
     electorate: Electorate,
+    // The lease that each voter has granted. `NodeLease` is reused, since the rules are the same as for a
+    // node.
     leases: BTreeMap<Voter, NodeLease>,
+    // The highest sequence number that each voter has stored.
     stored: BTreeMap<Voter, u64>,
     /// Sequence number of the last record; zero is the snapshot.
     last: u64,
@@ -143,7 +147,7 @@ impl QuorumTracker {
         Position { term: self.term, sequence: self.last }
     }
 
-    /// Returns the end of the lease granted by one voter or learner.
+    /// Returns the end of the lease granted by one voter or learner (a future voter).
     #[must_use]
     pub fn granted_until(&self, voter: Voter) -> BootTime {
         self.leases.get(&voter).map_or(BootTime(0), NodeLease::until)
@@ -187,6 +191,7 @@ mod tests {
         Voter { member: MemberId(n), incarnation: Incarnation(1) }
     }
 
+    /// Returns a tracker for the voters 1 to `voters`, with 7 as its first nonce.
     fn quorum(voters: u128) -> QuorumTracker {
         let first = Electorate::of_one(voter(1));
         let electorate = (2..=voters).fold(first, |e, n| e.with(voter(n), VoterRole::Member).unwrap());
@@ -205,6 +210,7 @@ mod tests {
         tracker.on_granted(voter(1), first, Micros(100));
         assert_eq!(tracker.lease_until(), BootTime(0), "one of three is none");
         assert!(tracker.on_granted(voter(2), second, Micros(100)));
+        // The two leases end at 110 and 104; a majority needs both, so the earlier end counts.
         assert_eq!(tracker.lease_until(), BootTime(104), "what the later of two has");
         assert!(!tracker.on_granted(voter(3), 7, Micros(100)), "never asked");
         assert!(!tracker.may_act(BootTime(50)), "its snapshot is on no majority");
@@ -236,6 +242,7 @@ mod tests {
         let add = |e: &Electorate| e.with(voter(4), VoterRole::Member);
         tracker.change(add).unwrap();
         let (newcomer, at) = tracker.revert_addition().unwrap();
+        // The addition was record 1 and its reversal is record 2, which leaves three voters.
         assert_eq!((newcomer, at.sequence, tracker.electorate().size()), (voter(4), 2, 3));
         assert_eq!(tracker.revert_addition(), None, "once");
         store(&mut tracker, voter(1), 2);

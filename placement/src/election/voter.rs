@@ -1,5 +1,6 @@
 //! A voter's promises: it supports one lead at a time, rejects candidates with older records, and rejects
-//! records of older terms.
+//! records of older terms. Each vote is a lease: it binds the voter to that lead until the lease is waited
+//! out.
 //!
 //! Contract for the shell: [`VoterState::promised`] and [`VoterState::last`] must be on disk before any
 //! answer that depends on them is sent. [`VoterState::bound_until`] is not persisted: a voter that restarts
@@ -59,8 +60,8 @@ impl VoterState {
     /// # Errors
     /// The reason the vote would be refused.
     pub fn would_grant(&self, now: BootTime, term: Term, last: Position) -> Result<(), Refusal> {
-        // Only one lead per term number, regardless of the owner. The tokens given to workloads omit the
-        // owner, so two copies could otherwise get the same token.
+        // Only one lead per term number, regardless of the term's owner (its candidate). The fencing tokens
+        // given to workloads omit the owner, so two copies could otherwise get the same token.
         if term != self.promised && term.number <= self.promised.number {
             return Err(Refusal::OldTerm(self.promised));
         }
@@ -160,6 +161,7 @@ mod tests {
 
     use super::*;
 
+    /// Waiting out this lease takes 110: its duration, 1 % of drift and the margin.
     const LEASE: LeaseConfig = LeaseConfig { duration: Micros(100), drift_ppm: 10_000, margin: Micros(9) };
 
     fn term(number: u64, owner: u128) -> Term {
@@ -200,6 +202,7 @@ mod tests {
     #[test]
     fn voter_accepts_only_the_promised_terms_records_in_order() {
         let mut voter = VoterState::admitted();
+        // The position `sequence` in the term `number` of member 1.
         let at = |number, sequence| Position { term: term(number, 1), sequence };
         assert_eq!(voter.accept(at(1, 0)), Err(Refusal::OldTerm(Term::default())), "not voted for");
         voter.grant(BootTime(1), term(1, 1), Position::default(), &LEASE).unwrap();

@@ -5,9 +5,9 @@
 //! views differ, two may adopt; the one with the higher epoch stays home. Running copies are not affected:
 //! mandates keep their numbers, copies keep their tokens, and leads learn the new home from the new epoch.
 //!
-//! A home that learns of a higher epoch retires and becomes a keeper. It first recalls the mandates that its
-//! successor does not know. It also tells its keepers to drop their backups, because no member may adopt from
-//! a superseded backup.
+//! A home that learns of a higher epoch *retires*: it gives the application up and becomes a keeper. It first
+//! recalls (takes back) the mandates that its successor does not know. It also tells its keepers to drop
+//! their backups, because no member may adopt from a superseded backup.
 //!
 //! Only applications without `fence` services can be adopted. A home that is partitioned but alive keeps
 //! giving mandates to the clusters it reaches, so a replica may run twice until the two homes reconnect.
@@ -54,7 +54,8 @@ pub(super) struct PeerTracker {
     refusals_reported: BTreeSet<AppUid>,
     /// Deletions that wait only for acknowledgements: the start of the wait, and `true` once it was reported.
     waiting_deletions: BTreeMap<AppUid, (BootTime, bool)>,
-    /// The backups most recently dropped at their home's request, so that a late `Keep` is ignored.
+    /// The backups most recently dropped at their home's request, so that a late request to store one is
+    /// ignored.
     dropped: VecDeque<(AppUid, Epoch)>,
 }
 
@@ -161,7 +162,8 @@ impl Home {
         records: &[u8],
         out: &mut Vec<HomeOutput>,
     ) {
-        // Only a keeper can adopt an application, and only a hub can take it over.
+        // The other home must be entitled: a keeper that could adopt the application, or a hub, which can
+        // take it over. Its epoch must be higher, and this home must not have retired already.
         let is_superseded = |local: &&App| {
             let policy = AdoptionPolicy::of(local);
             let could_adopt = local.possible_adopters.contains_key(&epoch.owner)
@@ -175,7 +177,8 @@ impl Home {
         let Ok(AppRecords(records)) = wire::decode(records) else { return };
         let Some(theirs) = Home::app_of(app, &records, &[]) else { return };
         let name = local.spec.context.name.clone();
-        // Collect the mandates that both homes know. They pass to the successor and are not recalled.
+        // Collect the mandates that both homes know, whether current or `lost` (given up on a silent
+        // cluster). They pass to the successor and are not recalled.
         let mut common: Vec<(ReplicaId, MandateId)> = Vec::new();
         for ((service, index), entry) in &theirs.replicas {
             let replica = ReplicaId { app, service: service.clone(), index: *index };
@@ -205,8 +208,8 @@ impl Home {
     /// Returns the members that have yet to acknowledge the application's deletion or retirement.
     pub(super) fn unacknowledged_members<'a>(&'a self, app: &'a App) -> impl Iterator<Item = MemberId> + 'a {
         let (forgotten, own_id) = (&self.peers.overview.forgotten, self.config.id);
-        // A keeper acknowledges a dropped backup with the revision `u64::MAX`, and a retired home waits for
-        // that. For a deletion, the current revision is enough.
+        // A retired home waits until the backup is dropped, which a keeper acknowledges with the revision
+        // `u64::MAX`. A deletion needs only the backup's current revision.
         let required_revision = if app.retired { u64::MAX } else { app.backup.revision };
         let keepers =
             app.possible_adopters.iter().filter(|(_, epoch)| **epoch == app.epoch).map(|(member, _)| *member);
@@ -244,6 +247,7 @@ impl Home {
     pub(super) fn report_waiting_deletions(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         let mut waiting = BTreeMap::new();
         for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {
+            // `all_returned`: the clusters have given back every mandate.
             let all_returned = app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty());
             let missing: Vec<MemberId> = self.unacknowledged_members(app).collect();
             if !all_returned || missing.is_empty() {

@@ -1,4 +1,8 @@
 //! Applying and deleting applications.
+//!
+//! A *generation* is the version number of a specification. To *recall* a mandate is to ask its cluster to
+//! return it. A `lost` mandate is one that the home has given up on a silent cluster, and that is not yet
+//! returned.
 
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Epoch;
@@ -111,8 +115,8 @@ impl Home {
             return Err(ApplyError::InDoubt);
         }
         spec.context.uid = uid;
-        // The new generation must exceed those that clusters report, which may be later than a restored
-        // journal's. Implausibly high numbers are ignored.
+        // The new generation must exceed those that clusters report, because a journal restored from an old
+        // copy may be behind them. Implausibly high numbers are ignored.
         let highest_reported =
             app.reported_copies().into_iter().map(|(_, _, generation, ..)| generation).max();
         let generation = app
@@ -138,6 +142,7 @@ impl Home {
     /// was set back, because one of them may have had the same name.
     fn first_epoch(&self, wall: WallTime) -> Epoch {
         let from_clock = Epoch::first(wall, self.config.id);
+        // A tombstone records a deleted application. Take the last one of this home.
         let last = self.tombstones.iter().rfind(|(epoch, _)| epoch.owner == from_clock.owner);
         last.map_or(from_clock, |(last, _)| {
             from_clock.max(Epoch { number: last.number.saturating_add(1), ..last })
@@ -201,6 +206,8 @@ impl Home {
         for (uid, app) in self.apps.range(scope) {
             for ((service, index), replica) in &app.replicas {
                 let mandates = replica.mandate.iter().chain(&replica.lost);
+                // A mandate is unwanted if the specification no longer asks for its replica, if the replica's
+                // pin (its tie to one node or cluster) excludes it, or in the case below.
                 let is_unwanted = |held: &&HomeMandate| {
                     !app.wants(service, *index)
                         || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
@@ -262,7 +269,8 @@ impl App {
     #[must_use]
     pub fn wants(&self, service: &ServiceName, index: u32) -> bool {
         let is_pinned = || self.replica(service, index).is_some_and(|entry| entry.pin.is_some());
-        // A service with one replica per node or cluster wants the replicas that are pinned.
+        // A service with one replica per node or cluster pins each replica there, and wants all that are
+        // pinned.
         !self.deleting && self.service(service).is_some_and(|s| index < s.replicas || is_pinned())
     }
 
@@ -294,7 +302,8 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
                     .find(|b| b.name == s.name)
                     .is_some_and(|b| selectors(b) != selectors(s))
             };
-            // A follower must be placed again if a service that it follows may move.
+            // A service that is placed near other services, its leaders, must be placed again if one of them
+            // may move.
             let leader_moves = leaders_of(&services, &spec.context.channels, service).any(has_new_selectors);
             let channels_changed = reservations(&spec.context.channels, &service.name)
                 != reservations(&app.spec.context.channels, &service.name)
@@ -307,7 +316,8 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
     }
 }
 
-/// Returns a service's ASSURED channels, which determine the reservations made when its copies are placed.
+/// Returns a service's channels of the class `ASSURED`, which determine the reservations made when its copies
+/// are placed.
 fn reservations<'a>(channels: &'a [ChannelSpec], service: &'a ServiceName) -> Vec<&'a ChannelSpec> {
     channels.iter().filter(|c| c.assured && (c.from == *service || c.to == *service)).collect()
 }

@@ -4,6 +4,9 @@
 //! application is durable on a keeper once the keeper acknowledges that it is on disk. A keeper makes no
 //! decisions from a backup: the backup shows that the application exists, and its desired state, while the
 //! home is unreachable.
+//!
+//! A *revision* numbers the backups of an application, a *generation* its specifications. A home *retires*
+//! from an application when it learns that another home owns it under a higher epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +26,7 @@ pub const KEEPERS: usize = 2;
 const BACKUPS_MAX: usize = 10_000;
 /// Maximum number of pending backup deletions.
 const PENDING_DELETIONS_MAX: usize = 10_000;
-/// Interval between repeated `Drop` messages to a keeper.
+/// Interval between repeated `DropBackup` messages to a keeper.
 const DROP_RESEND: Micros = Micros::from_secs(5);
 /// Maximum total size of the backups stored for other homes, in bytes.
 const BACKUP_BYTES_MAX: usize = 64 << 20;
@@ -106,7 +109,8 @@ impl Home {
             let fresh = keepers.iter().filter(|member| !has_backup(member));
             // The former home gets a backup until it acknowledges one: receiving it makes that home retire.
             let former = app.former_home.iter().filter(|member| !progress.acked.contains_key(member));
-            // After a take-over it may never return, so send only while it is available.
+            // After an operator's take-over the former home may never return, so send only while it is
+            // available.
             let former = former.filter(|member| !app.taken_over || keepers.contains(member));
             // Every keeper that could adopt the application must learn of its deletion.
             let adopters =
@@ -125,8 +129,8 @@ impl Home {
             }
         }
         for (uid, members) in due {
-            // A restored journal may predate the first keeper, whose backup must be checked before it is
-            // overwritten.
+            // An inherited application comes from a journal or backup that may be too old to list any keeper.
+            // A keeper may still have a newer backup, so ask before overwriting it.
             let must_inquire_first =
                 self.apps.get(&uid).is_some_and(|app| app.inherited && app.backup_recipients.is_empty());
             self.note_keepers(uid, &members, out);
@@ -174,17 +178,18 @@ impl Home {
                 {
                     self.record(HomeRecord::BackupStored { app, epoch, revision, records }, out);
                 }
-                // A retired home does not acknowledge until it has recalled its own mandates.
-                let has_retired = !self.apps.contains_key(&app);
+                // Acknowledge only once the application is gone from here: a retired home must first get its
+                // own mandates back.
+                let is_gone_from_here = !self.apps.contains_key(&app);
                 if let Some(backup) =
-                    self.backups.get(&app).filter(|backup| backup.epoch == epoch && has_retired)
+                    self.backups.get(&app).filter(|backup| backup.epoch == epoch && is_gone_from_here)
                 {
                     let message = M::BackupStored { app, epoch, revision: backup.revision };
                     out.push(HomeOutput::Send { to: from, message });
                 }
             }
             M::BackupStored { app, epoch, revision } => {
-                // The revision `u64::MAX` confirms a `Drop`.
+                // The revision `u64::MAX` confirms a `DropBackup`.
                 if revision == u64::MAX {
                     self.pending_backup_deletions.remove(&(app, from));
                 }
@@ -314,10 +319,10 @@ impl Home {
         }
     }
 
-    /// Resends `Drop` to the reachable keepers that have not confirmed it.
+    /// Resends `DropBackup` to the reachable keepers that have not confirmed it.
     fn resend_drops(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        // Pending deletions are lost on restart, and a keeper's disk may be rolled back. Find leftover
-        // backups from the keepers' own reports.
+        // Pending deletions are lost on restart, and a keeper's disk may be rolled back. So look for members
+        // that still report a backup of an application that this home has deleted, as its tombstone shows.
         for (app, holders) in
             self.peers.overview.holders.iter().filter(|(app, _)| !self.apps.contains_key(app))
         {

@@ -3,6 +3,9 @@
 //! Cluster summaries are stale, so they only select the clusters to ask, and live bids decide. The selection
 //! is a random sample weighted by each cluster's share of free CPU: if every home asked the cluster that
 //! looks best, most would be refused (Mitzenmacher, «How useful is old information?», 2000).
+//!
+//! Terms: a *pinned* replica is tied to one node or cluster. A *roll call* is a round in which a restarted
+//! home asks every cluster, to find mandates that its journal lacks. A *plan* is a dry run of an apply.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +83,7 @@ impl Home {
     }
 
     /// Brings forward the retries of waiting replicas with a priority above `lowest`, so that they ask first.
-    /// A replica asks at most four times per `RETRY_MAX`.
+    /// A replica that asked within the last quarter of `RETRY_MAX` is left alone.
     fn pull_forward(&mut self, now: BootTime, lowest: Priority) {
         for app in self.apps.values_mut().filter(|app| app.priority() > lowest) {
             for replica in app.replicas.values_mut() {
@@ -161,6 +164,7 @@ impl Home {
         if let Some(pin) = app.pin(key).filter(|pin| !is_reachable(&pin.cluster)) {
             return Some(format!("its cluster {} cannot be reached", pin.cluster));
         }
+        // A leader is a service whose copies determine where those of this service go.
         match app.unplaced_leader(&key.0) {
             Some(leader) => Some(format!("waits for {leader}, which it follows, to have a node")),
             None => self.roll_call_wait_reason(now, app, key, is_reachable),
@@ -293,8 +297,8 @@ impl Home {
         let ranking = score::rank(&sites, &demand.resources, &[], score_weights(app));
         let chosen = ranking.best().map(|best| best.name.clone());
         let decision = self.decision(app, &demand.replica, ranking, chosen.clone());
-        // A round that asked every cluster ends the roll call, unless a cluster was silent or reported a
-        // conflict.
+        // A round that asked every cluster ends the roll call, unless it has a veto: a cluster was silent or
+        // reported a conflict.
         let ends_roll_call =
             app.asks_every_cluster(now, key) && self.veto(now, app, &demand.replica, bidding).is_none();
         match chosen {
@@ -374,7 +378,7 @@ impl Home {
                     service.cluster_selector.iter().find(|(key, value)| facts.labels.get(key) != Some(value));
                 let current_mandate = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
                 let because = |text: &str| Some(FilterReason::Other(text.to_owned()));
-                let barred = match (facts.reachable, missing_label, recent_decline, bid_line) {
+                let exclusion = match (facts.reachable, missing_label, recent_decline, bid_line) {
                     _ if self.drained.contains(&facts.name) => because("cluster is being drained"),
                     _ if app
                         .replicas
@@ -398,8 +402,10 @@ impl Home {
                     (.., Some(BidLine { answer: Err(reason), .. })) => because(reason),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
-                let barred = veto.clone().map(FilterReason::Other).or(barred);
-                let barred = barred
+                // A veto takes precedence; the constraints on spread and uplinks count only if nothing else
+                // applies.
+                let exclusion = veto.clone().map(FilterReason::Other).or(exclusion);
+                let exclusion = exclusion
                     .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
                 Site {
                     name: facts.name.to_string(),
@@ -416,7 +422,7 @@ impl Home {
                         .collect(),
                     bid: bid_line.and_then(|line| line.answer.as_ref().ok()).map(|(total, _)| *total),
                     age: facts.age,
-                    ruled_out: barred,
+                    ruled_out: exclusion,
                     expected_power: bid_line.and_then(|line| line.power),
                     cost: bid_line.and_then(|line| line.cost),
                     // Bids are made without forecasts.
@@ -426,8 +432,9 @@ impl Home {
             .collect()
     }
 
-    /// Returns the delay from a cluster to the cluster of each placed channel partner. It is estimated from
-    /// the leads' network coordinates, or else as half the sum of both measured round trips to this home.
+    /// Returns the placed copies at the other ends of the service's channels, each with its delay from the
+    /// cluster `facts`. The delay is estimated from the leads' network coordinates, or else as half the sum
+    /// of both leads' round trips to this home.
     pub(super) fn partners(&self, app: &App, service: &ServiceName, facts: &ClusterFacts) -> Vec<Partner> {
         let mut partners = Vec::new();
         for channel in &app.spec.context.channels {
@@ -458,9 +465,9 @@ impl Home {
             .or_else(|| Delay::through(facts.round_trip, other_facts.and_then(|there| there.round_trip)))
     }
 
-    /// Returns the unplaced ends of ASSURED channels as if they were in the cluster `colocation`. This
-    /// affects only the score. Without it the first replicas would be spread apart, and later ones would find
-    /// no valid cluster.
+    /// Returns the unplaced ends of `ASSURED` channels as if they were in `colocation`, the cluster preferred
+    /// for the connected services. This affects only the score. Without it the first replicas would be spread
+    /// apart, and later ones would find no valid cluster.
     fn expected_partners<'a>(
         &'a self,
         app: &'a App,
@@ -482,7 +489,8 @@ impl Home {
         app.spec.context.channels.iter().filter_map(expected)
     }
 
-    /// Returns the demands to send to a cluster in a bid request.
+    /// Returns the demands for a bid request to the cluster `facts`: one for each replica that may run there,
+    /// with its resources and rules.
     pub(super) fn demands_of(
         &self,
         app: &App,

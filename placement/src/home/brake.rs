@@ -1,5 +1,5 @@
-//! The home's brake, which engages when most known clusters are silent, and the rate limit for its
-//! destructive steps.
+//! The home's brake, which engages when most known clusters are silent, and the rate limit for steps that
+//! stop or replace copies.
 //!
 //! While the brake is engaged no cluster is treated as lost, however long it has been silent: the home itself
 //! may be the partitioned side. New replicas still go to reachable clusters.
@@ -42,6 +42,8 @@ impl Home {
         due: BTreeSet<ClusterName>,
         out: &mut Vec<HomeOutput>,
     ) -> BTreeSet<ClusterName> {
+        // A cluster is responsive if it is reachable and not in `due`. Every other known cluster counts as
+        // silent.
         let responsive: BTreeSet<ClusterName> = self
             .clusters
             .keys()
@@ -49,6 +51,8 @@ impl Home {
             .cloned()
             .collect();
         let HomeBrake { brake, silent, long_gone, excluded, .. } = &mut self.brake;
+        // A cluster is known from its gossiped summary (`clusters`), or from its contact with this home
+        // (`contacts`).
         let known: BTreeSet<&ClusterName> = self.clusters.keys().chain(self.contacts.keys()).collect();
         silent.retain(|name, _| known.contains(name) && !responsive.contains(name));
         long_gone.retain(|name| !responsive.contains(name));
@@ -56,7 +60,8 @@ impl Home {
         for name in known.iter().filter(|name| !responsive.contains(**name)) {
             silent.entry((*name).clone()).or_insert(now);
         }
-        // `long_gone` is frozen while the brake is engaged, so that an outage is not split up as it goes on.
+        // `long_gone` changes only while the brake is released. Otherwise the first clusters of a long outage
+        // would drop out of the count.
         if !brake.is_engaged() {
             let latest = silent.values().max().copied().unwrap_or(now);
             let earlier = silent.iter().filter(|(_, since)| latest.since(**since) >= BRAKE_WINDOW);

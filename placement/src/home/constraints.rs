@@ -4,10 +4,14 @@
 //! **Energy.** The application's limit is split among its copies in proportion to their CPU requests. So each
 //! placement can be checked on its own, even by a partitioned lead, and the parts add up to the limit.
 //!
-//! **Uplinks.** Both ends of an ASSURED channel stay in one cluster, whose network its lead knows, unless
-//! each end has bandwidth reserved on its cluster's uplink. The end that is already placed reserves first,
-//! once the other end finds no room in the same cluster; then the other end reserves. So an uplink is never
-//! overbooked, even if other applications share it.
+//! **Uplinks.** An uplink is a cluster's connection to the other clusters, and an `ASSURED` channel is one
+//! whose bandwidth and delay limit must be met. Both ends of such a channel stay in one cluster, unless each
+//! has bandwidth reserved on its cluster's uplink. If the second end finds no room beside the first, the
+//! first reserves, and then the second. So an uplink is never overbooked, even if other applications share
+//! it.
+//!
+//! **Followers.** A service without selectors *follows* each service with selectors, its *leader*, to which
+//! it has a delay-limited `ASSURED` channel. The leader's copies determine where the follower's go.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,6 +58,8 @@ impl App {
         cluster: &ClusterName,
         assumed_copy: Option<(&ServiceName, &ClusterName)>,
     ) -> BitsPerSecond {
+        // The other end is remote if it has a copy in another cluster that will not follow this service, or
+        // if the assumed copy is such a one.
         let is_remote = |other: &ServiceName| {
             self.mandates_of(other)
                 .any(|(key, held)| held.cluster != *cluster && !self.will_follow(service, key, held))
@@ -68,8 +74,8 @@ impl App {
             .sum()
     }
 
-    /// Returns `true` if a copy is due for replacement and its service follows `leader` (see `leaders_of`).
-    /// Such a copy moves to the leader's copies, so its current location does not constrain them.
+    /// Returns `true` if a copy has an outdated specification and its service follows `leader`. Its
+    /// replacement goes where the leader's copies are, so its current location does not constrain them.
     pub(super) fn will_follow(&self, leader: &ServiceName, key: &Key, held: &HomeMandate) -> bool {
         let Some(service) = self.service(&key.0) else { return false };
         let outdated =
@@ -127,6 +133,7 @@ impl App {
         for (_, held) in group.iter().flat_map(|member| self.mandates_of(member)) {
             *copies_by_cluster.entry(&held.cluster).or_default() += 1;
         }
+        // Among clusters with equally many copies, the first by name wins.
         if let Some((cluster, _)) =
             copies_by_cluster.into_iter().max_by_key(|(name, copies)| (*copies, Reverse(*name)))
         {
@@ -212,8 +219,8 @@ impl Home {
         Some(MilliWatts(u64::try_from(share).unwrap_or(u64::MAX)))
     }
 
-    /// Returns a reason that rules out a whole cluster. If `planning`, bandwidth that could be reserved
-    /// counts as reserved.
+    /// Returns a reason that rules out a whole cluster. In a dry run (`planning`), bandwidth that could be
+    /// reserved counts as reserved.
     pub(super) fn cluster_filter_reason(
         &self,
         app: &App,
@@ -246,8 +253,8 @@ impl Home {
         if need.0 == 0 {
             return None;
         }
-        // Returns the reason if a cluster's uplink has less than `extra` free, or is unknown. `wanted` is
-        // only for the message.
+        // Returns a reason if the free bandwidth of a cluster's uplink is unknown or less than `extra`.
+        // `wanted` appears only in the message.
         let shortage = |cluster: &ClusterFacts, wanted: BitsPerSecond, extra: BitsPerSecond| {
             let free = cluster.traits.uplink_free();
             let link = format!("uplink of {}", cluster.name);

@@ -1,5 +1,9 @@
 //! Silent clusters: decides when their replicas may run elsewhere, and which of two copies stays after a
 //! reconnect.
+//!
+//! A mandate is *lost* once its cluster has been silent beyond the mandate's silence limit (`lostAfter`), or
+//! an operator has declared the cluster lost. To *recall* a mandate is to ask its cluster to end the copy and
+//! return it.
 
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::messages::ControlMessage;
@@ -12,8 +16,8 @@ use super::{
 };
 use crate::rules::contact::HomeContact;
 
-/// Allowance (the time that a cluster's lead needs to end its copies) assumed until the cluster reports its
-/// own; covers node leases far longer than the default.
+/// The allowance assumed until a cluster reports its own. An allowance is the time that the cluster's lead
+/// needs to end its copies; this one covers node leases far longer than the default.
 const ALLOWANCE: Micros = Micros::from_secs(5);
 /// Maximum number of lost mandates for one fenced replica.
 const LOST_MAX: usize = 8;
@@ -32,6 +36,7 @@ impl Home {
         let contact =
             self.contacts.entry(cluster.clone()).or_insert_with(|| HomeContact::assumed(now, ALLOWANCE));
         contact.on_answer_sent(now, allowance);
+        // Written-off mandates are those of deleted applications that did not wait for this cluster.
         let mut lost: Vec<_> = self.written_off.mandates_of(cluster).collect();
         for (uid, app) in &self.apps {
             for ((service, index), replica) in &app.replicas {
@@ -111,8 +116,8 @@ impl Home {
         fenced: bool,
         out: &mut Vec<HomeOutput>,
     ) {
-        // A `fence` mandate is always recalled. Any other is kept for the reconnect, unless its recall has
-        // begun.
+        // A `fence` mandate is always recalled. An `autonomous` copy may stay after a reconnect, so its
+        // mandate is recalled only if that had begun already.
         let recalled = fenced || self.mandate_mut(&replica, mandate).is_some_and(|held| held.recalling);
         self.record(HomeRecord::Lost { replica: replica.clone(), mandate, recalled }, out);
         if let Some(entry) = self.replica_mut(&replica) {
@@ -123,9 +128,9 @@ impl Home {
         out.push(HomeOutput::Note(HomeNote::ClusterLost(replica, cluster, fenced)));
     }
 
-    /// Called before `next` becomes the specification. A copy started without a lease does not stop on
-    /// silence. So when a service changes to `fence`, its mandates have no silence limit (`lostAfter`) until
-    /// their clusters run the new specification.
+    /// Lifts the silence limit of the mandates whose service changes to `fence` in `next`, the coming
+    /// specification. Their copies were started without a lease and do not stop on silence. The limit returns
+    /// once their clusters run the new specification.
     pub(super) fn suspend_lost_after(&mut self, uid: AppUid, next: &AppSpec, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&uid) else { return };
         let mut records = Vec::new();
@@ -153,8 +158,8 @@ impl Home {
         records.into_iter().for_each(|record| self.record(record, out));
     }
 
-    /// Journals the clusters whose lead is reachable for the first time, or for the first time since they
-    /// were declared lost.
+    /// Journals a cluster as *founded*, that is, as having a lead. That happens when its lead is reachable
+    /// for the first time, or for the first time since the cluster was declared lost.
     pub(super) fn note_founded(&mut self, out: &mut Vec<HomeOutput>) {
         let is_new = |name| {
             self.written_off.clusters.contains(name)

@@ -1,4 +1,5 @@
-//! Earlier manifests of applications. Only the home stores them; backups hold just the current one.
+//! Earlier manifests of applications, each with its generation (version number). Only the home stores them;
+//! backups hold just the current manifest.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,8 +8,9 @@ use codeco_protocol::wire::Opaque;
 
 use super::{Home, HomeRecord};
 
-/// Limits on the number (as for a Deployment) and total size of one application's earlier manifests.
+/// Maximum number of one application's earlier manifests, as for a Deployment.
 const VERSIONS_MAX: usize = 10;
+/// Maximum total size of one application's earlier manifests.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Each application's earlier manifests with their generations, oldest first. `Opaque` keeps them out of

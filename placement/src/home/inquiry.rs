@@ -1,10 +1,10 @@
-//! Checks a starting home's journal against its keepers. A readable journal may still be out of date:
-//! restored from a disk backup or snapshot, or empty on a new disk.
+//! The *inquiry*: a starting home checks its journal against its keepers. A readable journal may still be out
+//! of date: restored from a disk backup or snapshot, or empty on a new disk.
 //!
 //! A starting home asks each application's keepers for their backups and restores any that is newer. It
 //! offers no mandate until then. It also asks for applications that keepers hold in its name but that its
-//! journal lacks. The wait for silent keepers is short, because a home must keep working without them; the
-//! leads are then the last source of information (`roll_call`).
+//! journal lacks. The wait for silent keepers is short, because a home must keep working without them. The
+//! leads are then the last source of information: `roll_call` asks each for the mandates that it holds.
 
 use std::collections::BTreeSet;
 
@@ -55,9 +55,9 @@ impl App {
         }
     }
 
-    /// Returns `true` if a keeper's tombstone under `epoch` means that the application was deleted. A
-    /// tombstone under an adopter's epoch proves nothing, because an adopter that retires also tells its
-    /// keepers to drop their backups.
+    /// Returns `true` if a keeper's tombstone, its record of a backup dropped under `epoch`, means that the
+    /// application was deleted. A tombstone under an adopter's epoch proves nothing: an adopter that yields
+    /// to another home also tells its keepers to drop their backups.
     fn was_deleted_under(&self, epoch: Epoch) -> bool {
         let may_be_from_adopter =
             epoch.owner != self.epoch.owner && self.spec.context.demands.adopt_after.is_some();
@@ -73,8 +73,10 @@ impl App {
             let is_active_in_theirs =
                 |id| theirs.mandate.iter().chain(&theirs.lost).any(|held| held.id == id && !held.recalling);
             let our_active = ours.mandate.as_ref().filter(|held| !held.recalling);
-            // The other state is later if it has given a later mandate; or has the same mandates and pin, and
-            // the job has finished since; or knows our active mandate, and has since recalled or dropped it.
+            // The other state is later in three cases:
+            // 1. It has given a later mandate.
+            // 2. It has the same mandates and pin (tie to a node or cluster), and the job has finished since.
+            // 3. It knows our active mandate, and has since recalled or dropped it.
             ours.next_mandate < theirs.next_mandate
                 || (ours.next_mandate == theirs.next_mandate
                     && ours.pin == theirs.pin
@@ -98,7 +100,8 @@ impl Home {
         let is_due = now >= self.next_inquiry;
         let mut questions = Vec::new();
         for (uid, app) in &mut self.apps {
-            // Both waits start only when the first cluster is reachable.
+            // The waits for leads (the roll call) and for keepers both start only when the first cluster is
+            // reachable.
             app.roll_call_since = app.roll_call_since.or(is_connected.then_some(now));
             let Some(inquiry) = &mut app.inquiry else { continue };
             inquiry.deadline = inquiry.deadline.or(is_connected.then_some(now + INQUIRY_MAX));
@@ -214,7 +217,8 @@ impl Home {
             (app.backup_recipients, app.inquiry, app.taken_over) =
                 (before.backup_recipients, before.inquiry, before.taken_over);
         }
-        // The epochs differ only in a take-over, in which the backup's owner becomes the former home.
+        // The epochs differ only if an operator has moved the application to this home. The backup's owner is
+        // then the former home.
         if app.epoch != epoch {
             (app.former_home, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
         }

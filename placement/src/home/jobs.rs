@@ -5,9 +5,11 @@ use codeco_protocol::token::MandateId;
 
 use super::{App, Home, HomeNote, HomeOutput, HomeRecord, Pick};
 
-/// A mandate id that is never assigned. A `Rolling` record with this id stores the generation under which a
-/// replica finished. Keepers of the previous version accept that record, but would reject a backup with a new
-/// record kind.
+/// A mandate id that is never assigned. A `Rolling` record, otherwise used for rollouts, has this id if it
+/// marks a replica as finished; it then holds the generation (version) of the specification that finished.
+///
+/// There is no separate record kind, because keepers of the previous CODECO version would reject a backup
+/// that contained one.
 pub(super) const FINISHED: MandateId = MandateId(0);
 
 /// Returns the record that marks a replica as finished under `generation`.
@@ -25,8 +27,8 @@ impl App {
 }
 
 impl Home {
-    /// Records a lead's report that a copy of `generation` has finished. A scheduled job never counts as
-    /// finished.
+    /// Records a lead's report that a copy of `generation` has finished. A job that repeats on a schedule
+    /// never counts as finished.
     pub(super) fn note_finished(&mut self, replica: &ReplicaId, generation: u64, out: &mut Vec<HomeOutput>) {
         let Some(app) = self.apps.get(&replica.app) else { return };
         let Some(spec) = app.service(&replica.service).map(|service| &service.spec) else { return };

@@ -1,4 +1,8 @@
-//! The life cycle of a mandate: offer, acceptance, recall and return.
+//! The life cycle of a mandate: the home offers it, and a lead accepts it. The home may *recall* it, that is,
+//! ask for it back, and the lead returns it.
+//!
+//! A mandate is *lost* once its cluster has been silent beyond the mandate's *silence limit*. That limit and
+//! the stop grace period are the mandate's *bounds*. A *generation* is the version number of a specification.
 
 use std::collections::BTreeSet;
 
@@ -23,9 +27,11 @@ pub(super) struct AcceptedReport {
     // Generation, node and token of the copy.
     pub(super) accepted: (u64, NodeName, Token),
     pub(super) run: RunPhase,
+    // The state of a drain of the copy's node.
     pub(super) leaving: DrainOutlook,
     /// Position of the report in the leads' order: the term, and the sequence number within it.
     pub(super) order: (Term, u64),
+    // Bandwidth granted to the copy on the cluster's connection to other clusters.
     pub(super) uplink: BitsPerSecond,
 }
 
@@ -53,8 +59,8 @@ impl Home {
         }
     }
 
-    /// Resends unanswered offers to the current lead, and recalls until the mandate is returned. For messages
-    /// sent too recently, schedules the next pass for just after they become due.
+    /// Resends each offer until it is answered, and each recall until the mandate is returned. If it is too
+    /// early to resend a message, the next pass is scheduled for its time.
     pub(super) fn repeat_offers(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
         // A lower bound for the next pass, so that many due times do not cause a pass each.
@@ -63,8 +69,8 @@ impl Home {
             for ((service, index), replica) in &app.replicas {
                 for held in replica.mandate.iter().chain(&replica.lost) {
                     let is_accepted = held.accepted.is_some();
-                    // Send a recall, an offer that is not accepted yet, or an accepted offer whose state is
-                    // due to be polled.
+                    // Skip the mandate unless it is being recalled, is not accepted yet, or is due for a poll
+                    // of its copy's state.
                     if !(held.recalling || !is_accepted || held.ask_again <= now) {
                         continue;
                     }
@@ -114,8 +120,11 @@ impl Home {
             .is_some_and(|r| r.lost.iter().any(|l| l.id == mandate));
         // Only the current mandate's copy may be replaced; the offer for a lost mandate just asks for its
         // state.
+        // `replace` is the lead's permission to replace the copy in a rollout, and `replaces` is that copy's
+        // token.
         let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
         let mut spec = service.spec.clone();
+        // The node that the replica is pinned to, if any.
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
@@ -123,8 +132,8 @@ impl Home {
         if let Some((returned_with, checkpoint)) =
             app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())
         {
-            // The checkpoint is fresh only for the very next mandate: a copy may have run under one in
-            // between.
+            // A checkpoint is fresh if the most recent copy left it. That is certain only for the very next
+            // mandate.
             let fresh = checkpoint.fresh && mandate.0.checked_sub(1) == Some(returned_with.0);
             spec.set_checkpoint(&Checkpoint { fresh, ..checkpoint });
         }
@@ -142,8 +151,9 @@ impl Home {
         };
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);
         let current_bounds = (held_limit, held_grace);
-        // Keep the longest silence limit that the cluster may have received; `None` is unlimited, and so the
-        // longest. The first real offer sets it: the default term marks an offer that was only assumed.
+        // Keep the longest silence limit that the cluster may have received; `None` is unlimited. The cases:
+        // nothing was really offered yet (the default term marks an offer only assumed after a restart); both
+        // limits are finite; one is unlimited.
         let longest = match (offered_to.filter(|term| *term != Term::default()), held_limit, limit) {
             (None, ..) => limit,
             (Some(_), Some(a), Some(b)) => Some(a.max(b)),
@@ -197,7 +207,8 @@ impl Home {
             let note = |node: &NodeName| HomeNote::Accepted(replica.clone(), cluster.clone(), node.clone());
             out.extend(held.node().map(note).map(HomeOutput::Note));
         }
-        // Only if no later lead was sent an offer: that lead might still use an earlier specification.
+        // Reset the bounds only if no later lead was sent an offer: that lead might still use an earlier
+        // specification.
         if held.offers.offered_to <= Some(report.order.0) {
             self.reset_bounds(replica, mandate, generation, out);
         }
@@ -241,10 +252,12 @@ impl Home {
         (declined, checkpoint): (Option<String>, Option<Checkpoint>),
         out: &mut Vec<HomeOutput>,
     ) {
-        // A name may become free at any moment, and the next bids will show it, so pause only briefly.
+        // If the cluster declined because another application has this name, pause only briefly: the name may
+        // become free at any moment.
         let is_name_taken = declined.as_ref().is_some_and(|reason| reason.starts_with(NAME_TAKEN));
         let paused_until = now + if is_name_taken { ASK_SOON } else { self.config.decline_pause };
-        // A cluster that was declared lost has returned a written-off mandate after all.
+        // A deletion stopped waiting for this mandate (wrote it off), but its lost cluster has returned it
+        // after all.
         if self.written_off.mandates.get(&(replica.clone(), mandate)) == Some(cluster) {
             self.record(HomeRecord::HandedBack { replica: replica.clone(), mandate }, out);
         }

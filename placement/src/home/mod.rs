@@ -1,8 +1,14 @@
 //! The home core. Only an application's home assigns its generations, gives mandates to clusters, and deletes
 //! it.
 //!
-//! As for the ledger and the lead, the shell must persist each journal record before carrying out the outputs
-//! after it.
+//! The shell must persist each journal record before carrying out the outputs after it.
+//!
+//! Terms used here:
+//! - *generation*: the version number of a specification.
+//! - *recall*: the home's request that a cluster return a mandate.
+//! - *pass*: one run of the home's decision steps, over one application or all.
+//! - *inquiry*, *roll call*: a restarted home asks its keepers for newer backups, and all leads for mandates
+//!   that its journal lacks.
 
 mod adoption;
 mod apply;
@@ -291,7 +297,7 @@ pub struct HomeMandate {
     pub phase: Option<RunPhase>,
     /// The state of a drain of the copy's node.
     pub leaving: DrainOutlook,
-    /// The permission to replace the copy, while a rollout has picked it.
+    /// The permission to replace the copy, while it is the copy's turn in a rollout.
     pub rolling: Option<Pick>,
     /// Longest time that the cluster may be silent under any specification it was offered; `None` means no
     /// limit.
@@ -302,7 +308,7 @@ pub struct HomeMandate {
     pub token_before_loss: Option<Token>,
     /// Term and sequence number of the lead's latest report.
     report_order: Option<(Term, u64)>,
-    /// The replica's reservation on the cluster's uplink.
+    /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
     // Earliest time of the next offer or recall.
     next_send: BootTime,
@@ -371,9 +377,9 @@ pub struct HomeReplica {
 }
 
 impl HomeReplica {
-    /// Sets `last_cluster` to the value that replaying a snapshot would give: the cluster of the current
-    /// mandate, or else of the last lost one. If the latest mandate has been returned and there is no current
-    /// one, the value stays.
+    /// Sets `last_cluster` to the value that replaying a snapshot would give. That is the cluster of the
+    /// current mandate, if there is one. Otherwise it is that of the last lost mandate, provided the latest
+    /// mandate has not been returned.
     fn update_last_cluster(&mut self) {
         let last_id = self.next_mandate.checked_sub(1).map(MandateId);
         let lost = self.lost.last().filter(|_| self.newest_held() == last_id);
@@ -453,7 +459,7 @@ pub struct Home {
     /// Clusters being drained: they get no new replicas, and their replicas are moved away.
     drained: BTreeSet<ClusterName>,
     next_request: u64,
-    /// Plans in progress, by request id.
+    /// Dry runs of an apply that are in progress, by request id.
     plans: BTreeMap<u64, plan::PendingPlan>,
     next_plan: u64,
     /// Backups stored for other homes.
@@ -461,17 +467,19 @@ pub struct Home {
     // Members that are available as keepers, in order of preference.
     keepers: Vec<MemberId>,
     /// Backups of deleted applications that keepers have yet to drop, with the epoch and the time of the next
-    /// `Drop`.
+    /// `DropBackup`.
     pending_backup_deletions: BTreeMap<(AppUid, MemberId), (Epoch, BootTime)>,
-    /// Contact state of each cluster whose lead watches this home.
+    /// Contact state of each cluster whose lead regularly checks that this home is reachable.
     contacts: BTreeMap<ClusterName, HomeContact>,
     brake: brake::HomeBrake,
     peers: adoption::PeerTracker,
     /// Time of the next full pass over all applications.
     next_full_pass: BootTime,
+    // The applications that were deleted, and the backups that were dropped.
     tombstones: tombstones::Tombstones,
     /// Clusters that have had a lead, and were not declared lost since.
     founded: BTreeSet<ClusterName>,
+    // Clusters that an operator has declared lost, and their mandates that deletions no longer wait for.
     written_off: write_off::WriteOffs,
     history: history::History,
     nodes: pins::Nodes,
@@ -545,6 +553,7 @@ impl Home {
             }
             self.handle_input(now, input, out);
         }
+        // A full pass also runs whenever it is due.
         match affected.filter(|_| now < self.next_full_pass) {
             Some(apps) => {
                 for app in apps {

@@ -1,6 +1,6 @@
 //! Resolves name conflicts between applications. Homes accept names without coordination, so two may accept
-//! the same one. The application with the higher epoch, which is the later one, is deleted once its home
-//! learns of the other.
+//! the same one; each application is then the other's *rival*. The one with the higher epoch, which is the
+//! later one, is deleted once its home learns of the other.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,9 @@ use super::validation::NUMBER_MAX;
 use super::{AdoptionPolicy, App, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::rules::Rule;
 
-/// Time that a rival claim must last before the application is deleted. The other home may have an outdated
-/// journal, and be about to learn that its own application was deleted.
+/// Time that a rival's claim must last before the application is deleted: a second more than a starting home
+/// waits for its keepers. The other home may have an outdated journal, and be about to learn that its own
+/// application was deleted.
 const CONFLICT_WAIT: Micros = Micros(INQUIRY_MAX.0 + 1_000_000);
 /// The shorter wait for a newly created application, which only covers updates in flight.
 const CONFLICT_WAIT_IF_NEW: Micros = Micros::from_millis(500);
@@ -62,6 +63,8 @@ impl App {
             ));
         }
         let entry = self.replica(&replica.service, replica.index)?;
+        // Collect `(cluster, reason)` from the recent declines of this replica's offers, and from this
+        // round's refused bids.
         let declined = entry
             .declined
             .iter()
@@ -72,7 +75,8 @@ impl App {
         let refusals = lines.filter_map(|(cluster, line)| {
             Some((cluster, line.answer.as_ref().err().filter(|_| line.replica == *replica)?))
         });
-        // The journal may lack a mandate only if the application was restored from it.
+        // The journal may lack a mandate only if the application is inherited, that is, restored from a
+        // journal or backup. `Rule` is a switch with which simulations turn a safety rule off.
         let journal_may_lag = self.inherited && !bidding.is_plan() && Rule::HomeHearsLeads.is_enabled();
         for (cluster, reason) in refusals.chain(declined) {
             if reason.starts_with(NAME_TAKEN) {
@@ -112,6 +116,8 @@ impl Home {
         }
         let others = &self.peers.overview;
         let mut claims: BTreeMap<_, Vec<&Claim>> = BTreeMap::new();
+        // Ignore claims with an implausibly high epoch, and claims to applications that this home has
+        // deleted.
         for claim in others
             .claims
             .iter()
@@ -138,6 +144,7 @@ impl Home {
             app.name_refused.take_if(|_| earliest.is_none() && previous_rival.is_some());
             let wait = if since < app.new_until { CONFLICT_WAIT_IF_NEW } else { CONFLICT_WAIT };
             match (earliest, previous_rival) {
+                // An earlier rival has lasted for the whole wait, so this application gives way.
                 (Some(rival), _)
                     if !rival.deleting && rival.epoch < app.epoch && now.since(since) >= wait =>
                 {
@@ -171,7 +178,8 @@ impl Home {
             let (ours, theirs) = (&app.spec.context, &other.spec.context);
             !other.deleting && ours.namespace == theirs.namespace && ours.name == theirs.name
         };
-        // First epochs are creation times in milliseconds, so this tests for a creation within `NEW_FOR`.
+        // An application's first epoch is its creation time in milliseconds, so this tests for a creation
+        // less than `NEW_FOR` before ours.
         let is_just_before =
             |epoch: Epoch| epoch < app.epoch && app.epoch.number - epoch.number < NEW_FOR.0 / 1_000;
         let from_backup = self

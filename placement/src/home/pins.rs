@@ -1,4 +1,5 @@
-//! Services with one replica per matching node or cluster. The home pins a replica to each such target.
+//! Services with one replica per matching node or cluster. The home *pins* a replica to each such *target*:
+//! the replica runs there or nowhere.
 //!
 //! A target gets its replica once it is reachable and able to run it. It loses the replica only through an
 //! explicit change: different labels, a drain, `node forget` or `cluster lost`. A target that is silent, or
@@ -63,6 +64,7 @@ impl App {
 
     /// Returns the indices of a service's desired replicas.
     pub fn wanted(&self, service: &ServiceSpec) -> impl Iterator<Item = u32> {
+        // The counted replicas come first, then the pinned ones beyond that count.
         let pinned = self
             .entries(&service.name)
             .filter(|(index, entry)| entry.pin.is_some() && *index >= service.replicas);
@@ -89,7 +91,7 @@ impl App {
     pub(super) fn set_pin(&mut self, key: (ServiceName, u32), pin: Option<Pin>) {
         let entry = self.replicas.entry(key).or_default();
         if entry.pin.as_ref().map(Pin::target) != pin.as_ref().map(Pin::target) && entry.mandate.is_none() {
-            // The index may have been pinned to another target before.
+            // The index gets another target, so drop what is left from the previous one.
             (entry.finished, entry.checkpoint, entry.waiting) = (None, None, None);
         }
         entry.pin = pin;
@@ -148,6 +150,7 @@ impl Home {
 
     /// Returns the updated pin, or `None` if its target should lose the replica.
     fn updated_pin(&self, service: &ServiceSpec, pin: &Pin) -> Option<Pin> {
+        // A cluster is closed if it is being drained, or an operator has declared it lost (written it off).
         let is_cluster_closed =
             self.drained.contains(&pin.cluster) || self.written_off.clusters.contains(&pin.cluster);
         if is_cluster_closed || self.clusters.get(&pin.cluster).is_some_and(|facts| !facts.suits(service)) {
@@ -191,6 +194,8 @@ impl Home {
         // The index `u32::MAX` stands for a new replica that has no pin.
         let key = (service.name.clone(), u32::MAX);
         let Some((demand, _)) = app.demand(app.spec.context.uid, &key) else { return Vec::new() };
+        // A node qualifies if it is not cordoned, has no replica yet, is in an open cluster and meets the
+        // replica's rules.
         let can_run = |node: &&ReportedNode| {
             let is_candidate =
                 !node.facts.cordoned && !covered.contains(&(&node.cluster, Some(&node.facts.name)));
@@ -214,9 +219,11 @@ fn assign_indices(
     new_pins: Vec<Pin>,
     changes: &mut BTreeMap<(ServiceName, u32), Option<Pin>>,
 ) {
+    // A pending change takes precedence over the entry's current pin.
     let is_unpinned = |index: u32, entry: &HomeReplica| {
         changes.get(&(service.clone(), index)).unwrap_or(&entry.pin).is_none()
     };
+    // The copies whose replica has no pin and whose mandate is not being taken back.
     let mut unpinned_copies: Vec<(u32, &HomeMandate)> = app
         .entries(service)
         .filter(|(index, entry)| is_unpinned(*index, entry))
@@ -247,6 +254,7 @@ impl ClusterFacts {
     /// Returns `true` if the cluster has the labels that the service requires and is not in an excluded
     /// region.
     fn suits(&self, service: &ServiceSpec) -> bool {
+        // The region matters only if the cluster has one and the service restricts its regions.
         let region = self.labels.get(REGION_LABEL).filter(|_| !service.regions.is_empty());
         service.cluster_selector.iter().all(|(key, value)| self.labels.get(key) == Some(value))
             && region.is_none_or(|region| service.regions.contains(region))

@@ -1,4 +1,8 @@
-//! Dry run of an apply. A plan uses the same bids and the same choice, but journals and reserves nothing.
+//! A *plan* is a dry run of an apply. It uses the same bids and the same choice, but journals and reserves
+//! nothing.
+//!
+//! As in a real apply, a random *sample* of the clusters is asked first. A *generation* is the version number
+//! of a specification, and a *pin* ties a replica to one node or cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,6 +96,7 @@ impl Home {
         spec.context.uid = uid;
         let mut app = match &before {
             Some((_, app)) => app.clone(),
+            // A new application. Its epoch, creation time and backup revision are placeholders.
             None => App::new(Epoch { number: 1, owner: self.config.id }, spec.clone(), WallTime(0), 0),
         };
         let generation = app.generation.saturating_add(1);
@@ -116,6 +121,7 @@ impl Home {
                 && (mandate_of(key).is_none() || changes())
         };
         let mut wanted: Vec<(ServiceName, u32)> = app.replicas.keys().filter(needs_bids).cloned().collect();
+        // Followers, the services that are placed near other services, come last.
         wanted.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         // Use the sample that the next real round of bids would use.
         let bidders = self.bidders(&app, &wanted, self.next_request);
@@ -172,6 +178,7 @@ impl Home {
             let key = (planned.replica.service.clone(), planned.replica.index);
             planned.action == PlanAction::Wait && planning.app.pin(&key).is_none()
         };
+        // The plan is final if all clusters were asked, or if no waiting replica could use another one.
         if planning.widened || others.is_empty() || !plan.replicas.iter().any(could_go_elsewhere) {
             return Some(plan);
         }
@@ -186,7 +193,7 @@ impl Home {
         let mut plan = Plan { generation: app.generation, replicas: Vec::new(), silent: Vec::new() };
         plan.silent.extend(bidding.asked.iter().filter(|name| !bidding.answers.contains_key(*name)).cloned());
         let mut keys: Vec<(ServiceName, u32)> = app.replicas.keys().cloned().collect();
-        // Followers are placed after their leaders, as in a real apply.
+        // Followers are placed after the services that they follow, as in a real apply.
         keys.sort_by_key(|key| (app.is_follower(&key.0), key.clone()));
         for key in keys {
             let replica = ReplicaId { app: uid, service: key.0.clone(), index: key.1 };
@@ -323,8 +330,9 @@ impl Bidding {
         self.answers.get(cluster)?.iter().find(|line| line.replica == *replica)
     }
 
-    /// Each cluster bids as if it got all replicas. Once `replica` goes to `chosen`, this passes the room
-    /// that other clusters counted for it to a later replica that they refused for lack of room.
+    /// Corrects the other clusters' bids after `replica` has gone to `chosen`. Each cluster bid as if it got
+    /// all replicas, so the room that it counted for this one is free. That room goes to a later replica that
+    /// the cluster refused.
     fn reassign_freed_room(&mut self, app: &App, replica: &ReplicaId, chosen: &ClusterName) {
         let Some(placed_service) = app.service(&replica.service) else { return };
         for (_, lines) in self.answers.iter_mut().filter(|(cluster, _)| *cluster != chosen) {
@@ -340,8 +348,9 @@ impl Bidding {
                 let lacks_room = |(name, why): &(NodeName, FilterReason)| {
                     name == node && matches!(why, FilterReason::Insufficient(_))
                 };
-                // The room goes to a refused replica without mandate or pin. It must be of the same service,
-                // or else have lacked room on that node, have the same constraints and be no larger.
+                // The replica must have been refused, and have no mandate or pin. It must also be either of
+                // the same service, or of one that lacked room on that node, has the same constraints and is
+                // no larger.
                 line.answer.is_err()
                     && app
                         .replica(&line.replica.service, line.replica.index)

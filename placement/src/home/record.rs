@@ -1,4 +1,7 @@
 //! The home's journal records, which are persisted before it acts, and their replay.
+//!
+//! A *snapshot* is a list of records that reproduces the current state and replaces the journal. To *recall*
+//! a mandate is to ask its cluster to return it. A *pick* is a rollout's permission to replace one copy.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Checkpoint;
@@ -189,12 +192,13 @@ pub enum HomeRecord {
         /// The backup.
         records: Opaque,
     },
-    /// In snapshots only: marks an application as taken over.
+    /// In snapshots only: marks an application that this home has taken over at an operator's command.
     TakenOver {
         /// The application.
         app: AppUid,
     },
-    /// In snapshots only: the tombstone of a deleted application.
+    /// In snapshots only: an application was deleted, or its backup dropped. The record keeps a stale disk
+    /// elsewhere from bringing it back.
     Tombstone {
         /// The application.
         app: AppUid,
@@ -226,8 +230,8 @@ pub enum HomeRecord {
         /// The cluster.
         cluster: ClusterName,
     },
-    /// A replica was pinned or unpinned. Members whose version lacks this record store no backup of the
-    /// application.
+    /// A replica was pinned (tied to one node or cluster) or unpinned. Members that run a version without
+    /// this record store no backup of the application.
     Pinned {
         /// The replica.
         replica: ReplicaId,
@@ -291,6 +295,7 @@ impl Home {
                         Opaque(entry.spec.manifest_json.clone().into_bytes()),
                     );
                 }
+                // Time zero means at once.
                 entry.backup.next_send = BootTime(0);
                 entry.backup.spec_revision = entry.backup.revision;
                 entry.epoch = *epoch;
@@ -358,7 +363,7 @@ impl Home {
                     held.next_send = BootTime(0);
                 }
             }
-            // This is not a rollout: the id `FINISHED` marks a finished job.
+            // A `Rolling` record with the id `FINISHED` marks a finished job, not a rollout.
             HomeRecord::Rolling { replica, mandate: FINISHED, pick } => {
                 if let Some(app) = self.apps.get_mut(&replica.app) {
                     let entry = app.replicas.entry((replica.service.clone(), replica.index)).or_default();
@@ -591,8 +596,8 @@ impl App {
     }
 }
 
-/// Appends the records that reproduce a replica. Each `Mandated` replaces the current mandate, so that one
-/// comes last.
+/// Appends the records that reproduce a replica. The current mandate comes last, because each `Mandated`
+/// record replaces it.
 fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<HomeRecord>) {
     let replica = || replica.clone();
     records.extend(entry.pin.clone().map(|pin| HomeRecord::Pinned { replica: replica(), pin: Some(pin) }));

@@ -1,11 +1,12 @@
-//! Roll call: a starting home asks every cluster for mandates that its journal lacks. The inquiry alone is
+//! Roll call: a starting home asks every cluster for mandates that its journal lacks. Asking its keepers is
 //! not enough, because a backup lags the journal: briefly, or for as long as its keeper was partitioned. Only
 //! the leads know for sure.
 //!
-//! The first round of bids for an inherited replica goes to every cluster instead of a sample, and a lead
-//! that holds the replica reports it (`unknown_mandates`). Under any partition policy, no mandate is given
-//! until all have answered: a second mandate would void the first and stop its copy. The wait is bounded,
-//! because in a large fleet some site is always offline.
+//! A replica restored from a journal or backup is *inherited*. Its first round of bids goes to every cluster
+//! instead of a random sample, and a lead that holds the replica reports it (`unknown_mandates`).
+//!
+//! No mandate is given until all have answered, under any partition policy: a second mandate would void the
+//! first and stop its copy. The wait is bounded, because in a large fleet some site is always offline.
 
 use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
 use codeco_protocol::messages::{ControlMessage, Demand};
@@ -18,8 +19,8 @@ use crate::rules::Rule;
 /// Maximum wait for silent clusters, counted from the first time any is reachable. Members reconnect within
 /// five seconds.
 const ROLL_CALL_MAX: Micros = Micros::from_secs(30);
-/// Time after which a sample is enough. By then each lead has itself reported the mandates that no home asked
-/// about (`lead/cold_start.rs`).
+/// Time after which a sample of clusters is enough again. By then each lead has reported, unasked, the
+/// mandates that no home asked about (`lead/cold_start.rs`).
 const ASKS_ALL_FOR: Micros = Micros(2 * ROLL_CALL_MAX.0);
 
 type Key = (ServiceName, u32);
@@ -40,9 +41,9 @@ impl App {
 }
 
 impl Home {
-    /// Returns the demands of a roll call. They name every replica to every cluster, because selectors and
-    /// drains may be as stale as the journal. For a cluster that may not run the replica they request no
-    /// resources, so nothing is preempted.
+    /// Returns the demands, the entries of a bid request, for a roll call. They name every replica to every
+    /// cluster, because selectors and drains may be as stale as the journal. If the cluster may not run a
+    /// replica, its demand has no resources, so nothing is preempted.
     pub(super) fn roll_call_demands(
         &self,
         app: &App,
@@ -52,7 +53,8 @@ impl Home {
         out: &mut Vec<HomeOutput>,
     ) -> Vec<Demand> {
         if app.taken_over {
-            // A lead reports mandates only to their home, so announce the take-over first.
+            // An operator has moved the application to this home. Announce that first, because a lead reports
+            // mandates only to their home.
             let message = ControlMessage::TakeOver { app: uid, epoch: app.epoch };
             out.push(HomeOutput::Send { to: facts.lead, message });
         }
@@ -82,6 +84,7 @@ impl Home {
             return None;
         }
         let lost = &app.replicas.get(key)?.lost;
+        // Await each cluster that has had a lead (`founded`) or is known now.
         let mut clusters = self.founded.iter().chain(self.clusters.keys());
         // A cluster whose mandate for the replica is already lost is not awaited.
         let silent =

@@ -1,13 +1,14 @@
 //! Rolling updates within a service's disruption budget, and moving copies off drained nodes and clusters.
 //!
-//! A lead knows only its own cluster's copies, so the home decides the order of replacement. It picks a few
-//! replicas of a service, journals the picks, and lets their leads replace them. It picks the next ones once
-//! the new copies are serving. A copy not known to be serving counts as not serving.
+//! A lead knows only its own cluster's copies, so the home decides the order of replacement. It *picks* a few
+//! replicas of a service, journals the picks, and lets their leads replace them. Each pick takes a *slot*;
+//! there are `max_unavailable` slots, at least one. The next replicas are picked once the new copies are
+//! serving. A copy not known to be serving counts as not serving.
 //!
 //! If a new copy never becomes ready, its replica stays picked and the rollout stops until a newer
-//! specification arrives. The rollout also stops if a new copy was ready and no longer is. Until the new
-//! version has served, copies that are not serving also wait for their turn: they may just be starting after
-//! the loss of a node.
+//! specification (*generation*) arrives. The rollout also stops if a new copy has *relapsed*: it was ready
+//! and no longer is. Until the new version has served, copies that are not serving also wait for their turn:
+//! they may just be starting after the loss of a node.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
@@ -129,7 +130,8 @@ impl Home {
         service: &ServiceSpec,
         picks: &mut Picks,
     ) -> Option<u32> {
-        // A follower waits until the services it follows have finished their rollout.
+        // A service that is placed near other services, its leaders, waits until they have finished their
+        // rollout.
         if leaders_of(&app.spec.services, &app.spec.context.channels, service)
             .map(|leader| self.progress(uid, &leader.name))
             .any(|progress| progress.current < progress.wanted)
@@ -142,6 +144,7 @@ impl Home {
         // A new copy that is no longer picked has served once, and no longer does.
         let relapsed =
             u32::try_from(unproven.iter().filter(|(_, picked)| !picked).count()).unwrap_or(u32::MAX);
+        // The newest version is trusted if one of its copies serves and none is starting or failed.
         let is_trusted = is_proven && unproven.is_empty();
         candidates.sort_unstable();
         let picks_max = service.max_unavailable.max(1);
@@ -154,8 +157,8 @@ impl Home {
             // is not serving.
             let others_unavailable = unavailable - u32::from(pick.stop_first || !is_serving);
             let may_stop = others_unavailable < service.max_unavailable;
-            // A new pick is limited by `picks_max`, unless its copy is not serving and is either only being
-            // moved or gets a version that is trusted.
+            // A new pick needs a slot if its copy is serving, or if it would get a version that is not
+            // trusted.
             let needs_slot = is_unpicked && (is_serving || (is_outdated && !is_trusted));
             // Relapsed copies use up slots for an update, but do not hold up a drain.
             let has_slot = picked_count + if is_outdated { relapsed } else { 0 } < picks_max;
@@ -165,6 +168,7 @@ impl Home {
                 continue;
             }
             picked_count += u32::from(is_unpicked);
+            // A serving copy counts as unavailable from the moment it is first permitted to stop.
             unavailable += u32::from(may_stop && is_serving && !pick.stop_first);
             pick.stop_first |= may_stop;
             if previous != Some(pick) {
@@ -189,7 +193,8 @@ impl Home {
         picks: &mut Picks,
     ) -> RolloutCounts {
         let (newest, mut counts) = (service.spec.generation, RolloutCounts::default());
-        // Pinned replicas do not substitute for each other, so an unreachable target uses none of the budget.
+        // A pinned service has one replica per node or cluster. These do not substitute for each other, so an
+        // unreachable one does not count as unavailable.
         let is_pinned = service.spec.each().is_some();
         for index in app.wanted(service) {
             let finished = app.has_finished(&service.name, index);
@@ -267,15 +272,16 @@ impl Home {
         let held = app.replica(&replica.service, replica.index).and_then(|r| r.mandate.as_ref());
         let (Some(service), Some(held)) = (service, held) else { return no_permission };
         match (&held.accepted, held.rolling) {
-            // The first copy with a lease must wait until a copy without one in a lost cluster has stopped.
+            // A lost cluster may still run a copy without a lease. The first copy with a lease must wait
+            // until that has stopped.
             _ if app.may_run_unleased(&replica.service, replica.index).is_some() => no_permission,
             // A copy that must move to another cluster stays untouched until that cluster is found.
             (Some(_), Some(_)) if self.is_misplaced(app, &(replica.service.clone(), replica.index), held) => {
                 no_permission
             }
-            // The copy is already the rollout's new one. Give no permission, because it could still be used
-            // after the pick has ended. The exception is a node drain that the lead itself reports; a
-            // cluster's drain is none, because it can end before the lead learns of that.
+            // The copy is already the rollout's new one, and a permission could still be used after the pick
+            // has ended. It gets one only if its lead reports a node drain. A cluster's drain does not count,
+            // because it can end before the lead learns of that.
             (Some((generation, ..)), Some(pick))
                 if *generation >= pick.generation && held.leaving == DrainOutlook::NotDraining =>
             {
@@ -358,6 +364,7 @@ impl App {
         &mut self,
         now: BootTime,
         service: ServiceName,
+        // `copy` is the generation and the index.
         copy: Option<(u64, u32)>,
     ) -> Option<HomeNote> {
         let previous = self.stalls.remove(&service);
@@ -368,7 +375,7 @@ impl App {
             reported: false,
         });
         let waited = now.since(stall.since);
-        // The time for which a copy must be ready before it counts as serving is added to the limit.
+        // A copy counts as serving only after it has been ready for `min_ready`, so add that to the limit.
         let should_report = !stall.reported
             && waited >= STALLED_AFTER
             && waited.0 - STALLED_AFTER.0 >= self.service(&service)?.spec.min_ready(Micros::ZERO).0;

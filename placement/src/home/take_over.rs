@@ -54,7 +54,8 @@ impl Home {
         self.record(HomeRecord::Restored { app: uid, epoch, records }, out);
         self.note_likely_keepers(uid, out);
         if let Some(app) = self.apps.get_mut(&uid) {
-            // An inquiry that awaits no keeper only blocks decisions until its deadline.
+            // An inquiry normally asks keepers for newer backups. This one awaits none, and only blocks
+            // decisions until its deadline.
             app.inquiry = Some(Inquiry { deadline: Some(now + LEADS_ANSWER_WITHIN), ..Inquiry::default() });
         }
         out.push(HomeOutput::Note(HomeNote::TookOver(uid, context.name.clone(), backup.epoch)));
@@ -62,7 +63,8 @@ impl Home {
         Ok(())
     }
 
-    /// Announces take-overs: at first to all leads, later only to those with an unanswered offer or recall.
+    /// Announces take-overs: to all leads while decisions are blocked, later only to those that have not
+    /// answered an offer or a request to return a mandate.
     pub(super) fn announce_take_overs(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         if now < self.next_announcement {
             return;

@@ -1,4 +1,8 @@
 //! Tests of the home, and their shared fixtures.
+//!
+//! `EAST` and `WEST` are the leads of two clusters. The home *recalls* a mandate to get it back. Frequent
+//! calls, with their arguments: `app(replicas, cpu)`, `placed(replicas)`,
+//! `report_accepted(lead, index, generation)` and `return_mandate(lead, index)`.
 
 use codeco_protocol::ids::NodeId;
 use codeco_protocol::messages::{
@@ -97,6 +101,7 @@ impl Fixture {
     }
 
     fn from_journal(journal: Vec<HomeRecord>) -> Self {
+        // The 1 is the random seed.
         let home = Home::recover(HomeConfig::new(HOME, 1), &journal);
         let terms = BTreeMap::from([(EAST, 1), (WEST, 1)]);
         let mut fixture = Self { home, journal, now: BootTime(1_000_000), terms };
@@ -242,6 +247,7 @@ fn no_room(demand: &Demand) -> BidLine {
     }
 }
 
+/// Returns the recipient, term and mandate of each offer.
 fn offers(sent: &[(MemberId, M)]) -> Vec<(MemberId, Term, MandateId)> {
     let offer = |(to, message): &(MemberId, M)| match message {
         M::Offer { term, mandate, .. } => Some((*to, *term, *mandate)),
@@ -308,6 +314,7 @@ fn home_retries_an_unplaceable_replica_with_back_off_up_to_a_second() {
         };
         pauses.push(pause);
     }
+    // The pauses are in milliseconds.
     assert_eq!(pauses, [50, 100, 200, 400, 800, 1_000, 1_000]);
 }
 
@@ -319,6 +326,7 @@ fn home_offers_again_to_a_new_lead_and_ignores_the_decline_of_the_old() {
     fixture.terms.insert(EAST, 2);
     fixture.feed_clusters();
     assert_eq!(offers(&fixture.advance(Micros::from_secs(1))), [(EAST, term(2, EAST), MandateId(1))]);
+    // A decline from the east's lead of the term `number`.
     let declined = |number| M::Declined {
         term: term(number, EAST),
         epoch: Epoch { number: 1, owner: HOME },
@@ -378,11 +386,12 @@ fn home_scaling_down_recalls_the_highest_and_keeps_the_rest() {
 #[test]
 fn home_gives_no_permission_to_replace_a_rollouts_new_copy() {
     let mut fixture = Fixture::placed(2);
+    // A changed CPU request starts the rollout of generation 2.
     fixture.apply(app(2, 200));
     let lead = fixture.holder(0);
     fixture.report_accepted_as(lead, 0, 2, RunPhase::Starting);
-    // A permission still in flight when the copy becomes ready would be used together with the next
-    // replica's.
+    // Replica 0 now has its new copy. A permission to replace it might arrive only after the next replica's,
+    // and both would be replaced at once.
     let sent = fixture.advance(Micros::from_secs(2));
     let permissions = sent.iter().filter_map(|(_, message)| match message {
         M::Offer { replica, replace, .. } if replica.index == 0 => Some(*replace),
@@ -427,7 +436,7 @@ fn home_rolls_out_a_new_specification_one_copy_at_a_time() {
         [(0, ReplacePolicy::StopFirst)],
         "not ready, so nothing more is touched"
     );
-    // After a crash the pick remains, and the other replicas still wait.
+    // After a crash it is still replica 0's turn, and the other replicas still wait.
     let journal = fixture.journal.clone();
     let recovered = Home::recover(HomeConfig::new(HOME, 1), &journal);
     assert_eq!(recovered.snapshot(), fixture.home.snapshot());
@@ -478,6 +487,7 @@ fn name_refusal_for_one_replica_blocks_the_whole_new_application() {
         vec![BidLine { answer: Err(codeco_protocol::messages::NAME_TAKEN.into()), ..no_room(&demands[0]) }];
     fixture.receive(lead, M::Bid { request, term: term(1, lead), cluster: cluster(lead), lines });
     assert_eq!(offers(&fixture.answer_bids(&asked, EAST)), []);
+    // The refusal still blocks after one second; ten seconds later both replicas are offered.
     for (seconds, offered) in [(1, 0), (10, 2)] {
         let asked = fixture.advance(Micros::from_secs(seconds));
         assert_eq!(offers(&fixture.answer_bids(&asked, EAST)).len(), offered);
@@ -494,6 +504,8 @@ fn restored_home_stops_no_replica_that_was_added_since_its_backup() {
     let epoch = restored.home.apps().next().unwrap().1.epoch;
     let holds =
         |mandate| M::Holds { term: term(1, lead), epoch, mandate: MandateId(mandate), replica: replica(1) };
+    // Mandate 2 is unknown to the journal, so it may have been given since. Mandate 1 is known to be
+    // returned.
     assert!(recalls(&restored.receive(lead, holds(2))).is_empty());
     assert_eq!(recalls(&restored.receive(lead, holds(1))), [1], "that one was given back");
 }
@@ -524,6 +536,7 @@ fn home_ignores_a_report_that_arrives_out_of_order() {
         number,
         uplink: Default::default(),
     };
+    // The first argument is the report's sequence number.
     fixture.receive(lead, report(9, RunPhase::Ready, 1));
     fixture.receive(lead, report(8, RunPhase::Waiting, 1));
     let phase_of = |fixture: &Fixture| {

@@ -1,4 +1,4 @@
-//! Tombstones of deleted applications, so that a stale disk elsewhere cannot bring one back.
+//! Tombstones: records of deleted applications, which keep a stale disk elsewhere from bringing one back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,11 @@ impl Tombstones {
         self.epochs.get(&app).copied()
     }
 
-    /// Returns `true` if a deletion here can be ruled out: it would have left a tombstone, and there is none.
-    /// That holds only for clock-based epochs; versions that numbered epochs from 1 kept no tombstones.
+    /// Returns `true` if the application was surely not deleted here: a deletion would have left a tombstone,
+    /// and there is none.
+    ///
+    /// This is certain only for an epoch taken from the clock. Versions that numbered epochs from 1 kept no
+    /// tombstones.
     pub(super) fn rules_out_deletion(&self, app: AppUid, epoch: Epoch) -> bool {
         // If the set is full, tombstones older than its oldest may have been evicted.
         let oldest = self.by_age.first().filter(|_| self.by_age.len() == TOMBSTONES_MAX);
@@ -58,6 +61,7 @@ mod tests {
         let mut tombstones = Tombstones::default();
         assert!(tombstones.rules_out_deletion(AppUid(0), epoch(0)));
         assert!(!tombstones.rules_out_deletion(AppUid(0), Epoch { number: 1, ..Epoch::default() }));
+        // Add one more than fits, which evicts that of application 0.
         (0..=TOMBSTONES_MAX as u64).for_each(|number| tombstones.add(AppUid(number.into()), epoch(number)));
         assert_eq!((tombstones.of(AppUid(0)), tombstones.of(AppUid(1))), (None, Some(epoch(1))));
         assert!(!tombstones.rules_out_deletion(AppUid(0), epoch(0)));

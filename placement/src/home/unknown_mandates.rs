@@ -1,4 +1,5 @@
-//! Mandates that a lead holds but their home does not know, because the disk of one of them was rolled back.
+//! Mandates that a lead holds but their home does not know, because the lead's or the home's disk was rolled
+//! back. The home either learns such a mandate, or *recalls* it: asks the lead to end the copy and return it.
 
 use codeco_protocol::ids::{ClusterName, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
@@ -17,8 +18,8 @@ pub(super) struct ReportedMandate<'a> {
     pub(super) replica: &'a ReplicaId,
 }
 
-/// Returns `true` if leads' reports may be acted on. Keepers must answer first, and a retired application's
-/// mandates may belong to its new home.
+/// Returns `true` if leads' reports may be acted on. The keepers that a starting home asks must answer first.
+/// An application that has passed to another home is retired here, and its mandates may belong to that home.
 fn accepts_lead_reports(app: &App) -> bool {
     !app.retired && app.inquiry.as_ref().is_none_or(|inquiry| inquiry.awaited.is_empty())
 }
@@ -28,9 +29,12 @@ impl Home {
     /// was made.
     pub(super) fn learn_mandate(&mut self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
         let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
+        // Only an inherited application, one restored from a journal or backup, can lack a mandate.
         let journal_may_lag = |app: &&App| app.inherited && app.epoch == epoch && accepts_lead_reports(app);
         let Some(app) = self.apps.get(&replica.app).filter(journal_may_lag) else { return };
         let Some(entry) = app.replica(&replica.service, replica.index) else { return };
+        // The id must be later than the journal's, and plausible. `Rule` lets simulations switch this step
+        // off.
         if !(entry.next_mandate..=NUMBER_MAX).contains(&mandate.0) || !Rule::HomeHearsLeads.is_enabled() {
             return;
         }
@@ -56,6 +60,8 @@ impl Home {
     pub(super) fn recall_if_void(&self, reported: &ReportedMandate<'_>, out: &mut Vec<HomeOutput>) {
         let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
         let is_void = match self.apps.get(&replica.app) {
+            // The application is gone: the mandate is void if its home deleted it under this epoch or a later
+            // one.
             None => self
                 .tombstones
                 .of(replica.app)

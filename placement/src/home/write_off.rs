@@ -1,7 +1,9 @@
 //! Write-offs: a deletion does not wait for a cluster that an operator has declared lost.
 //!
-//! The cluster's mandates are written off. If it returns anyway, it is notified of them before it may run any
-//! copy that needs this home's answer. The application's tombstone recalls the rest.
+//! The cluster's mandates are *written off*: dropped from the application and remembered here. If the cluster
+//! returns anyway, the home's answer to its lead lists them as void, and copies that need this answer cannot
+//! run before it. Its other copies are ended because of the application's tombstone, the record of its
+//! deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +12,14 @@ use codeco_protocol::token::MandateId;
 
 use super::{Home, HomeOutput, HomeRecord};
 
-/// Maximum number of written-off mandates remembered; beyond that, only the tombstone recalls a mandate.
+/// Maximum number of written-off mandates remembered; beyond that, only the tombstone ends a copy.
 const WRITTEN_OFF_MAX: usize = 4_096;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct WriteOffs {
     /// Clusters that were declared lost and have not been reachable since.
     pub(super) clusters: BTreeSet<ClusterName>,
+    // The written-off mandates, each with the cluster that holds it.
     pub(super) mandates: BTreeMap<(ReplicaId, MandateId), ClusterName>,
 }
 
@@ -32,6 +35,7 @@ impl WriteOffs {
         self.mandates.iter().filter(move |(_, holder)| *holder == cluster).map(|(mandate, _)| mandate.clone())
     }
 
+    /// Returns the journal records that reproduce this state. `founded: false` means declared lost.
     pub(super) fn records(&self) -> impl Iterator<Item = HomeRecord> {
         let clusters =
             self.clusters.iter().cloned().map(|cluster| HomeRecord::Founded { cluster, founded: false });

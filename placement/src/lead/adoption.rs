@@ -1,5 +1,8 @@
-//! Adoption of copies that a node reports and the lead does not count as held; unrelated to a keeper's
-//! adoption of an application. Running copies are kept if possible; of two, the later one is kept.
+//! Adoption of copies that a node reports and the lead does not count as held (as its current, committed
+//! copy); unrelated to a keeper's adoption of an application. Running copies are kept if possible; of two,
+//! the later one is kept. The takeover is the start of a term, until every node has reported or was waited
+//! out; then the lead is `ready`. A copy is owed if the lead has given it up and its node must still close
+//! it.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{
@@ -23,8 +26,9 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let HeldBrief { replica, token, phase, run } = copy.brief;
-        // A reservation runs nothing. A stopping copy is adopted only so that no other is placed before it
-        // has ended; that is needless if its node was waited out.
+        // Four kinds of copy are not adopted. A reservation runs nothing. A stopping copy matters only until
+        // it has ended, which is certain if its node was waited out. The mandate may have been handed back to
+        // its home. And `may_adopt` may refuse.
         if phase == HeldPhase::Reserved
             || (phase == HeldPhase::Stopping && self.was_waited_out(node, token))
             || self.was_handed_back(&replica, token)
@@ -84,7 +88,7 @@ impl Lead {
             self.reserve_for_adopted(&replica, out);
             let Some(mandate) = self.mandates.get_mut(&replica) else { return };
             mandate.placed.run = run;
-            // The home's permissions applied to another copy, not to this one.
+            // The home's permissions to replace and to preempt applied to another copy, not to this one.
             (mandate.change.replace, mandate.change.preempt_until) = (ReplacePolicy::Keep, None);
             mandate.search.idle_since = None;
             mandate.holds.clone_wait_until = BootTime(0);
@@ -137,8 +141,7 @@ impl Lead {
         m.stage.placement().filter(|p| is_same_mandate && p.token < token)
     }
 
-    /// Records the earlier copy as owed, which means that its node must still close it. It keeps serving
-    /// until the later one is ready.
+    /// Records the earlier copy as owed. It keeps serving until the later one is ready.
     fn supersede_copy(&mut self, replica: &ReplicaId, earlier: Placement, out: &mut Vec<LeadOutput>) {
         let (node, owed_replica) = (earlier.node, replica.clone());
         self.record(LeadRecord::Owed { node, replica: owed_replica, token: earlier.token }, out);
@@ -178,8 +181,9 @@ impl Lead {
     fn may_adopt(&self, node: NodeId, replica: &ReplicaId, token: Token) -> bool {
         match self.mandates.get(replica) {
             None => true,
-            // A replacement is under way. Adopting its outgoing copy, or an earlier one that may have ended
-            // since, would stop the outgoing copy with no true successor.
+            // A replacement is under way, and the outgoing copy serves until it is ready. Adopting that copy,
+            // or an earlier one that may have ended since, would stop the outgoing copy with no true
+            // successor.
             Some(m)
                 if m.change.outgoing.as_ref().is_some_and(|outgoing| token <= outgoing.placement.token) =>
             {

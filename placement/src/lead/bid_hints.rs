@@ -1,5 +1,5 @@
-//! Node hints from a bid that placed communicating replicas together. The replicas are then offered one by
-//! one, and without hints the first would be placed with no regard for its partners.
+//! Hints: the nodes that a bid chose when it placed communicating replicas together. The replicas are then
+//! offered one by one, and without hints the first would be placed with no regard for its partners.
 //!
 //! Hints are not journalled: without one, each replica goes to the node that is best for it alone. A hint
 //! applies only to offers from the home that requested the bid.
@@ -27,7 +27,7 @@ struct BidHint {
     home: MemberId,
     node: NodeId,
     /// The node's score at the time of the bid.
-    total: f64,
+    score: f64,
     until: BootTime,
 }
 
@@ -47,8 +47,8 @@ impl BidHints {
         choice: Option<(NodeId, f64)>,
     ) {
         self.0.remove(replica);
-        if let Some((node, total)) = choice.filter(|_| self.0.len() < HINTS_MAX) {
-            self.0.insert(replica.clone(), BidHint { home, node, total, until: now + HINT_TTL });
+        if let Some((node, score)) = choice.filter(|_| self.0.len() < HINTS_MAX) {
+            self.0.insert(replica.clone(), BidHint { home, node, score, until: now + HINT_TTL });
         }
     }
 
@@ -56,7 +56,7 @@ impl BidHints {
     /// still acceptable.
     pub(super) fn node(&self, now: BootTime, home: MemberId, replica: &ReplicaId) -> Option<(NodeId, f64)> {
         let hint = self.0.get(replica).filter(|hint| hint.home == home && now < hint.until)?;
-        Some((hint.node, hint.total + SCORE_TOLERANCE))
+        Some((hint.node, hint.score + SCORE_TOLERANCE))
     }
 
     /// Consumes the hint of a replica that is placed on `node`. If that is not the hinted node, the hints of

@@ -29,7 +29,7 @@ pub enum BrakeError {
 pub struct BrakeState {
     /// The time it engaged.
     pub since: BootTime,
-    /// The number of missing nodes.
+    /// The number of missing nodes, and of all nodes that the brake counts.
     pub missing: Missing,
     /// Replicas that wait for their nodes.
     pub held: usize,
@@ -62,6 +62,7 @@ impl Lead {
         let wait_out = self.config.lease.wait_out();
         let is_missing =
             |member: &Member| member.lost || now.since(member.last_contact()).0 >= wait_out.0 / 2;
+        // `BRAKE_WINDOW` is the time within which losses count as one failure.
         let is_long_lost = |member: &Member| {
             member.lost && member.lost_since.is_some_and(|since| now.since(since) >= BRAKE_WINDOW)
         };
@@ -82,6 +83,7 @@ impl Lead {
         // Nodes that were lost long ago stop counting, so that separate failures do not add up to a majority.
         if !self.brake.is_engaged() {
             for node in long_lost {
+                // The field `out: true` excludes the node; the argument `out` is the list of outputs.
                 self.record(LeadRecord::ExcludedFromBrake { node, out: true }, out);
             }
         }
@@ -90,6 +92,7 @@ impl Lead {
     /// Makes the brake count a node again after it has returned.
     pub(super) fn include_in_brake(&mut self, node: NodeId, out: &mut Vec<LeadOutput>) {
         if self.excluded_from_brake.contains(&node) {
+            // The field `out: false` ends the exclusion.
             self.record(LeadRecord::ExcludedFromBrake { node, out: false }, out);
         }
     }
@@ -101,7 +104,8 @@ impl Lead {
 
     /// Reports, once per replica, that the brake is holding it and why.
     pub(super) fn report_held_by_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        let Some((_, Missing { silent, total: of })) = self.brake.engaged() else { return };
+        let Some((_, Missing { silent, total })) = self.brake.engaged() else { return };
+        // Mandates that are not awake need no work, so none of them waits.
         let held: Vec<ReplicaId> = self
             .mandates
             .awake()
@@ -124,7 +128,7 @@ impl Lead {
                 &scale,
             );
             let why = format!(
-                "the brake is engaged: {silent} of {of} nodes went missing at once, and the replica waits for its node; \
+                "the brake is engaged: {silent} of {total} nodes went missing at once, and the replica waits for its node; \
                  `codeco brake release {}` places it anew",
                 self.config.cluster
             );
@@ -150,6 +154,7 @@ impl Lead {
         if !self.brake.release() {
             return Err(BrakeError::NotEngaged);
         }
+        // A node is missing by the same rule as in `update_brake`.
         let missing_after = Micros(self.config.lease.wait_out().0 / 2);
         let missing: Vec<NodeId> = self
             .members

@@ -20,10 +20,14 @@ pub(super) enum Cause {
     Rejected,
     NodeRestarted,
     CopyLost,
+    // The node's lease was waited out.
     NodeLost,
+    // An operator has removed the node permanently.
     NodeForgotten,
+    // The specification has changed since the copy was placed.
     Outdated,
     Drained,
+    // A replica of a higher class has taken its place.
     Preempted,
     // A planned move to a better node.
     Planned,

@@ -1,9 +1,9 @@
 //! Protection against cloned nodes.
 //!
-//! A node that does not know a copy does not prove that the copy has ended. The node may be a clone, made
-//! before the copy was placed or without the journal, and its original may still run the copy. So if no node
-//! has observed the end of a `fence` copy, the replica is placed again or handed back only after the
-//! original's lease has expired.
+//! A node that does not know a copy does not prove that the copy has ended. The node may be a clone of
+//! another machine, the original, made before the copy was placed or without the journal. The original may
+//! still run the copy. So if no node has observed the end of a `fence` copy, the replica is placed again, or
+//! handed back to its home, only after the original's lease has expired.
 
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::ClosedReason;
@@ -17,6 +17,7 @@ use crate::rules::attempt::Stage;
 
 impl Lead {
     /// Makes a new lead wait out earlier leases for every `fence` replica, unless a node reports its copy.
+    /// Each `Rule` here is on, except in simulations that show why it is needed.
     pub(super) fn wait_out_unreported(&mut self) {
         self.mandates.for_each_awake(|_, m| {
             if m.stage == Stage::Idle
@@ -44,7 +45,8 @@ impl Lead {
         }
     }
 
-    /// Starts the wait for a possible original, because the node of the open attempt does not know the copy.
+    /// Starts the wait for a possible original, because the node on which the replica is currently placed
+    /// does not know the copy.
     pub(super) fn wait_out_original_node(&mut self, replica: &ReplicaId) {
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.placed.fenced && m.stage.may_run())
             && let Some(member) = m.stage.placement().and_then(|p| self.members.get(&p.node))
@@ -55,9 +57,9 @@ impl Lead {
         }
     }
 
-    /// Starts the wait when a home first offers a mandate after a cold start. The whole site may be a clone,
-    /// and the original site grants its own leases. It stops granting them only now, when the home's side
-    /// starts to refuse it.
+    /// Starts the wait when a home first offers a mandate after a cold start, in which the whole cluster may
+    /// have been off. The whole site may be a clone, and the original site grants its own leases. It stops
+    /// granting them only now, when the home's side starts to refuse it.
     pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
         let lease_ends = now + self.effective_lease().wait_out();
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.unconfirmed) {

@@ -1,6 +1,7 @@
 //! Confirmation of mandates that a cluster knows only from its disks.
 //!
-//! While a site was off it may have been declared lost, and its disks may have been restored from a snapshot.
+//! A cold start is a term whose lead has seen no other since its process started. The whole site may have
+//! been off: it may have been declared lost meanwhile, and its disks may have been restored from a snapshot.
 //! So after a cold start, a `fence` replica waits until its home offers it to the new term, unless its copy
 //! still runs or it has `coldStart: alone`. The lead also reminds homes of mandates that they no longer
 //! offer, so that they recall the void ones.
@@ -30,6 +31,7 @@ impl Lead {
     pub(super) fn mark_unconfirmed(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let needs_marker = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
         if self.mandates.get(replica).is_some_and(needs_marker) && Rule::ColdStartAsks.is_enabled() {
+            // A marker is a journal record; replaying this one sets `holds.unconfirmed`.
             self.record(HoldMarker::Unconfirmed.set_record(replica), out);
         }
     }
@@ -40,6 +42,7 @@ impl Lead {
             return;
         }
         self.record(HoldMarker::Unconfirmed.clear_record(replica), out);
+        // A replica that was stopped for lack of confirmation may be placed again at once.
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.suspended) {
             (m.holds.suspended, m.search.next_try) = (false, now);
             out.push(LeadOutput::Note(LeadNote::HomeBack(replica.clone())));
@@ -48,6 +51,7 @@ impl Lead {
 
     /// Reminds homes of mandates that they have not offered in this term, or not recently.
     pub(super) fn remind_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        // `checked` mandates were covered by earlier rounds; this round continues after them.
         let (next_round, checked) = self.reminders;
         if now < next_round {
             return;

@@ -2,9 +2,10 @@
 //! power and links.
 //!
 //! **Links.** Each node has one link to the cluster's network, and the cluster has one uplink. An ASSURED
-//! channel is reserved at both ends, once for each copy of its two services. It is reserved on the link of
-//! the copy's node as soon as a copy of the other service is on another node. It is reserved on that link and
-//! on the uplink if the home allows the other service to be in another cluster.
+//! channel (one with guarantees) has its bandwidth reserved at both ends, once for each copy of its two
+//! services. It is reserved on the link of the copy's node as soon as a copy of the other service is on
+//! another node. It is reserved on that link and on the uplink if the home allows the other service to be in
+//! another cluster.
 //!
 //! This is the hose model (Duffield et al., «A flexible model for resource management in virtual private
 //! networks», SIGCOMM 1999): the traffic between pairs of copies need not be known, and each end can be
@@ -90,8 +91,8 @@ impl<'a> NodeRequest<'a> {
         demand: &'a Demand,
         refused: &'a BTreeSet<NodeId>,
     ) -> Self {
-        let Demand { replica, resources, node_selector, rules, has_fence_policy: once } = demand;
-        Self { fenced: *once, ..Self::new(replica, context, rules, node_selector, resources, refused) }
+        let Demand { replica, resources, node_selector, rules, has_fence_policy: fenced } = demand;
+        Self { fenced: *fenced, ..Self::new(replica, context, rules, node_selector, resources, refused) }
     }
 }
 
@@ -227,8 +228,8 @@ impl Lead {
             channels: &context.channels,
             uplink: request.rules.uplink.0 > 0,
         });
-        // If the replica's own copy keeps serving until the new one is ready, it also keeps its link
-        // reservations.
+        // The replica's own copy is left out, unless it keeps serving until the new one is ready. Then it
+        // counts as outgoing, and keeps its link reservations.
         let count_as = |other: Occupant<'a>| {
             let is_own_copy = other.replica == request.replica && !other.outgoing;
             match (is_own_copy, request.overlaps) {
@@ -241,6 +242,8 @@ impl Lead {
         // The cache has the replica's own copy subtracted, so it is usable only if there is none.
         let free_by_node =
             request.free_by_node.filter(|_| !self.mandates.get(request.replica).is_some_and(has_copy));
+        // Without the cache, count the copies of awake mandates (those that may need work). The others are
+        // already in their nodes' reports.
         let uncached = free_by_node.is_none().then(|| copies_of(self.mandates.awake()).filter_map(count_as));
         let recent: Vec<Occupant<'a>> = uncached.into_iter().flatten().chain(tentative.clone()).collect();
         let mut by_node: Vec<(NodeId, usize)> =
@@ -310,8 +313,7 @@ impl Lead {
     }
 
     /// Returns `true` if `copy` will be placed again near the requested replica, and so does not constrain
-    /// its placement. The home marks whole services as followers, but their up-to-date copies stay where they
-    /// are.
+    /// its placement. The home marks whole services as such followers, but only their outdated copies move.
     fn will_follow(&self, request: &NodeRequest<'_>, copy: &ReplicaId) -> bool {
         // A change to a service's placement rules also gives its followers a new generation. A bid has no
         // generation, so there every follower counts as outdated.
@@ -374,6 +376,8 @@ impl Lead {
             return rules;
         }
         let placed: Vec<Occupant<'_>> = self.all_copies().collect();
+        // `usage` sums the reservations per node link: first as they are, then with this replica using the
+        // uplink.
         let before = usage(placed.iter());
         let grown: Vec<Occupant<'_>> = placed
             .into_iter()
@@ -381,17 +385,16 @@ impl Lead {
             .collect();
         let after = usage(grown.iter());
         let increase = |node: &NodeId| {
-            let before: BitsPerSecond = before.get(node).copied().unwrap_or_default();
-            after.get(node).copied().unwrap_or_default().saturating_sub(before)
+            let reserved_before: BitsPerSecond = before.get(node).copied().unwrap_or_default();
+            after.get(node).copied().unwrap_or_default().saturating_sub(reserved_before)
         };
         let fits = self.uplink_filter(replica, rules.uplink).is_none()
             && after.keys().all(|node| self.link_shortage(*node, &before, increase(node)).is_none());
         if fits { rules } else { PlaceRules { uplink: m.rules.uplink, ..rules } }
     }
 
-    /// Lists overbooked node links and the uplink, for invariant checks: the list should be empty (invariant
-    /// I7). If an operator lowers a capacity below the reserved amount, the link is listed until copies have
-    /// moved.
+    /// Lists overbooked node links and the uplink, for invariant checks: the list should be empty. If an
+    /// operator lowers a capacity below the reserved amount, the link is listed until copies have moved.
     #[must_use]
     pub fn overbooked_links(&self) -> Vec<String> {
         let placed: Vec<Occupant<'_>> = self.all_copies().collect();
@@ -410,8 +413,9 @@ impl Lead {
         overbooked
     }
 
-    /// Restores the link reservations of an adopted copy, unless other copies have taken the bandwidth
-    /// meanwhile. The copy came back without an admission check, and a link must not be overbooked.
+    /// Restores the link reservations of an adopted copy (one that a node reported and the lead took over),
+    /// unless other copies have taken the bandwidth meanwhile. The copy came back without an admission check,
+    /// and a link must not be overbooked.
     pub(super) fn reserve_for_adopted(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         // Compare the overbooked links without and with this copy's reservations.
@@ -505,6 +509,7 @@ pub(super) fn selected_labels(wanted: &NodeRequest<'_>, facts: &NodeFacts) -> BT
         let (_, value) = wanted.selector.iter().find(|(selector_key, _)| selector_key == key)?;
         Some((key.clone(), if label_matches(key, actual, value) { value } else { actual }.clone()))
     };
+    // A node affinity travels as a selector entry with the key `NODE_AFFINITY`.
     let satisfied_affinity = wanted
         .selector
         .iter()

@@ -1,4 +1,6 @@
-//! The lead's contact with homes, and the stopping of `fence` replicas whose home is silent for too long.
+//! The lead's contact with homes, and the stopping of `fence` replicas whose home is silent for longer than
+//! their limit, `lost_after`. A mandate is unconfirmed if the lead knows it only from disk, after the whole
+//! cluster may have been off, and its home has not offered it since.
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldPhase};
@@ -73,6 +75,7 @@ impl Lead {
         }
         self.contacts.retain(|home, _| homes.contains_key(home));
         for (home, limit) in homes {
+            // Ask five times per limit, within the bounds.
             let pause = Micros((limit.0 / 5).clamp(PAUSE_MIN.0, PAUSE_MAX.0));
             let nonce = self.next_nonce;
             if self.contacts.entry(home).or_default().try_request(now, nonce, pause) {
@@ -129,7 +132,7 @@ impl Lead {
         let expired: Vec<ReplicaId> = self
             .mandates
             .awake()
-            // During a takeover, a node that has not reported yet may still confirm the mandate.
+            // Until the lead is `ready`, a node that has not reported yet may still confirm the mandate.
             .filter(|(_, m)| self.ready || !m.holds.unconfirmed)
             .filter(|(_, m)| !m.holds.suspended && self.run_permission(now, m) == RunPermission::Expired)
             .map(|(replica, _)| replica.clone())
@@ -137,7 +140,8 @@ impl Lead {
         for replica in expired {
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
             m.holds.suspended = true;
-            // If only the outgoing copy runs, make it the current one, so that it is closed below.
+            // If only the outgoing copy (the one being replaced) runs, make it the current one, so that it is
+            // closed below.
             if !m.stage.may_run()
                 && let Some(outgoing) = m.change.outgoing.take()
             {

@@ -47,6 +47,7 @@ impl Lead {
         let name = member.name.clone();
         if !member.lost {
             let silence = member.last_report.map(|reported_at| now.since(reported_at));
+            // A node that has reported within half a lease is alive.
             if let Some(since) = silence.filter(|since| since.0 < self.config.lease.duration.0 / 2) {
                 return Err(ForgetError::StillAlive(since));
             }
@@ -58,7 +59,8 @@ impl Lead {
             self.record(LeadRecord::WaitedOut { node, term: self.term }, out);
         }
         self.record(LeadRecord::Forgotten { node }, out);
-        // Neither a takeover nor a replica waits for this node any more.
+        // Neither a replica nor the takeover (a new lead's wait for all nodes' reports) waits for this node
+        // any more.
         self.takeover.on_reported(node);
         let on_node: Vec<ReplicaId> = self
             .mandates

@@ -14,7 +14,7 @@ pub(super) struct FreeByNode(BTreeMap<NodeId, Resources>);
 
 impl FreeByNode {
     /// Returns the free resources of a node after subtracting `uncached`, copies that the cache does not
-    /// include.
+    /// include. `as_replica_of` gives what one replica takes from a node of that capacity.
     pub(super) fn left_on<'a>(
         &self,
         node: NodeId,
@@ -36,8 +36,8 @@ impl FreeByNode {
 }
 
 impl Lead {
-    /// Computes the free resources of every node. Copies at rest are already included in their nodes'
-    /// reports.
+    /// Computes the free resources of every node. Only the copies of awake mandates (those that may need
+    /// work) are subtracted; the others are already in their nodes' reports.
     pub(super) fn free_by_node(&self) -> FreeByNode {
         let mut copies_by_node: BTreeMap<NodeId, Vec<Occupant<'_>>> = BTreeMap::new();
         for copy in copies_of(self.mandates.awake()) {

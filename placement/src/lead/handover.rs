@@ -1,5 +1,6 @@
 //! Checkpoint hand-over between copies of a `fence` replica. The lead stores the checkpoint reference with
-//! the mandate and gives it to the next copy.
+//! the mandate and gives it to the next copy. A checkpoint is fresh if no copy can have run since it was
+//! made. A hand-back returns a mandate to its home, with its checkpoint.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
@@ -13,8 +14,9 @@ use super::{Lead, LeadOutput, LeadRecord, Mandate};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StoredCheckpoint {
     pub(super) reference: Reference,
-    /// The first copy that was given this checkpoint, or was about to be. For any later copy it is not fresh,
-    /// since this one may have run. `Token::default()` stands for an unknown copy.
+    /// The first copy that was given this checkpoint, or was about to be; `None` while it is fresh. For any
+    /// later copy it is not fresh, since this one may have run. `Token::default()` stands for an unknown
+    /// copy.
     pub(super) given_to: Option<Token>,
 }
 
@@ -77,10 +79,11 @@ impl Lead {
         let reported_member = self.members.get(&from).filter(|member| member.reported.is_some());
         let is_listed = reported_member
             .is_some_and(|member| member.held.get(&replica).is_some_and(|brief| brief.token == token));
+        // A copy is owed if the lead has given it up and its node has not yet confirmed closing it.
         let is_owed = self.is_owed(from, &replica, token);
         if !is_latest_copy && !(self.ready && (is_owed || reported_member.is_some())) {
-            // Until the node has reported, this lead cannot know that this was the latest copy. The node will
-            // resend the reference.
+            // Another copy is judged only by a `ready` lead, and only if it is owed or its node has reported.
+            // Until then it may turn out to be the latest. The node will resend the reference.
             return;
         }
         // The checkpoint of an earlier copy is stored as already given, so that it never counts as fresh.
@@ -122,6 +125,7 @@ impl Lead {
         let is_older = |stored: &StoredCheckpoint| {
             checkpoint.given_to.is_none() || stored.given_to.is_some_and(|recipient| recipient <= token)
         };
+        // Nothing changes if the stored checkpoint is the same, or is not older.
         if stored.as_ref() == Some(checkpoint) || !stored.as_ref().is_none_or(is_older) {
             return;
         }

@@ -1,4 +1,5 @@
-//! Revalidation of orders that the elector held back until a majority had stored the records before them.
+//! Revalidation of orders, the lead's messages to nodes. The elector, which runs the lead, holds each one
+//! back until a majority of the voters has stored the records before it.
 //!
 //! The lead keeps deciding while an order is held back, and an order that has become obsolete must not be
 //! sent. For example, a copy that was to stop because another one served may now be the last one, or an
@@ -37,9 +38,11 @@ impl Lead {
     /// Returns `true` if an order to stop the copy with `token` is still right.
     fn still_wants_stopped(&self, now: BootTime, replica: &ReplicaId, token: Token) -> bool {
         let Some(m) = self.mandates.get(replica) else { return true };
+        // The home has been silent for too long, or has not confirmed the mandate.
         if self.run_permission(now, m) == RunPermission::Expired {
             return true;
         }
+        // The current copy is to stop only if it is being closed. `should_stop` decides for any other copy.
         match m.stage {
             Stage::Closing(p) if p.token == token => true,
             Stage::Reserving(p) | Stage::Committing(p) | Stage::Held(p) if p.token == token => false,

@@ -33,7 +33,8 @@ pub struct LeadConfig {
     pub uplink: Option<BitsPerSecond>,
     /// Maximum number of replicas moved off lost nodes in any second.
     pub moves_per_second: u64,
-    /// The time that replicas on a drained node wait for a plan; zero without a planner.
+    /// The time that replicas on a drained node wait for a plan, a set of moves computed for the whole
+    /// cluster; zero without a planner.
     pub plan_within: Micros,
 }
 
@@ -116,7 +117,7 @@ pub enum LeadNote {
     Forgotten(NodeName),
     /// A lost node answers again.
     NodeBack(NodeName),
-    /// No node can take a replica for now.
+    /// No node can take a replica for now, for the given reason.
     Unplaceable(ReplicaId, String),
     /// A node has committed to run a replica.
     Placed(ReplicaId, NodeName, Token),
@@ -132,16 +133,16 @@ pub enum LeadNote {
     Adopted(ReplicaId, NodeName, Token),
     /// A replica has a new home. Its running copy is not affected.
     Rehomed(ReplicaId, Epoch),
-    /// A mandate went back to its home.
+    /// A mandate went back to its home, for the given reason.
     HandedBack(ReplicaId, String),
-    /// An adopted copy keeps running without bandwidth reserved for its ASSURED channels, because a link is
-    /// full.
+    /// An adopted copy keeps running without the bandwidth that its channels guarantee, because the named
+    /// link is full.
     Unassured(ReplicaId, String),
     /// A message of an older lead or an older epoch was ignored.
     Ignored(String),
     /// A copy is stopped because its home has been silent beyond its limit.
     HomeLost(ReplicaId),
-    /// After a cold start a replica waits for its home.
+    /// A replica waits for its home to confirm its mandate, after the whole cluster may have been off.
     AwaitsHome(ReplicaId),
     /// A replica that has become `fence` waits for a lost node, which may run it without a lease.
     AwaitsNode(ReplicaId, NodeName),

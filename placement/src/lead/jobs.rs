@@ -60,7 +60,8 @@ impl Lead {
         WallTime(self.config.booted.0.saturating_add(now.0 / 1_000))
     }
 
-    /// Makes a newly specified scheduled job wait for its first scheduled time.
+    /// Makes a newly specified scheduled job wait for its first scheduled time, by journalling it as finished
+    /// now.
     pub(super) fn wait_for_first_run(
         &mut self,
         now: BootTime,
@@ -75,8 +76,9 @@ impl Lead {
     /// Journals the jobs that have ended, and restarts those whose scheduled time has come.
     pub(super) fn update_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wall = self.wall(now);
-        // Returns the new value of `holds.finished`, if it changes: `Some` when a run has ended or the clock
-        // was set back, `None` when the next run is due.
+        // Returns the replica with the new value of `holds.finished`, if that changes. It becomes
+        // `Some(wall)` when a run has just ended or the clock was set back, and `None` when the next run is
+        // due.
         let change_of = |(replica, m): (&ReplicaId, &Mandate)| {
             let Some(since) = m.holds.finished else {
                 return m.has_just_finished().then(|| (replica.clone(), Some(wall)));

@@ -52,6 +52,7 @@ impl Lead {
     /// Returns this lead's lease settings, or a predecessor's longer lease while nodes may still hold it.
     pub(super) fn effective_lease(&self) -> LeaseConfig {
         let lease = self.config.lease;
+        // Each `Rule` here is on, except in simulations that show why it is needed.
         if Rule::LongestLeaseCounts.is_enabled() { lease.at_least(self.recorded_lease()) } else { lease }
     }
 
@@ -65,8 +66,9 @@ impl Lead {
         }
     }
 
-    /// Holds back the next copy if `next` changes the policy to `fence`. Call this before `next` becomes the
-    /// mandate's specification.
+    /// Holds back the next copy if `next` changes the policy to `fence`, since an earlier copy may still run
+    /// without a lease. This sets `holds.unleased`. Call it before `next` becomes the mandate's
+    /// specification.
     pub(super) fn on_policy_change(
         &mut self,
         replica: &ReplicaId,
@@ -84,7 +86,8 @@ impl Lead {
     /// Returns the nodes that may run a copy other than the one this lead counts as held.
     pub(super) fn nodes_with_possible_copy(&self, replica: &ReplicaId) -> BTreeSet<NodeId> {
         let held = self.mandates.get(replica).and_then(|m| m.stage.placement()).map(|p| p.token);
-        // Such a node has not reported in this term, lists another copy, or has an owed one.
+        // Such a node has not reported in this term, lists another copy, or has an owed one: a copy that the
+        // lead has given up and the node must still close.
         let possible_hosts = self.members.iter().filter(|(node, member)| {
             !self.takeover.has_reported(**node)
                 || member.held.get(replica).is_some_and(|brief| Some(brief.token) != held)
@@ -98,15 +101,16 @@ impl Lead {
         let waiting = self.mandates.awake().filter(|(_, m)| m.holds.unleased);
         for replica in waiting.map(|(replica, _)| replica.clone()).collect::<Vec<_>>() {
             let nodes = self.nodes_with_possible_copy(&replica);
-            let lost = nodes.iter().filter_map(|node| self.members.get(node)).find(|member| member.lost);
-            let lost = lost.map(|member| member.name.clone());
+            let lost_member =
+                nodes.iter().filter_map(|node| self.members.get(node)).find(|member| member.lost);
+            let lost_name = lost_member.map(|member| member.name.clone());
             let Some(m) = self.mandates.get_mut(&replica) else { continue };
             // The hold ends if the policy is no longer `fence`, or if no earlier copy can be running. If a
             // lost node prevents that, report it once.
             if m.spec.partition != PartitionPolicy::Fence || (nodes.is_empty() && !m.stage.may_run()) {
                 self.record(HoldMarker::Unleased.clear_record(&replica), out);
             } else if let Some(node) =
-                lost.filter(|_| !std::mem::replace(&mut m.search.unplaceable_reported, true))
+                lost_name.filter(|_| !std::mem::replace(&mut m.search.unplaceable_reported, true))
             {
                 out.push(LeadOutput::Note(LeadNote::AwaitsNode(replica, node)));
             }

@@ -1,4 +1,6 @@
-//! Bandwidth reservations on node links, and the check whether one more copy fits.
+//! Bandwidth reservations on node links, and the check whether one more copy fits. Each node has one link,
+//! and the cluster has one uplink. An occupant is a copy on a node; a partner is a copy at the other end of a
+//! channel.
 //!
 //! The check runs for every candidate node, so the values that do not depend on the node are computed once.
 
@@ -72,6 +74,7 @@ impl Lead {
         if !channels.iter().any(|channel| channel.reserved_bandwidth().is_some()) {
             return None;
         }
+        // Start with the other applications' reservations, and add this one's as `of_app` gives them.
         let (mut reserved, nodes_by_service) =
             (self.mandates.reserved_without(app), service_nodes(of_app.iter()));
         for (node, bandwidth) in usage(of_app.iter()) {
@@ -82,8 +85,9 @@ impl Lead {
         let own_channel = |channel: &ChannelSpec| {
             Some((channel.reserved_bandwidth()?, nodes_of(channel.other_end(service)?)))
         };
-        // A partner copy whose other ends were all on its own node, or not placed, now needs bandwidth on its
-        // link too.
+        // Look at partners that reserve nothing on their link for this service yet: they do not use the
+        // uplink, and no copy of the service is on another node. A new copy elsewhere makes them need that
+        // bandwidth.
         let mut needed_by_partners: BTreeMap<NodeId, BitsPerSecond> = BTreeMap::new();
         for other in
             of_app.iter().filter(|other| !other.uplink && !nodes_of(service).has_other_than(other.node))
@@ -118,8 +122,8 @@ impl Lead {
         // Equal to `extra`, unless the sum saturates.
         let wanted = (already_reserved + extra).saturating_sub(already_reserved);
         let member = self.members.get(&node).filter(|_| wanted.0 > 0)?;
-        let free = member.facts.as_ref().and_then(|facts| facts.traits.link);
-        let free = free.map(|capacity| capacity.saturating_sub(already_reserved));
+        let link_capacity = member.facts.as_ref().and_then(|facts| facts.traits.link);
+        let free = link_capacity.map(|capacity| capacity.saturating_sub(already_reserved));
         let is_short = free.is_none_or(|free| wanted > free);
         is_short.then(|| FilterReason::Link { link: format!("link of {}", member.name), wanted, free })
     }

@@ -29,8 +29,8 @@ pub(super) struct Mandates {
     /// Applications by name, and the number of their mandates.
     names: BTreeMap<(Namespace, AppName, AppUid), usize>,
     /// Cached totals of the applications whose mandates are all at rest.
-    at_rest: BTreeMap<AppUid, AppTotals>,
-    /// The bandwidth that the applications in `at_rest` reserve on each node's link.
+    totals_at_rest: BTreeMap<AppUid, AppTotals>,
+    /// The bandwidth that the applications in `totals_at_rest` reserve on each node's link.
     reserved: BTreeMap<NodeId, u128>,
 }
 
@@ -66,6 +66,8 @@ impl Mandate {
             && self.change.preempt_until.is_none()
             // A mandate with `lost_after` stays awake, because its home is polled.
             && self.spec.lost_after.is_none()
+            // Nothing holds the replica: no recall, silent home, missing confirmation, possible copy without
+            // a lease, or pending update.
             && !(self.recalled || self.holds.suspended || self.holds.unconfirmed || self.holds.unleased || self.is_outdated())
     }
 }
@@ -102,6 +104,7 @@ impl Mandates {
         context: &AppContext,
     ) -> impl Iterator<Item = &Mandate> {
         let key = |uid| (context.namespace.clone(), context.name.clone(), AppUid(uid));
+        // The range covers every uid under this namespace and name.
         let apps = self.names.range(key(0)..=key(u128::MAX)).map(|((.., app), _)| *app);
         apps.filter(|app| *app != replica.app)
             .filter_map(|app| self.get(&ReplicaId { app, ..replica.clone() }))
@@ -182,7 +185,7 @@ impl Mandates {
 
     /// Returns the awake mandates of `app`, and drops its cached totals, which may now change.
     fn awake_of(&mut self, app: AppUid) -> &mut Replicas {
-        if let Some(totals) = self.at_rest.remove(&app) {
+        if let Some(totals) = self.totals_at_rest.remove(&app) {
             for (node, bandwidth) in totals.reserved {
                 if let Some(sum) = self.reserved.get_mut(&node) {
                     *sum -= u128::from(bandwidth.0);
@@ -195,7 +198,8 @@ impl Mandates {
     /// Puts to rest the mandates that need no work. `node_is_stable` must confirm that their nodes need none
     /// either.
     pub(super) fn put_to_rest(&mut self, node_is_stable: impl Fn(&ReplicaId, &Mandate) -> bool) {
-        let Self { awake, resting, at_rest, reserved, .. } = self;
+        let Self { awake, resting, totals_at_rest: at_rest, reserved, .. } = self;
+        // An application stays in `awake` only while it has an awake mandate.
         awake.retain(|app, replicas| {
             let at_rest_now =
                 replicas.extract_if(.., |replica, m| m.is_at_rest() && node_is_stable(replica, m));
@@ -227,14 +231,14 @@ impl Mandates {
 
     /// Iterates over the cached demands of the applications that are entirely at rest.
     pub(super) fn demands_at_rest(&self) -> impl Iterator<Item = (AppUid, &AppDemand)> {
-        self.at_rest.iter().map(|(app, totals)| (*app, &totals.demand))
+        self.totals_at_rest.iter().map(|(app, totals)| (*app, &totals.demand))
     }
 
     /// Returns the bandwidth reserved on each node's link by all applications except `app`.
     pub(super) fn reserved_without(&self, app: AppUid) -> BTreeMap<NodeId, BitsPerSecond> {
-        let app_share = self.at_rest.get(&app).map(|totals| &totals.reserved);
+        let reserved_by_app = self.totals_at_rest.get(&app).map(|totals| &totals.reserved);
         let without_app = |(node, sum): (&NodeId, &u128)| {
-            let app_share = app_share
+            let app_share = reserved_by_app
                 .and_then(|app_share| app_share.get(node))
                 .map_or(0, |app_share| u128::from(app_share.0));
             (*node, BitsPerSecond(u64::try_from(sum - app_share).unwrap_or(u64::MAX)))

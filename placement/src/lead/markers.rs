@@ -2,8 +2,9 @@
 //! replicate.
 //!
 //! A voter stops at a record that it cannot decode, so a new variant would stall a cluster in the middle of
-//! an upgrade. Markers are instead encoded as records about nodes that cannot exist: member ids are random
-//! UUIDs, and the marker ids have no valid UUID version.
+//! an upgrade. Markers instead reuse records about nodes: `Owed` (a node must still close a copy) sets one,
+//! `Settled` clears it, and `WaitedOut` carries a lease. They name pseudo-nodes, which cannot exist: member
+//! ids are random UUIDs, and the marker ids have no valid UUID version.
 
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::token::{Attempt, Term, Token};
@@ -13,7 +14,8 @@ use super::{Lead, LeadRecord, Mandate};
 
 /// The pseudo-node of the `LongestLease` marker.
 const LEASES: NodeId = MemberId(u128::MAX);
-/// The pseudo-node of the marker for finished jobs.
+/// The pseudo-node of the marker for finished jobs. The two ids between this one and `LEASES` belong to
+/// `HoldMarker`.
 const FINISHED: NodeId = MemberId(u128::MAX - 3);
 
 /// A reason to hold back a mandate's next copy. It is journalled as an `Owed` record, since a copy may be
@@ -84,12 +86,12 @@ impl Mandate {
 
     /// Returns the marker records for this mandate's current state.
     pub(super) fn markers(&self, replica: &ReplicaId) -> impl Iterator<Item = LeadRecord> {
-        let is_set = HoldMarker::ALL
+        let active_holds = HoldMarker::ALL
             .into_iter()
             .zip([self.holds.unconfirmed, self.holds.unleased])
             .filter(|(_, is_set)| *is_set);
         let finished = self.holds.finished.map(|since| self.finished_marker(replica, Some(since)));
-        is_set.map(|(marker, _)| marker.set_record(replica)).chain(finished)
+        active_holds.map(|(marker, _)| marker.set_record(replica)).chain(finished)
     }
 }
 

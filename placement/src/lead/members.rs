@@ -1,4 +1,6 @@
-//! Nodes of the cluster: enrolment, leases, reports, loss and return.
+//! Nodes of the cluster: enrolment, leases, reports, loss and return. The message `Fence` announces a term
+//! and asks a node for a report; it is unrelated to the `fence` policy. A copy is owed if the lead has given
+//! it up and its node must still close it. A brief is a node's short description of one copy.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder};
@@ -18,6 +20,7 @@ pub(super) struct LeaseRequest {
     pub(super) incarnation: Incarnation,
     pub(super) facts: Option<NodeFacts>,
     pub(super) held: Vec<HeldBrief>,
+    // The position of this message among the node's messages, to detect reordering.
     pub(super) order: ReportOrder,
 }
 
@@ -156,6 +159,8 @@ impl Lead {
         let Some(member) = self.members.get_mut(&node) else { return };
         let copies_unchanged = held.len() == member.held.len()
             && held.iter().all(|brief| member.held.get(&brief.replica) == Some(brief));
+        // A reconcile pass is needed if the facts or copies have changed, the node has refused a copy since
+        // its last message, or it was lost.
         self.needs_reconcile |=
             facts.is_some() || !copies_unchanged || member.free_at_refusal.is_some() || member.lost;
         if order.is_before(member.order) {
@@ -185,7 +190,8 @@ impl Lead {
             let is_still_listed = |previous: &HeldBrief| {
                 member.held.get(&previous.replica).is_some_and(|h| h.token == previous.token)
             };
-            // Wake the mandates whose copies have vanished from the list.
+            // Wake the mandates whose copies have vanished from the list, so that the next pass looks at
+            // them.
             before
                 .values()
                 .filter(|previous| !is_still_listed(previous))
@@ -240,8 +246,9 @@ impl Lead {
     /// Returns `true` if a copy that is being or has been replaced should stop now. A `fence` copy stops at
     /// once. Any other stops when its replacement is ready, so that one copy always serves.
     pub(super) fn should_stop(&self, replica: &ReplicaId, token: Token) -> bool {
-        // In order: the copy needs a lease; its mandate is recalled; its replacement is ready; it belongs to
-        // another mandate; or it has never started and must not start now, because another copy may exist.
+        // A copy without a mandate stops. Otherwise, in order: the copy needs a lease; its mandate is
+        // recalled; its replacement is ready; it belongs to another mandate; or it has never started and must
+        // not start now, because another copy may exist.
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
                 || m.recalled
@@ -397,8 +404,8 @@ impl Lead {
             })
             .collect();
         self.mandates.for_each_awake(|_, mandate| {
-            // An outgoing copy on this node is now an ordinary owed copy, which may be adopted when the node
-            // returns.
+            // An outgoing copy (one that serves until its replacement is ready) on this node is now an
+            // ordinary owed copy, which may be adopted when the node returns.
             mandate.change.outgoing =
                 mandate.change.outgoing.take().filter(|outgoing| outgoing.placement.node != node);
         });

@@ -87,6 +87,7 @@ pub struct Lead {
     ready: bool,
     // End of the lease that the voters have granted to this lead.
     own_lease: BootTime,
+    // The members that this term still waits for: each must report its copies or be waited out.
     takeover: Takeover,
     members: BTreeMap<NodeId, Member>,
     mandates: mandates::Mandates,
@@ -102,9 +103,13 @@ pub struct Lead {
     brake: Brake,
     /// Rate limit for moving replicas off lost nodes.
     move_limiter: StepLimiter,
+    // Planned moves of replicas between nodes.
     transfers: transfer::Transfers,
+    // Replicas that fit nowhere in recent bids.
     unmet: unmet::UnmetDemands,
+    // Nodes on which preemption has freed room.
     made_room: preempt::FreedRoom,
+    // The nodes that recent bids chose for replicas.
     bid_hints: bid_hints::BidHints,
     /// Nodes that the brake ignores until they report again: missing for long, or declared gone by an
     /// operator.
@@ -119,6 +124,7 @@ pub struct Lead {
     leading_since: BootTime,
     /// Sequence number of this process's next report to a home.
     report_sequence: u64,
+    // Forecasts of the nodes' load.
     advice: Advice,
     /// True if the last input did more than renew a lease, so `reconcile` must run.
     needs_reconcile: bool,
@@ -252,6 +258,7 @@ impl Lead {
         self.contacts.clear();
         self.leading_since = now;
         self.inherited_leases_end = now + self.effective_lease().wait_out();
+        // Journal this lead's lease duration, if it is longer than the recorded one.
         self.record_lease(now, out);
         self.reminders = (now + cold_start::REMIND_PAUSE, 0);
         self.next_loss_check = now;
@@ -269,6 +276,7 @@ impl Lead {
             // decide.
             member.lost = false;
         }
+        // Mandates that need no work are «at rest» and skipped by most passes. In a new term, all are woken.
         self.mandates.wake_matching(|_| true);
         self.mandates.for_each_awake(|_, mandate| {
             if let Stage::Reserving(_) = mandate.stage {
@@ -466,8 +474,8 @@ impl Lead {
         next = self.next_permission_expiry().map_or(next, |end| next.min(end));
         for (_, mandate) in self.mandates.awake() {
             let due = match mandate.stage {
-                // No timer is needed for replicas that cannot be placed now, such as during a takeover or
-                // while their home is silent.
+                // No timer is needed for replicas that cannot be placed now. In order: a finished job; a lead
+                // that is not ready; the brake; a silent home; an earlier copy that may run without a lease.
                 Stage::Idle if mandate.holds.finished.is_some() => continue,
                 Stage::Idle
                     if !self.ready

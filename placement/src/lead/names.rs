@@ -20,6 +20,7 @@ impl Lead {
         is_fenced: bool,
     ) -> impl Iterator<Item = &Mandate> {
         let conflicts = move |m: &&Mandate| is_fenced || m.spec.partition == PartitionPolicy::Fence;
+        // The rule is on, except in simulations that show why it is needed.
         self.mandates
             .with_same_name(replica, context)
             .filter(conflicts)
@@ -38,8 +39,8 @@ impl Lead {
         Some(format!("{NAME_TAKEN}: cluster {cluster} has it for app {uid} of home {home}"))
     }
 
-    /// Updates a bid: refuses replicas whose names are taken, and marks those that this cluster already
-    /// holds. A home restored from a backup may not know about those.
+    /// Updates a bid, which has one line per demanded replica. It refuses replicas whose names are taken, and
+    /// marks those that this cluster already holds. A home restored from a backup may not know about those.
     pub(super) fn compare_with_mandates(
         &mut self,
         now: BootTime,
@@ -50,7 +51,9 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         let mut held = Vec::new();
-        for (Demand { replica, has_fence_policy: once, .. }, line) in demands.iter().zip(lines.iter_mut()) {
+        for (Demand { replica, has_fence_policy: is_fenced, .. }, line) in
+            demands.iter().zip(lines.iter_mut())
+        {
             let refusal = |why| BidLine {
                 replica: replica.clone(),
                 answer: Err(why),
@@ -58,7 +61,7 @@ impl Lead {
                 power: None,
                 cost: None,
             };
-            if let Some(why) = self.name_taken(replica, context, *once) {
+            if let Some(why) = self.name_taken(replica, context, *is_fenced) {
                 *line = refusal(why);
                 self.unmet.forget(now, replica);
             }
@@ -71,15 +74,15 @@ impl Lead {
         lines.extend(held);
     }
 
-    /// Returns `true` if a conflicting mandate has a node. Both can exist if one was adopted from a node or
-    /// has since become `fence`.
+    /// Returns `true` if a conflicting mandate has a node. Two such mandates can exist if one was rebuilt
+    /// from a node's report or has since become `fence`.
     pub(super) fn has_placed_conflict(&self, replica: &ReplicaId, m: &Mandate) -> bool {
         let is_fenced = m.spec.partition == PartitionPolicy::Fence;
         self.conflicting_mandates(replica, &m.context, is_fenced).any(|rival| rival.current_copy().is_some())
     }
 
-    /// Handles a hub's takeover of an application at an operator's request. The hub is sent all mandates,
-    /// because its backup may lag.
+    /// Handles a hub's takeover of an application at an operator's request. `home` is the hub's new epoch.
+    /// The hub is sent all mandates, because its backup may lag.
     pub(super) fn handle_take_over(
         &mut self,
         from: MemberId,

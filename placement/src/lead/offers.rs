@@ -21,9 +21,9 @@ use crate::ranking::score_scale::ScoreScale;
 use crate::ranking::{advice, score};
 use crate::rules::attempt::Stage;
 
-/// Work limit for placing a bid's replicas jointly. Further rounds run only if one round visits at most this
-/// many nodes, mandates and other replicas. That takes some hundredths of a second; a home does not wait long
-/// for a bid.
+/// Work limit for placing a bid's replicas jointly, which takes several rounds over them. Rounds after the
+/// first run only if one round visits at most this many nodes, mandates and other replicas. That takes some
+/// hundredths of a second; a home does not wait long for a bid.
 const JOINT_PLACEMENT_WORK_MAX: usize = 50_000;
 
 /// The fields of a home's offer.
@@ -69,7 +69,7 @@ impl Lead {
             return;
         }
         if !self.ready {
-            // Do not answer: until the takeover is complete, a copy may be running unseen.
+            // Do not answer: until every node has reported or was waited out, a copy may be running unseen.
             return;
         }
         let Offer { epoch, mandate, replica, .. } = &offer;
@@ -81,6 +81,7 @@ impl Lead {
             return;
         }
         self.rehome(now, replica, *epoch, *mandate, out);
+        // `held` is the home's epoch and the id of the mandate that this cluster holds for the replica.
         match self.mandates.get(replica).map(|held| (held.home, held.mandate)) {
             None => self.accept_mandate(now, from, offer, out),
             Some(held) if held == (*epoch, *mandate) => self.handle_repeated_offer(now, offer, out),
@@ -127,7 +128,8 @@ impl Lead {
         self.wait_out_original_site(now, &replica);
         self.confirm(now, &replica, out);
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
-        // A permission for an earlier copy does not apply to the current one.
+        // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
+        // not apply to the current one.
         let current_token = mandate.current_copy().map(|p| p.token);
         let replace =
             if offer.permission.1 == current_token { offer.permission.0 } else { ReplacePolicy::Keep };
@@ -315,7 +317,8 @@ impl Lead {
         if !m.stage.may_run()
             && let Some(outgoing) = m.change.outgoing.take()
         {
-            // The outgoing copy was to serve until its successor was ready; now it just has to stop.
+            // The outgoing copy (the one being replaced) was to serve until its successor was ready; now it
+            // just has to stop.
             m.stage.close();
             m.stage.adopt(outgoing.placement);
         }
@@ -365,6 +368,7 @@ impl Lead {
         if !self.ready || demands.len() > REPLICAS_PER_APP_MAX as usize {
             return;
         }
+        // Nodes whose room is set aside for a preempting replica of a higher class are not offered.
         let refused = self.earmarked_nodes(now).closed_to(context.demands.priority).collect();
         // Replicas that already have a mandate here are counted on their current nodes.
         let lacks_mandate: Vec<bool> =
@@ -435,7 +439,8 @@ impl Lead {
         let sites = self.sites(now, request);
         let ranking =
             score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
-        // Leave out the advice part: other clusters bid without advice, or with another model's.
+        // Leave out the part of the score that comes from forecasts: other clusters bid without them, or with
+        // another model's.
         let best = ranking.best().map(|best| (best.id, advice::total_without_advice(best)));
         let facts = best.and_then(|(id, _)| self.members.get(&id)?.facts.as_ref());
         let mut line = BidLine {
@@ -461,8 +466,8 @@ impl Lead {
         (None, line, is_short)
     }
 
-    /// Returns `true` if an owed `autonomous` copy may still be running, which prevents handing the mandate
-    /// back.
+    /// Returns `true` if an owed `autonomous` copy (given up by the lead, but not confirmed closed) may still
+    /// be running, which prevents handing the mandate back.
     pub(super) fn has_owed_autonomous_copy(&self, replica: &ReplicaId) -> bool {
         self.mandates.get(replica).is_some_and(|m| m.spec.partition == PartitionPolicy::Autonomous)
             // The copy may run if its node is lost or still lists it.

@@ -58,11 +58,11 @@ impl Lead {
     /// Opens an attempt for every mandate that has none and is due.
     pub(super) fn place_all(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let idle = self.mandates.awake().filter(|(_, m)| m.stage == Stage::Idle);
-        // Higher classes go first, in case there is not room for all. Within a class, replicas with a node
-        // selector go before the replicas that may follow them.
-        // Skipped: replicas that are not due, lack their home's permission, are held by the brake or by a
-        // copy without a lease, or are finished jobs. A recalled mandate needs no permission, since it is
-        // only handed back.
+        // Skipped, in order: replicas that are not due, lack their home's permission, are held by the brake
+        // or by a copy without a lease, or are finished jobs. A recalled mandate needs no permission, since
+        // it is only handed back. The tuple sets the order. Higher classes go first, in case there is not
+        // room for all. Within a class, replicas with a node selector go first, since others may be placed
+        // near them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
@@ -75,6 +75,7 @@ impl Lead {
         if due.is_empty() {
             return;
         }
+        // Earmarked nodes are those whose room is set aside for a preempting replica.
         let (scale, earmarked) = (self.score_scale(std::iter::empty()), self.earmarked_nodes(now));
         let (mut free_by_node, is_worth_caching) = (None, due.len() > 1);
         for (_, _, replica) in due {
@@ -146,8 +147,8 @@ impl Lead {
                 let hinted = hint.and_then(|(node, score_max)| {
                     if_feasible(node).filter(|c| advice::total_without_advice(c) <= score_max)
                 });
-                // In order of preference: the node that has the last copy's files, the bid's hint, the best
-                // score.
+                // In order of preference: the node that has the last copy's files, the node that the bid
+                // chose (the hint), the best score.
                 m.search.returns_to.and_then(if_feasible).or(hinted).or_else(|| ranking.best())
             }
         };
@@ -216,7 +217,8 @@ impl Lead {
         }
     }
 
-    /// Returns all nodes as candidates for a replica, from their last reports minus reservations made since.
+    /// Returns all nodes as sites, which are candidates for the ranking. Their free resources are their last
+    /// reports minus reservations made since.
     pub(super) fn sites(&self, now: BootTime, request: &NodeRequest<'_>) -> Vec<Site> {
         let occupants = self.occupants(request);
         self.members
@@ -243,14 +245,14 @@ impl Lead {
             Some(cache) => cache.left_on(node, member, occupants.on(node)),
             None => self.free_of(member, occupants.on(node)),
         };
-        let barred = self
+        let ruled_out = self
             .availability_filter(now, node, member, request.refused)
             .or_else(|| (occupants.replaced == Some(node)).then_some(FilterReason::Replaced))
             .or_else(|| no_pod_left(&free))
             .or_else(|| self.constraint_filter(request, node, member, occupants));
         // Skip the remaining data for a node that is already filtered out.
-        let facts = member.facts.as_ref().filter(|_| barred.is_none());
-        let ends = occupants.ends.iter().filter(|_| barred.is_none());
+        let facts = member.facts.as_ref().filter(|_| ruled_out.is_none());
+        let ends = occupants.ends.iter().filter(|_| ruled_out.is_none());
         Site {
             name: member.name.to_string(),
             id: node,
@@ -266,7 +268,7 @@ impl Lead {
             expected_power: facts.and_then(|f| power_of(f, request.resources.cpu)),
             cost: facts.and_then(|f| cost_of(f, request.resources.cpu)),
             outlook: self.advice.outlook(now, node),
-            ruled_out: barred,
+            ruled_out,
         }
     }
 
@@ -299,7 +301,8 @@ impl Lead {
         let Some(facts) = &member.facts else { return Resources::default() };
         let mut free = member.free_at_refusal.clone().unwrap_or_else(|| facts.free.clone());
         let mut reported = member.held.iter().peekable();
-        // The node's report already accounts for outgoing copies.
+        // The node's report already accounts for outgoing copies, which serve until their replacements are
+        // ready.
         for other in placed.filter(|other| !other.outgoing) {
             // Both lists are in replica order, so walk them together. Subtract only copies that the report
             // lacks.
@@ -417,6 +420,7 @@ impl Lead {
                 member.held.remove(replica);
             }
         }
+        // The lead had given up this copy (it was owed), and its end is now confirmed.
         if self.owed.get(&from).and_then(|list| list.get(replica)) == Some(&token) {
             let preempted = self.mandates.get(replica).filter(|m| m.has_moved_away(token));
             if let Some(class) = preempted.map(|m| m.change.preemptor_class) {

@@ -1,10 +1,10 @@
-//! Preemption: if a replica fits nowhere and no moves can make room, copies of lower classes are stopped or
-//! moved.
+//! Preemption: if a replica fits nowhere and no moves can make room, copies of lower classes (priorities) are
+//! stopped or moved.
 //!
 //! The victims are as few as possible, of the lowest classes, and all on one node that otherwise suits the
-//! replica. As in a drain, their homes decide when each may stop, so no service falls below its budget, and
-//! victims that fit elsewhere move there. Preemptions are not journalled: a home that still finds no place
-//! asks again.
+//! replica. As in a drain, their homes decide when each may stop, so no service has more copies down than it
+//! allows. Victims that fit elsewhere move there. Preemptions are not journalled: a home that still finds no
+//! place asks again.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,6 +131,7 @@ impl Lead {
     pub(super) fn on_room_freed(&mut self, now: BootTime, node: NodeId, class: Priority) {
         let until = now + self.config.freed_room_hold();
         let entry = self.made_room.entry(node).or_insert((class, until));
+        // Keep the higher class, and restart the time.
         *entry = (entry.0.max(class), until);
     }
 
@@ -234,6 +235,8 @@ impl Mandate {
 
     /// Returns the node that this replica must leave because it is preempted.
     fn vacates(&self, now: BootTime) -> Option<NodeId> {
+        // A victim is either the outgoing copy, which serves while its replacement starts elsewhere, or the
+        // current one.
         let moving = self
             .change
             .outgoing
@@ -275,6 +278,7 @@ fn pick_victims<'a>(
         if wanted.fits_in(&free) {
             break;
         }
+        // A `Victim` is a tuple: `.0` is its replica and `.1` its mandate.
         let is_same_service =
             |(other, ..): &Victim<'_>| (other.app, &other.service) == (copy.0.app, &copy.0.service);
         if copies.iter().any(is_same_service) {
@@ -286,6 +290,7 @@ fn pick_victims<'a>(
     if !wanted.fits_in(&free) {
         return None;
     }
+    // Try to spare each victim, starting with the last one picked.
     for index in (0..copies.len()).rev() {
         let without = free.minus(&copies[index].1.placed.resources);
         if wanted.fits_in(&without) {

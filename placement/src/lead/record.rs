@@ -56,7 +56,8 @@ pub enum LeadRecord {
         /// The mandate.
         mandate: MandateId,
     },
-    /// A copy was left on a lost node or is being replaced. The lead must still stop it or adopt it again.
+    /// An owed copy: one that was left on a lost node or is being replaced. The lead must still stop it or
+    /// adopt it again.
     Owed {
         /// The node.
         node: NodeId,
@@ -118,7 +119,8 @@ pub enum LeadRecord {
         home: MemberId,
         /// The checkpoint reference.
         reference: Reference,
-        /// The first copy that was given the checkpoint, if any. For later copies it is not fresh.
+        /// The first copy that was given the checkpoint, if any. For later copies it is not fresh, since that
+        /// copy may have changed the state.
         given_to: Option<Token>,
     },
 }
@@ -130,6 +132,7 @@ impl Lead {
     }
 
     pub(super) fn replay(&mut self, record: &LeadRecord) {
+        // Some records are markers: they name a node that cannot exist, and carry other state.
         if self.replay_marker(record) {
             return;
         }
@@ -203,6 +206,8 @@ impl Lead {
                 if let Some(list) = self.owed.get_mut(node) {
                     let settled = list.remove(replica);
                     if let Some(mandate) = self.mandates.get_mut(replica) {
+                        // If the settled copy was the outgoing one (serving until its replacement was ready),
+                        // forget it.
                         mandate.change.outgoing =
                             mandate.change.outgoing.take().filter(|o| Some(o.placement.token) != settled);
                     }
@@ -251,8 +256,8 @@ impl Lead {
     fn stop_waiting_for_node(&mut self, replica: &ReplicaId) {
         if !self.owed.values().any(|list| list.contains_key(replica))
             && let Some(mandate) = self.mandates.get_mut(replica)
-            // An owed copy inherited from a previous lead may be older than a copy on a node that has not
-            // reported yet.
+            // Only if this lead has seen a copy itself, or all nodes have reported. An owed copy inherited
+            // from a previous lead may be older than a copy on a node that has not reported yet.
             && (mandate.search.last.is_some() || self.takeover.all_reported())
         {
             mandate.holds.on_missing_node = false;

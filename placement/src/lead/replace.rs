@@ -1,8 +1,8 @@
 //! Replacement of a copy whose specification is outdated or whose node is being drained.
 //!
-//! A serving copy that needs no lease is replaced by overlap: it keeps running as an owed copy, a new copy is
-//! placed elsewhere, and the old one is closed once the new one is ready. A `fence` copy must stop first,
-//! because two must never run. So must a copy for which no other node has room. Stopping first costs
+//! A serving copy that needs no lease is replaced by overlap: it keeps running as the outgoing copy, a new
+//! copy is placed elsewhere, and the old one is closed once the new one is ready. A `fence` copy must stop
+//! first, because two must never run. So must a copy for which no other node has room. Stopping first costs
 //! availability, and only the home knows all copies of a service, so it needs the home's permission
 //! ([`ReplacePolicy::StopFirst`]).
 
@@ -58,6 +58,7 @@ pub(super) struct HomeReport {
     pub(super) node: NodeName,
     pub(super) generation: u64,
     pub(super) run: RunPhase,
+    // Tells the home if the copy must leave its node, and if another node of this cluster has room.
     pub(super) leaving: DrainOutlook,
 }
 
@@ -93,7 +94,8 @@ impl Lead {
             let is_left_to_planner =
                 |p: Placement| planned.contains(&p.token) || self.awaits_plan(now, p.node);
             let awaits_plan = m.stage.placement().is_some_and(is_left_to_planner);
-            // A copy that is being evicted cannot wait for the planner; any other may.
+            // A copy that is being evicted (`RunPhase::Leaving`) cannot wait for the planner, which computes
+            // moves for the whole cluster; any other may.
             let must_leave_now =
                 m.placed.run == RunPhase::Leaving || (self.must_leave_node(&replica) && !awaits_plan);
             if m.is_outdated() || must_leave_now {
@@ -155,6 +157,7 @@ impl Lead {
         });
         let (node, replica, token) = (p.node, replica.clone(), p.token);
         out.push(LeadOutput::Note(LeadNote::Overlaps(replica.clone(), self.name_of(node), token)));
+        // `Owed` records that this copy must still be closed.
         self.record(LeadRecord::Owed { node, replica, token }, out);
     }
 
@@ -196,6 +199,7 @@ impl Lead {
                 now < m.placed.ready_grace_until && m.change.replace != ReplacePolicy::StopFirst;
             return if may_still_serve { ReplaceStep::Wait } else { ReplaceStep::StopFirst };
         }
+        // The last argument is `overlaps`: `false` assumes that this copy has stopped first.
         let fits_elsewhere = self.fits_elsewhere(now, replica, p.node, false);
         // Overlapping copies need more link bandwidth than consecutive ones, so the fit is checked again.
         let can_overlap = m.may_overlap() && is_serving;
@@ -270,8 +274,9 @@ impl Lead {
         node.and_then(|node| self.members.get(&node)).is_some_and(Member::is_draining)
     }
 
-    /// Returns the drain outlook to report to the home. An outdated copy must also leave if its new
-    /// specification fits nowhere in this cluster.
+    /// Returns the drain outlook to report to the home: the copy need not leave its node, can move within the
+    /// cluster, or must leave the cluster. An outdated copy must also leave if its new specification fits
+    /// nowhere in this cluster.
     pub(super) fn leaving_status(&self, now: BootTime, replica: &ReplicaId) -> DrainOutlook {
         let Some(m) = self.mandates.get(replica) else { return DrainOutlook::NotDraining };
         let Some(p) = m.stage.placement() else { return DrainOutlook::NotDraining };
@@ -445,7 +450,8 @@ impl Mandate {
         }
         match (self.stage, &self.reporting.last_report) {
             (Stage::Closing(_), _) if self.holds.finished.is_some() => false,
-            // Report a new token, phase or generation, and the start or end of a need to leave the node.
+            // Report, in order: a new token, phase or generation; the start of a need to leave the node; the
+            // end of that need.
             (Stage::Held(p), Some(report)) => {
                 (report.token, report.run, report.generation)
                     != (p.token, self.placed.run, self.placed.generation)

@@ -34,6 +34,7 @@ impl Lead {
                     if m.search.cause == Cause::New {
                         m.search.cause = Cause::ReserveTimedOut;
                     }
+                    // Double the timeout for all later reservations, up to one lease.
                     self.reserve_timeout = Micros(timeout.0 * 2).min(self.config.lease.duration);
                 }
                 Stage::Committing(p) if m.placed.next_send <= now => {
@@ -62,8 +63,9 @@ impl Lead {
             Micros(took.0 * 2).max(self.config.reserve_timeout_min).min(self.config.lease.duration);
     }
 
-    /// Adjusts the `free` resources that a node reports when it closes `closed`, by adding back the
-    /// commitments missing from its last list of copies. Every user of the value subtracts those again.
+    /// Adjusts the `free` resources that a node reports when it closes the copy `closed`. They already lack
+    /// the copies committed since the node's last list. Every user of the value subtracts such unlisted
+    /// copies, so they are added back here to count only once.
     pub(super) fn free_before_unlisted(&self, node: NodeId, free: Resources, closed: Token) -> Resources {
         let Some(member) = self.members.get(&node) else { return free };
         let Some(facts) = &member.facts else { return free };

@@ -40,9 +40,10 @@ impl AppDemand {
         let mut channels: BTreeMap<&str, &ChannelSpec> = BTreeMap::new();
         let mut previous_channels: Option<&[ChannelSpec]> = None;
         for (replica, context, resources) in replicas {
-            let (replicas, millicores) = services.entry(&replica.service).or_default();
-            (*replicas, *millicores) = (*replicas + 1.0, *millicores + resources.cpu.as_f64());
-            // All replicas of an application have the same channels, except briefly during an update.
+            let (count, millicores) = services.entry(&replica.service).or_default();
+            (*count, *millicores) = (*count + 1.0, *millicores + resources.cpu.as_f64());
+            // All replicas of an application have the same channels, except briefly during an update. So read
+            // them only if they differ from the previous replica's.
             if previous_channels.replace(&context.channels) != Some(&context.channels) {
                 let internal = context.channels.iter().filter(|channel| channel.to_app.is_none());
                 channels.extend(internal.map(|channel| (channel.name.as_str(), channel)));
@@ -72,21 +73,21 @@ impl Lead {
         for facts in available().filter_map(|(_, member)| member.facts.as_ref()) {
             totals.add_node(&facts.capacity, facts.power, facts.traits.cost);
         }
-        // Applications with awake mandates or extra replicas are summed afresh; all others come from the
-        // cache.
+        // Applications with extra replicas or awake mandates (those that may need work) are summed afresh.
+        // All others are at rest, and come from the cache.
         let mut changing: BTreeMap<AppUid, Vec<ReplicaDemand<'_>>> =
             self.mandates.apps_awake().map(|app| (app, Vec::new())).collect();
         extra.for_each(|demand| changing.entry(demand.0.app).or_default().push(demand));
-        let changing: Vec<(AppUid, AppDemand)> = changing
+        let changing_demands: Vec<(AppUid, AppDemand)> = changing
             .into_iter()
             .map(|(app, extra)| {
                 (app, AppDemand::of_replicas(replica_demands(self.mandates.of_app(app)).chain(extra)))
             })
             .collect();
-        let is_changing = |app: &AppUid| changing.binary_search_by_key(app, |(app, _)| *app).is_ok();
+        let is_changing = |app: &AppUid| changing_demands.binary_search_by_key(app, |(app, _)| *app).is_ok();
         let cached = self.mandates.demands_at_rest().filter(|(app, _)| !is_changing(app));
         let mut all: Vec<(AppUid, &AppDemand)> =
-            cached.chain(changing.iter().map(|(app, demand)| (*app, demand))).collect();
+            cached.chain(changing_demands.iter().map(|(app, demand)| (*app, demand))).collect();
         // Floating-point sums depend on order, so use the same order whichever mandates are at rest.
         all.sort_unstable_by_key(|(app, _)| *app);
         for (replicas, millicores) in all.iter().flat_map(|(_, demand)| &demand.services) {

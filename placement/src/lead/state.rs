@@ -39,7 +39,7 @@ pub struct Member {
     pub lost: bool,
     /// The time of that loss.
     pub(super) lost_since: Option<BootTime>,
-    /// The order of the message that `held` came from.
+    /// The sequence position of the message that `held` came from, so that older messages are ignored.
     pub order: ReportOrder,
     // The time at which `Fence`, the request for a report, is next sent.
     pub(super) next_fence: BootTime,
@@ -66,7 +66,7 @@ pub struct Mandate {
     pub rules: PlaceRules,
     /// The host ports it needs exclusively.
     pub(super) ports: BTreeSet<String>,
-    /// Its open attempt.
+    /// The stage of its current placement attempt, if there is one.
     pub stage: Stage,
     /// True if the home has recalled it.
     pub recalled: bool,
@@ -87,7 +87,7 @@ pub struct PlacedCopy {
     pub generation: u64,
     /// Its phase, as reported by its node.
     pub run: RunPhase,
-    /// The order of the message that `run` came from.
+    /// The sequence position of the message that `run` came from, so that older messages are ignored.
     pub(super) run_order: ReportOrder,
     /// Grace period: a copy that was ready and is now reported as not yet ready may still be serving until
     /// this time.
@@ -116,7 +116,7 @@ pub(super) struct NodeSearch {
     pub(super) idle_since: Option<BootTime>,
     // True once an event has reported that the replica cannot be placed.
     pub(super) unplaceable_reported: bool,
-    /// The node chosen by a plan, which may be the current node.
+    /// The node chosen by a plan (a set of moves for the whole cluster), which may be the current node.
     pub(super) destination: Option<NodeId>,
     /// The node whose restart ended the last copy. The next copy prefers that node, because its files are
     /// there.
@@ -132,7 +132,7 @@ pub(super) struct Replacement {
     pub(super) replace: ReplacePolicy,
     /// The copy that serves until the one in `stage` is ready.
     pub(super) outgoing: Option<replace::OutgoingCopy>,
-    /// The copy is marked for preemption by a higher class until this time.
+    /// The copy is marked for preemption by a replica of a higher class (priority) until this time.
     pub(super) preempt_until: Option<BootTime>,
     /// The class of the preempting replica.
     pub(super) preemptor_class: Priority,
@@ -147,7 +147,8 @@ pub(super) struct PlacementHolds {
     pub(super) on_missing_node: bool,
     /// True once an event has reported that the brake holds this replica.
     pub(super) brake_reported: bool,
-    /// True if the home has not confirmed the mandate since a cold start: see `HoldMarker::Unconfirmed`.
+    /// True if the whole cluster may have been off, and the home has not confirmed the mandate since: see
+    /// `HoldMarker::Unconfirmed`.
     pub(super) unconfirmed: bool,
     /// True if an earlier copy may still run without a lease: see `HoldMarker::Unleased`.
     pub(super) unleased: bool,

@@ -1,4 +1,5 @@
-//! Builds a snapshot of a cluster's nodes and copies for the planner, which optimizes all replicas together.
+//! Builds the survey: a snapshot of a cluster's nodes and copies for the planner, which optimizes all
+//! replicas together.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,6 +53,7 @@ impl Lead {
             return survey;
         }
         let facts_of = |id| self.members.get(&id).and_then(|member| member.facts.as_ref());
+        // The delays form a matrix, row by row.
         for from in &survey.nodes {
             let delay_to = |other: &SurveyNode| {
                 let delay =
@@ -63,8 +65,8 @@ impl Lead {
         survey
     }
 
-    /// Returns the time since the last node loss or the start of the term, or `None` unless every replica is
-    /// available and the brake is off.
+    /// Returns the time since the last node loss or the start of the term. Returns `None` if the brake is
+    /// engaged, or if a replica other than a finished job is unavailable or being replaced.
     fn stable_for(&self, now: BootTime) -> Option<Micros> {
         let is_settled = |m: &Mandate| {
             matches!(m.stage, Stage::Held(_)) && is_available(m.placed.run) && m.change.outgoing.is_none()
@@ -105,6 +107,7 @@ impl Lead {
             let internal = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
             channels.extend(internal.map(|channel| ((replica.app, channel.name.as_str()), channel)));
         }
+        // The waiting replicas are those that fit nowhere in recent bids.
         for unmet in self.unmet.due(now) {
             let Demand { replica, resources, .. } = &unmet.demand;
             let service_index =
@@ -120,6 +123,7 @@ impl Lead {
         }
         for ((app, _), channel) in channels {
             let index_of = |service| service_indices.get(&(app, service)).copied();
+            // Skip a channel if one end is not in this cluster, or both ends are the same service.
             let ends = index_of(&channel.from).zip(index_of(&channel.to)).filter(|(one, other)| one != other);
             let Some((one, other)) = ends else { continue };
             survey.channels.push(SurveyChannel {

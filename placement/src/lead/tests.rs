@@ -1,4 +1,6 @@
-//! Tests of the lead, and their shared fixtures.
+//! Tests of the lead, and their shared fixtures. Nodes have 1,000 millicores and the replica needs 100. A
+//! number after a node, as in `request_lease(N1, 900, ..)`, is its free millicores. The two numbers of an
+//! offer are the mandate and the generation. `M` is a control message.
 
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{AppName, AppUid, ClusterName, Incarnation, Namespace, ServiceName};
@@ -87,7 +89,7 @@ impl Harness {
         harness
     }
 
-    /// Two nodes, of which the first has more room.
+    /// Starts a lead with two nodes, of which `N1` has more room and is chosen first.
     fn with_nodes() -> Self {
         let mut harness = Self::new();
         harness.join_node(N1, 1_000);
@@ -151,6 +153,7 @@ impl Harness {
 
     /// Enrols a node: it asks for a lease, is asked to report, reports, and gets the lease.
     fn join_node(&mut self, node: NodeId, free: u64) {
+        // `Fence` is the lead's request for a report.
         assert!(matches!(self.request_lease(node, free, vec![])[..], [(to, M::Fence { .. })] if to == node));
         self.send_report(node, free, vec![]);
         assert!(
@@ -296,6 +299,7 @@ fn lead_asks_no_other_node_while_a_commit_is_unanswered() {
 fn lost_nodes_copy_is_waited_out_then_replaced_and_revoked_on_return() {
     let mut harness = Harness::with_nodes();
     let (_, old) = harness.place_replica(PartitionPolicy::Fence);
+    // `N1` falls silent. Its lease is waited out after between three and four seconds.
     assert_eq!(
         find_reserve(&harness.advance(Micros::from_millis(3_000), N2, &[])),
         None,
@@ -311,6 +315,7 @@ fn lost_nodes_copy_is_waited_out_then_replaced_and_revoked_on_return() {
         _ => None,
     });
     assert_eq!(revoke, Some(vec![(replica(), old)]), "{sent:?}");
+    // A copy is owed while the lead waits for its node to confirm closing it.
     assert!(harness.lead.owed.contains_key(&N1), "owed until the node says so");
     harness.send_closed(N1, old, ClosedReason::Stopped);
     assert!(harness.lead.owed.is_empty());
@@ -360,11 +365,11 @@ fn held_back_orders_become_obsolete_when_the_state_changes() {
         N2,
         M::Status { replica: replica(), token: new, run: RunPhase::Ready, order: ReportOrder::default() },
     );
-    let revokes = harness.request_lease(N1, 900, vec![brief(old)]);
+    let lease_answer = harness.request_lease(N1, 900, vec![brief(old)]);
     let order = |sent: &[(MemberId, M)], wanted: fn(&M) -> bool| {
         sent.iter().map(|(_, message)| message.clone()).find(wanted).expect("an order")
     };
-    let grant = order(&revokes, |m| matches!(m, M::LeaseGrant { .. }));
+    let grant = order(&lease_answer, |m| matches!(m, M::LeaseGrant { .. }));
     let commit = order(&committed, |m| matches!(m, M::Commit { .. }));
     assert!(
         harness.lead.is_order_current(harness.now, &grant)
@@ -596,6 +601,7 @@ fn forget_node(harness: &mut Harness, node: NodeId, forced: bool) -> Result<(), 
 fn lead_forgets_a_silent_node_only_if_waited_out_or_forced() {
     let mut harness = Harness::with_nodes();
     harness.place_replica(PartitionPolicy::Fence);
+    // The last argument is `forced`.
     assert!(matches!(forget_node(&mut harness, N1, false), Err(ForgetError::StillAlive(_))));
     assert!(
         matches!(forget_node(&mut harness, N1, true), Err(ForgetError::StillAlive(_))),

@@ -1,4 +1,5 @@
-//! Execution of planned moves: a serving copy goes to the node that the planner chose, or stays where it is.
+//! Execution of planned moves, called transfers: a serving copy goes to the node that the planner chose, or
+//! stays where it is.
 //!
 //! Each move starts as soon as there is room for it, in plan order where that matters. A move that is no
 //! longer possible is skipped. Plans are not journalled: the next lead continues from the running copies.
@@ -68,7 +69,7 @@ impl Transfers {
 /// The reason a plan is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// This member does not lead, or its takeover is not complete.
+    /// This member does not lead, or not every node has reported to it or been waited out yet.
     #[error("this node does not lead its cluster, or has not heard of all its nodes yet")]
     NotLeading,
     /// Another plan is being carried out.
@@ -83,7 +84,7 @@ impl Mandate {
     /// Returns `true` if the copy is ready and may overlap with another, so it can move without downtime.
     pub(super) fn may_transfer(&self) -> bool {
         matches!(self.stage, Stage::Held(_))
-            // A finished job would run again on the new node.
+            // `Ready` excludes a finished job, which would run again on the new node.
             && self.placed.run == RunPhase::Ready
             && self.spec.partition == PartitionPolicy::Autonomous
             && self.change.outgoing.is_none()
@@ -175,6 +176,7 @@ impl Lead {
             return;
         }
         let service = |replica: &ReplicaId| (replica.app, replica.service.clone());
+        // The services that have a move in progress. Its old copy, which still serves, is called outgoing.
         let moves = self.mandates.awake().filter(|(_, m)| m.change.outgoing.is_some());
         let mut moving: BTreeSet<_> = moves.map(|(replica, _)| service(replica)).collect();
         let (mut tries, mut deferred) = (0, Vec::new());
@@ -241,6 +243,8 @@ impl Lead {
     ) -> Result<(), String> {
         let Transfer { replica, token, to, gain } = transfer;
         let m = self.mandates.get(replica).filter(|m| m.may_transfer());
+        // The plan means this copy if it has the planned token, or if an earlier move of the same plan has
+        // brought it to its node.
         let is_planned_copy = |p: Placement| {
             p.token == *token || self.transfers.moved_to.get(replica).is_some_and(|node| *node == p.node)
         };

@@ -20,7 +20,8 @@ const DEMAND_TTL: Micros = Micros::from_secs(5);
 /// Delay before the search for room is repeated. It doubles each time, up to `DOUBLINGS_MAX` times.
 const RETRY_DELAY: Micros = Micros::from_secs(15);
 const DOUBLINGS_MAX: u32 = 5;
-/// A demand may preempt other copies only if it was repeated within this time.
+/// A demand may preempt other copies (have them stopped or moved in its favour) only if it was repeated
+/// within this time.
 const PREEMPTION_DEMAND_TTL: Micros = Micros::from_secs(2);
 /// Maximum number of demands that are remembered.
 const DEMANDS_MAX: usize = 64;
@@ -48,7 +49,8 @@ impl UnmetDemand {
         NodeRequest::from_demand(&self.context, &self.demand, refused)
     }
 
-    /// Returns `true` if a search for room is due. A dry run asks only once, so it never triggers one.
+    /// Returns `true` if a search for room is due: the home has asked for long enough, still asks, and the
+    /// retry delay is over. A dry run asks only once, so it never triggers one.
     fn is_due(&self, now: BootTime) -> bool {
         self.last_requested.since(self.first_requested) >= REQUESTED_FOR_MIN
             && now.since(self.last_requested) < DEMAND_TTL
@@ -146,6 +148,7 @@ mod tests {
         let max = u32::try_from(DEMANDS_MAX).unwrap();
         for second in 0..40 {
             let now = BootTime(Micros::from_secs(second).0);
+            // One demand more than the table holds.
             (0..=max).for_each(|index| unmet.record(now, &context(), &demand(index)));
             seen.extend(unmet.due(now).map(|entry| entry.demand.replica.index));
             unmet.mark_tried(now, Micros(0));
@@ -167,6 +170,8 @@ mod tests {
                 is_due
             })
             .collect();
+        // The first search is due after `REQUESTED_FOR_MIN`, the second `RETRY_DELAY` later; the third would
+        // come after the 40 seconds.
         assert_eq!(due, [3, 18]);
         assert_eq!(unmet.due(second(100)).count(), 0, "nobody wants it any more");
     }

@@ -1,4 +1,5 @@
-//! Handling of a replica for which no node is found: it is retried, or its mandate is handed back.
+//! Handling of a replica for which no node is found: it is retried, or its mandate is handed back to its
+//! home, which may then try another cluster.
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::FilterReason;
@@ -42,7 +43,8 @@ impl Mandate {
     /// Clears the nodes that refused the replica, so that they are asked again.
     ///
     /// One node may stay excluded: the one whose runtime has just rejected the copy. That happens only if
-    /// `may_wait` is set and another node may soon take the replica.
+    /// `may_wait` is set and another node may soon take the replica, because it only lacks resources or has
+    /// refused before.
     fn reset_refusals(&mut self, ranking: &Ranking, may_wait: bool) {
         let search = &mut self.search;
         // Only after a first rejection; after several, no node is a better bet than another.
@@ -63,8 +65,8 @@ impl Mandate {
 }
 
 impl Lead {
-    /// Handles a search that found no node: keeps the outgoing copy if there is one, and otherwise schedules
-    /// a retry or hands the mandate back.
+    /// Handles a search that found no node. If the replica has an outgoing copy (one that serves until its
+    /// replacement is ready), that copy is kept. Otherwise this schedules a retry or hands the mandate back.
     pub(super) fn cannot_place(
         &mut self,
         now: BootTime,
@@ -87,6 +89,7 @@ impl Lead {
             has_owed_autonomous_copy,
             waited_long_enough: without_node_for >= limit,
         };
+        // Other nodes are waited for only during the first half of the time until a hand-back.
         m.reset_refusals(&ranking, without_node_for.0 < limit.0 / 2);
         let is_first_failure = !std::mem::replace(&mut m.search.unplaceable_reported, true);
         if !is_first_failure && !inputs.should_hand_back() {

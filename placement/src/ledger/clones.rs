@@ -17,9 +17,11 @@ use crate::rules::Rule;
 use crate::rules::lease::LeaseConfig;
 
 impl Ledger {
-    /// Marks the `fence` copies that have vanished. Other running copies do not rule out a clone: an agent on
-    /// the cloned disk may have started them.
+    /// Marks the `fence` copies that have vanished: the journal holds them, but the runtime does not run
+    /// them. Other running copies do not rule out a clone: an agent on the cloned disk may have started them.
     pub(super) fn mark_vanished(&mut self, running: &[Workload]) {
+        // A `former_owner` means that the journal is another member's; all its copies are stopped anyway. The
+        // rule is on, except in simulations.
         if self.former_owner.is_some() || !Rule::EarlierLifeIsWaitedOut.is_enabled() {
             return;
         }
@@ -49,6 +51,7 @@ impl Ledger {
             return;
         }
         for (replica, entry) in &mut self.entries {
+            // A copy that has left a checkpoint meanwhile is closed when the lead acknowledges that.
             if std::mem::take(&mut entry.vanished) && entry.checkpoint.is_none() {
                 stop(replica, entry, out);
             }

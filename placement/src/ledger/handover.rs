@@ -46,6 +46,7 @@ impl Ledger {
             self.entries.iter().filter(|(replica, _)| only.is_none_or(|only| only == *replica))
         {
             if let (Some((token, _)), Some(reference)) = (entry.slot.held, entry.checkpoint.clone()) {
+                // `Left` means that the copy has left this checkpoint.
                 let message = ControlMessage::Left { replica: replica.clone(), token, reference };
                 out.push(LedgerOutput::Send { to, message });
             }
@@ -64,8 +65,8 @@ impl Ledger {
     ) {
         let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
         let holds_token = held.is_some_and(|(held, _)| held == token);
-        // A wrong sender, a stale term, or an unknown token of this term or a later one: a Close has the
-        // right answer for each.
+        // Three cases are answered as a Close would be: the sender does not own the term; the term is stale;
+        // or the token is not held and is of the current term or a later one.
         if term.owner != from || term < self.term || (!holds_token && token.term >= self.term) {
             return self.handle_close(from, term, replica, token, out);
         }

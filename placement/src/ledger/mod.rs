@@ -153,7 +153,7 @@ pub enum LedgerOutput {
 /// An event for operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LedgerNote {
-    /// The slot table is full: an order was not answered.
+    /// The node already remembers `SLOTS_MAX` replicas, so an order was not answered.
     SlotsExhausted,
     /// The runtime runs a workload that is not in the journal; it is being stopped.
     UnknownWorkload(ReplicaId, Token),
@@ -161,7 +161,8 @@ pub enum LedgerNote {
     TakenOver(ReplicaId, Token),
     /// A lead of an older term gave an order.
     StaleOrder(Term),
-    /// Committed copies have vanished. They are placed again after this delay.
+    /// Committed copies were not found at startup, and may run on another machine with the same journal. They
+    /// are placed again after this delay.
     WaitsOutEarlierLife(Micros),
     /// The journal belongs to this other member, so all its copies are stopped.
     ForeignJournal(NodeId),
@@ -217,7 +218,8 @@ impl Default for Entry {
 pub struct Ledger {
     config: LedgerConfig,
     incarnation: Incarnation,
-    // True once a lead with a valid lease has accepted this incarnation. Until then, orders are not answered.
+    // True once a lead with a valid lease has accepted this incarnation. Until then, the lead's orders to
+    // reserve or commit are not answered.
     admitted: bool,
     term: Term,
     entries: BTreeMap<ReplicaId, Entry>,
@@ -254,8 +256,8 @@ impl Ledger {
         match input {
             // No order is obeyed while another member's copies are being stopped.
             LedgerInput::Message { .. } if self.former_owner.is_some() => {}
-            // A new journal must not confirm the end of a copy before the lead has admitted the new
-            // incarnation.
+            // A Close for an unknown replica is ignored until the lead has admitted this incarnation. A new
+            // journal must not confirm the end of a copy before then.
             LedgerInput::Message { message: ControlMessage::Close { replica, .. }, .. }
                 if !self.admitted && !self.entries.contains_key(&replica) => {}
             LedgerInput::Message { from, message } => self.handle_message(now, from, message, out),
@@ -349,7 +351,8 @@ impl Ledger {
         self.send_checkpoints(lead, None, out);
     }
 
-    /// Returns the order stamp for the next report.
+    /// Returns the stamp for the next report, by which the lead detects reordered messages. The first nonce
+    /// identifies this life.
     fn next_report_order(&mut self) -> ReportOrder {
         self.report_sequence += 1;
         ReportOrder { life: self.config.first_nonce, number: self.report_sequence }
@@ -439,8 +442,8 @@ impl Ledger {
         })
     }
 
-    /// Checks the ledger's part of invariant I1: allocations fit the capacity. Foreign use is ignored,
-    /// because it may grow after an allocation.
+    /// Returns `true` if allocations fit the capacity, or the capacity is not known yet. Foreign use is
+    /// ignored, because it may grow after an allocation.
     fn is_within_capacity(&self) -> bool {
         self.capacity == Resources::default() || self.allocated().fits_in(&self.capacity)
     }
@@ -458,8 +461,8 @@ impl Ledger {
     }
 
     /// Returns the committed copies with their specifications. Their checkpoints are marked as not fresh,
-    /// because a lead that adopts a copy from this list must assume that it has run before its successor
-    /// starts.
+    /// which means that a copy may have run since they were made. A lead that adopts a copy from this list
+    /// must assume that.
     #[must_use]
     pub fn held(&self) -> Vec<HeldReplica> {
         self.held_briefs()

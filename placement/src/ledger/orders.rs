@@ -1,4 +1,6 @@
-//! Handling of a lead's orders: fence, lease grant, reserve, commit and close.
+//! Handling of a lead's orders: `Fence`, lease grant, reserve, commit and close. `Fence` announces a term and
+//! asks for a report; it is unrelated to the `fence` policy. A slot is the node's state for one replica, and
+//! decides whether an order is obeyed.
 
 use codeco_protocol::ids::{Incarnation, MemberId, ReplicaId};
 use codeco_protocol::messages::{ClosedReason, ControlMessage, HeldPhase};
@@ -59,6 +61,7 @@ impl Ledger {
             ControlMessage::Close { term, replica, token } => {
                 self.handle_close(from, term, &replica, token, out);
             }
+            // `Taken` acknowledges a checkpoint.
             ControlMessage::Taken { term, replica, token } => {
                 self.handle_taken(now, from, term, &replica, token, out);
             }
@@ -148,8 +151,8 @@ impl Ledger {
         token: Token,
         out: &mut Vec<LedgerOutput>,
     ) -> bool {
-        // A copy taken over from the addressed incarnation is still held under the same token, and must not
-        // be reported closed.
+        // Refuse an order for another incarnation, unless its token is held. After losing its journal, the
+        // node may have taken that copy over, and must not report it closed.
         let held = self.entries.get(replica).and_then(|entry| entry.slot.held);
         if incarnation != self.incarnation && held.is_none_or(|(held, _)| held != token) {
             self.send_closed(from, replica, token, ClosedReason::OtherIncarnation, out);
@@ -190,6 +193,7 @@ impl Ledger {
             before.slot.held.map(|_| as_replica(&before.resources)).unwrap_or_default();
         let shortage = as_replica(&resources).shortage_in(&self.free().plus(&replaced_reservation));
         let is_cordoned = self.maintenance != Maintenance::Open;
+        // The slot may raise this copy of the term; `raise_term` then adopts and journals it.
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
         let verdict = entry.slot.reserve(&mut term, token, shortage.is_none() && !is_cordoned);
@@ -309,7 +313,8 @@ impl Ledger {
         }
         let mut term = self.term;
         let entry = self.entries.entry(replica.clone()).or_default();
-        // A vanished copy is stopped only after the earlier life is waited out: see `close_vanished`.
+        // A vanished copy (not found at startup, and perhaps running on a clone's original) is stopped only
+        // after a wait: see `close_vanished`.
         let stop = (!entry.vanished).then(|| LedgerOutput::Stop { replica: replica.clone(), token });
         // A node confirms the end only of a copy that it holds, because its disk may be an older clone of the
         // node that runs the copy.

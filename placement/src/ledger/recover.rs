@@ -14,7 +14,8 @@ use crate::rules::slot::Slot;
 
 impl Ledger {
     /// Restores a ledger from its journal. An empty journal starts the incarnation `fresh`. The returned
-    /// outputs journal that, and the closing of reservations that were open before the restart.
+    /// outputs are journal records: of that start, and of closing the reservations that were open before the
+    /// restart.
     #[must_use]
     pub fn recover(
         config: LedgerConfig,
@@ -39,6 +40,7 @@ impl Ledger {
             taints: Vec::new(),
             round_trips: Vec::new(),
             coordinate: None,
+            // A node that starts has no lease, which needs no event.
             lease_ended_noted: true,
             lead: None,
             next_lease_request: BootTime(0),
@@ -64,6 +66,8 @@ impl Ledger {
     pub(super) fn replay(&mut self, record: &LedgerRecord, fresh: Incarnation) {
         match record {
             LedgerRecord::Opened { node, incarnation } => {
+                // If another member opened this journal, remember it and the incarnation to start once its
+                // copies have ended.
                 self.former_owner = (*node != self.config.id).then_some((*node, fresh));
                 (self.incarnation, self.admitted, self.term) = (*incarnation, false, Term::default());
                 self.entries.clear();
@@ -81,7 +85,8 @@ impl Ledger {
                 entry.slot.held = Some((*token, HeldPhase::Committed));
                 entry.resources = spec.resources.clone();
                 entry.run = RunPhase::Waiting;
-                // The copy may have run before this restart, so its checkpoint is no longer fresh.
+                // The copy may have run before this restart, so the checkpoint it was given may no longer be
+                // the latest state.
                 let spec = entry.spec.insert(spec.clone());
                 spec.mark_checkpoint_stale();
             }

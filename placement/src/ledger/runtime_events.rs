@@ -19,13 +19,16 @@ impl Ledger {
         let (Some((token, HeldPhase::Committed)), Some(spec)) = (entry.slot.held, &entry.spec) else {
             return;
         };
+        // A vanished copy was not found at startup and may still run on another machine with the same
+        // journal.
         if entry.run != RunPhase::Waiting || entry.vanished || !self.may_run(now, spec) {
             return;
         }
         let workload = Workload { replica: replica.clone(), token, spec: spec.clone() };
         if let Some(entry) = self.entries.get_mut(replica) {
             entry.run = RunPhase::Starting;
-            // Any later start under this token follows this run, so the checkpoint is no longer fresh.
+            // Any later start under this token follows this run, so the checkpoint in the specification is no
+            // longer the latest state.
             entry.spec.iter_mut().for_each(WorkloadSpec::mark_checkpoint_stale);
         }
         out.push(LedgerOutput::Start(workload));
@@ -58,7 +61,8 @@ impl Ledger {
                 }
                 // The copy was being stopped; the stop is repeated below.
                 Some((held, HeldPhase::Stopping)) if held == token => {}
-                // The journal is new, so the copy is presumably from before its loss.
+                // No lead has admitted this incarnation yet, so the journal is new and the copy is presumably
+                // from before its loss.
                 None if !self.admitted && self.entries.len() < SLOTS_MAX => self.take_over(workload, out),
                 _ => {
                     out.push(LedgerOutput::Note(LedgerNote::UnknownWorkload(replica.clone(), token)));
@@ -79,6 +83,7 @@ impl Ledger {
         for (replica, token) in stopping {
             out.push(LedgerOutput::Stop { replica, token });
         }
+        // If the journal is another member's, stop all its copies.
         self.stop_former_copies(out);
         self.start_runnable(now, out);
     }
@@ -118,8 +123,8 @@ impl Ledger {
             self.store_checkpoint(replica, token, reference, out);
             return;
         }
-        // This node's own guard stopped the copy when its lease expired, so it ran here and this disk is not
-        // a clone.
+        // `Fenced`: this node's own guard stopped the copy when its lease expired. So the copy ran here and
+        // has not vanished to the original of a cloned disk, and a pending stop may go ahead.
         if *fact == RuntimeFact::Fenced && std::mem::take(&mut entry.vanished) && phase == HeldPhase::Stopping
         {
             out.push(LedgerOutput::Stop { replica: replica.clone(), token });

@@ -1,4 +1,6 @@
-//! Tests of a node's ledger.
+//! Tests of a node's ledger. The node has 1,000 millicores. In `reserve(0, token(1, 2), 600)`, the numbers
+//! are the replica's index, the token's term and attempt, and the millicores. `Fence` is the order by which a
+//! lead announces its term.
 
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::messages::ClosedReason;
@@ -58,6 +60,7 @@ struct Node {
 }
 
 impl Node {
+    /// Starts a node with an empty journal, as incarnation 5.
     fn new() -> Self {
         let (ledger, out) = Ledger::recover(config(), &[], Incarnation(5));
         let mut node = Node { ledger, journal: vec![], now: BootTime(1_000_000) };
@@ -141,6 +144,7 @@ impl Node {
     }
 }
 
+/// Returns the messages among the outputs.
 fn answers(out: &[LedgerOutput]) -> Vec<&ControlMessage> {
     out.iter()
         .filter_map(|o| match o {
@@ -236,6 +240,7 @@ fn ledger_fence_replica_waits_for_a_lease_and_an_autonomous_one_does_not() {
     assert_eq!(count_starts(&out), 1, "the other with the lease: {out:?}");
 }
 
+/// Returns a node with a lease and one committed copy of the `fence` policy.
 fn with_a_fenced_copy() -> Node {
     let mut node = Node::new();
     node.obtain_lease();
@@ -251,6 +256,7 @@ fn has_stop(out: &[LedgerOutput]) -> bool {
 #[test]
 fn vanished_fence_copy_is_closed_only_a_lease_after_the_first_grant() {
     let mut node = with_a_fenced_copy();
+    // A copy has vanished if the journal holds it but the runtime does not run it after a restart.
     let mut out = node.restart();
     node.now = node.now + Micros::from_secs(60);
     out.extend(node.obtain_lease());
@@ -284,6 +290,8 @@ fn copy_counts_as_vanished_even_if_another_one_runs() {
 #[test]
 fn ledger_under_another_id_asks_for_no_lease_until_the_former_copies_have_ended() {
     let mut node = with_a_fenced_copy();
+    // Member 2 starts on member 1's journal. Each recovery names the incarnation that it would start; only
+    // that of the second, 7, is used.
     let other = LedgerConfig { id: MemberId(2), ..config() };
     let compacted = Ledger::recover(other.clone(), &node.journal, Incarnation(6)).0.snapshot();
     node.ledger = Ledger::recover(other.clone(), &compacted, Incarnation(7)).0;
@@ -349,6 +357,7 @@ fn ledger_closes_orders_for_another_incarnation() {
     let mut node = Node::new();
     node.obtain_lease();
     let out = node.order(ControlMessage::Commit {
+        // The node's own incarnation is 5.
         incarnation: Incarnation(4),
         replica: replica(0),
         token: token(1, 1),
@@ -380,6 +389,7 @@ fn ledger_snapshot_and_journal_recover_the_same_state() {
     node.reserve(0, token(1, 1), 100);
     node.commit(0, token(1, 1), spec(100, PartitionPolicy::Fence));
     node.reserve(1, token(1, 2), 100);
+    // This Commit has no reservation, and leaves a closed token.
     node.commit(2, token(1, 3), spec(100, PartitionPolicy::Fence));
     node.order(ControlMessage::Close { term: token(1, 1).term, replica: replica(0), token: token(1, 1) });
     let (from_records, _) = Ledger::recover(config(), &node.journal, Incarnation(6));
@@ -473,6 +483,7 @@ fn ledger_respects_its_nodes_pod_limit() {
     let mut node = Node::new();
     node.obtain_lease();
     let mut capacity = Resources::new(MilliCpu(1_000), Bytes(0));
+    // The node allows two pods, and one foreign pod runs.
     capacity.extended.insert(codeco_protocol::resources::PODS.into(), 2);
     let mut foreign = Resources::default();
     foreign.extended.insert(codeco_protocol::resources::PODS.into(), 1);

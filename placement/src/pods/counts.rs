@@ -19,6 +19,7 @@ pub(super) struct PodFilter {
 /// Number of matching pods, per node and in total.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Count {
+    // Indexed by the node's index; a missing entry means zero.
     pub(super) on_node: Vec<u32>,
     pub(super) total: u32,
     // The value of `Counts::uses` at the last use, for evicting the least recently used.
@@ -48,6 +49,7 @@ pub(super) struct Counts {
     by_filter: BTreeMap<PodFilter, Count>,
     /// Placed pods with a required anti-affinity term, counted by term.
     pub(super) by_anti_affinity: BTreeMap<AffinityTerm, Count>,
+    // Number of calls of `of`, which serves as a clock for eviction.
     uses: u64,
 }
 
@@ -57,6 +59,7 @@ impl PodSelector {
             let labels = namespaces.get(&pod.namespace);
             wanted.matches(|key| labels.and_then(|labels| labels.get(key)).map(String::as_str))
         };
+        // The pod's namespace must be listed or match the namespace selector, and its labels must match.
         (self.namespaces.contains(&pod.namespace)
             || self.namespace_selector.as_ref().is_some_and(matches_namespace))
             && self.labels.matches(|key| pod.labels.get(key).map(String::as_str))

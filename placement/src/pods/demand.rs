@@ -1,5 +1,5 @@
-//! Filters nodes by a pod's own requirements (labels, taints, volumes). Results are cached per pod template
-//! and recomputed only for nodes that have changed.
+//! Filters nodes by a pod's `Demand`: its own requirements (labels, taints, volumes). Pods with equal demands
+//! share a *template*. Results are cached per template and recomputed only for nodes that have changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(super) struct NodeMatch {
 /// The results of matching all nodes against one pod template.
 #[derive(Debug, Default, Clone)]
 pub(super) struct TemplateMatches {
-    /// Number of the last node change that these results include.
-    computed_at: u64,
+    /// Sequence number of the last node change that these results include.
+    includes_change: u64,
     last_used: u64,
     /// For each node, true if it passes the filters.
     pub(super) feasible: Vec<bool>,
@@ -46,7 +46,8 @@ pub(super) struct Templates {
 }
 
 impl Templates {
-    /// Returns the match results for `demand`. `changes` is the number of the last change of any node.
+    /// Returns the match results for `demand`. Node changes are numbered, and `changes` is the number of the
+    /// latest.
     pub(super) fn matches_for(
         &mut self,
         demand: &Arc<Demand>,
@@ -63,10 +64,10 @@ impl Templates {
         let entry = self.cache.entry(Arc::clone(demand)).or_default();
         let template = Arc::make_mut(entry);
         template.last_used = self.uses;
-        if template.computed_at < changes {
+        if template.includes_change < changes {
             for (index, node) in nodes.iter().enumerate() {
                 let is_cached = index < template.matches.len();
-                if is_cached && node.last_change <= template.computed_at {
+                if is_cached && node.last_change <= template.includes_change {
                     continue;
                 }
                 let (node_match, scores) = (demand.match_node(node), demand.preference_scores(&node.spec));
@@ -80,14 +81,14 @@ impl Templates {
                     template.matches.push(node_match);
                 }
             }
-            template.computed_at = changes;
+            template.includes_change = changes;
         }
         Arc::clone(entry)
     }
 }
 
 impl NodeTerm {
-    /// Returns `true` if the term matches the node.
+    /// Returns `true` if the term matches the node. An empty term matches none.
     #[must_use]
     pub fn matches(&self, node: &NodeSpec) -> bool {
         let empty = Selector::default();
@@ -124,6 +125,7 @@ impl Demand {
             Some(Reason::Taint)
         } else if !is_selected {
             Some(Reason::Affinity)
+        // Each volume must have a term that matches the node.
         } else if !self.volumes.iter().all(|terms| terms.iter().any(|term| term.matches(node))) {
             Some(Reason::Volume)
         } else {

@@ -57,14 +57,15 @@ struct Node {
     spec: NodeSpec,
     /// True if the node exists. Its pods may be reported before it appears and after it is removed.
     is_known: bool,
-    /// Number of the last change to the node's labels, taints or cordon.
+    /// The value of `Scheduler::changes` at the last change to the node's labels, taints or cordon.
     last_change: u64,
     pods: BTreeSet<String>,
     /// Usage of other resources, such as devices.
     others_used: BTreeMap<String, u64>,
 }
 
-/// A node's common resources, which decide for most pods. Stored compactly for cache locality.
+/// A node's common resources, those in `COMMON` such as CPU and memory. Most pods request no others. Stored
+/// compactly for cache locality.
 #[derive(Debug, Default, Clone, Copy)]
 struct NodeResources {
     allocatable: [u64; COMMON.len()],
@@ -79,7 +80,7 @@ struct PlacedPod {
     node: usize,
 }
 
-/// Resources reserved for a pod while its preemption victims terminate.
+/// Resources reserved for a *nominated* pod: one that waits for the pods that it has preempted to terminate.
 #[derive(Debug)]
 struct Nomination {
     node: usize,
@@ -115,7 +116,7 @@ pub struct Scheduler {
     counts: Counts,
     topologies: Topologies,
     templates: Templates,
-    /// Number of the last change of any node.
+    /// Counts the changes of nodes, so that caches can tell what is outdated.
     changes: u64,
     /// Index at which the next search starts, so that equal nodes are chosen round-robin.
     search_start: usize,
@@ -243,7 +244,7 @@ impl Scheduler {
         self.nodes.iter().filter(|node| node.is_known).count()
     }
 
-    /// Returns the number of nodes that have a pod not pinned to them.
+    /// Returns the number of nodes that have a movable pod: one that is not pinned to its node.
     #[must_use]
     pub fn nodes_in_use(&self) -> usize {
         let is_movable = |uid: &String| self.pods.get(uid).is_some_and(|placed| !placed.pod.is_pinned);
@@ -262,6 +263,7 @@ impl Scheduler {
     /// The reasons why no node fits.
     pub fn choose(&mut self, pod: &PodSpec) -> Result<Choice, FitError> {
         let rules = self.rules(pod);
+        // `template` holds the cached results of checking each node's labels, taints and volumes.
         let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
         let (mut best, mut best_score, mut fitting) = (None, f32::NEG_INFINITY, 0);
         let count = self.nodes.len();
@@ -329,8 +331,8 @@ impl Scheduler {
     fn filter_reasons(&mut self, pod: &PodSpec, index: usize, rules: &Rules) -> Vec<Reason> {
         let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
         let template_reason = template.matches[index].filter_reason.clone();
-        // Follow the order of `Reason`: a cordon, taint or affinity comes before shortages, a volume after
-        // them.
+        // Report in the order of `Reason`'s variants. A cordon, taint or affinity sorts before `Ports`, the
+        // first shortage; a volume comes after the shortages.
         if let Some(reason) = template_reason.clone().filter(|reason| *reason < Reason::Ports) {
             return vec![reason];
         }
@@ -338,6 +340,7 @@ impl Scheduler {
         if !shortages.is_empty() {
             return shortages;
         }
+        // A volume claim that is in use comes next, then the volume's affinity, then the rules between pods.
         let in_use = rules.claim_in_use.then_some(Reason::ClaimInUse);
         in_use.or(template_reason).or_else(|| rules.filter_reason(index)).into_iter().collect()
     }
@@ -399,7 +402,8 @@ impl Scheduler {
         resources.fits(&pod.requests.common)
     }
 
-    /// Returns a node's score for each of `SCORE_PARTS`, from 0 to 1.
+    /// Returns a node's score for each of `SCORE_PARTS`, from 0 to 1. `preferences` holds those for affinity
+    /// and taints.
     fn score(&self, pod: &PodSpec, index: usize, preferences: [f32; 2], rules: &Rules) -> [f32; 6] {
         let resources = &self.resources[index];
         let share = |resource: usize| resources.share(resource, pod.requests.common[resource]);

@@ -1,4 +1,5 @@
-//! Preemption: chooses the fewest and lowest-priority victims that make room for a higher-priority pod.
+//! Preemption: makes room for a pod by evicting *victims*, the fewest pods of the lowest priority that
+//! suffice.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ pub struct Eviction {
 }
 
 /// The cost of an eviction, compared in this order: violated budgets, the highest victim priority, the sum of
-/// the victims' priorities, their number, and the running time of the highest-priority victim.
+/// the victims' priorities, their number, and the start time of the highest-priority victim (a later start
+/// costs less).
 type EvictionCost = (usize, i32, i64, usize, Reverse<i64>);
 
 impl Scheduler {
@@ -70,7 +72,7 @@ impl Scheduler {
         if !node.is_known || candidates.is_empty() {
             return None;
         }
-        // Evictions cannot help if the node itself is unsuitable.
+        // Evictions cannot help if the node's labels, taints or volumes rule the pod out.
         let template = self.templates.matches_for(&pod.demand, &self.nodes, self.changes);
         if template.matches[index].filter_reason.is_some() {
             return None;
@@ -99,7 +101,8 @@ impl Scheduler {
         let most_important =
             victims.iter().max_by_key(|other| (other.priority, Reverse(other.started_at)))?;
         let violations = victims.iter().filter(|other| over_budget.contains(&other.uid)).count();
-        // Offset each priority from the lowest possible, so that two low-priority victims cost more than one.
+        // Count each priority from `i32::MIN` up, so that none is negative and every further victim adds to
+        // the sum.
         let sum = victims.iter().map(|other| i64::from(other.priority) - i64::from(i32::MIN)).sum();
         let cost =
             (violations, most_important.priority, sum, victims.len(), Reverse(most_important.started_at));
@@ -119,6 +122,8 @@ impl Scheduler {
             for (budget, left) in self.budgets.iter().zip(&mut left) {
                 let is_covered = budget.namespace == pod.namespace
                     && budget.pods.matches(|key| pod.labels.get(key).map(String::as_str));
+                // A covered pod uses up one of the budget's disruptions, or violates the budget if none is
+                // left.
                 if is_covered && *left == 0 && !broken.contains(&pod.uid) {
                     broken.push(pod.uid.clone());
                 } else if is_covered {

@@ -20,6 +20,7 @@ struct Entry {
     pod: Arc<PodSpec>,
     // Sequence number of the pod's arrival.
     arrived: u64,
+    // Number of back-offs so far.
     refusals: u32,
     /// The pod's back-off; `None` if it is ready to be scheduled.
     backoff: Option<RetryTimes>,
@@ -39,6 +40,7 @@ pub struct Queue {
     pods: BTreeMap<String, Entry>,
     // Pods to schedule, as priority, arrival and uid.
     ready: BTreeSet<(Reverse<i32>, u64, String)>,
+    // Pods in back-off, as retry time and uid.
     backing_off: BTreeSet<(BootTime, String)>,
     arrivals: u64,
 }
@@ -65,7 +67,8 @@ impl Queue {
         let Some(entry) = self.pods.remove(uid) else { return };
         match entry.backoff {
             Some(times) => {
-                // The pod is listed under one of the two times.
+                // The pod is listed under `if_unchanged` at first, and under `if_changed` once the cluster
+                // has changed.
                 self.backing_off.remove(&(times.if_changed, uid.to_owned()));
                 self.backing_off.remove(&(times.if_unchanged, uid.to_owned()));
             }

@@ -6,8 +6,8 @@ use std::fmt;
 
 use super::spec::{COMMON, PODS};
 
-/// The reason why one node is rejected. Variants are in the order of checking; only the first is reported,
-/// except that all shortages are.
+/// The reason why one node is rejected. Variants are in the order of checking, and only the first that
+/// applies is reported. The exception is shortages (`Common`, `Other`), which are all reported.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// The node is cordoned.

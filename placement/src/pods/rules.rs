@@ -1,5 +1,7 @@
 //! Affinity, anti-affinity and spread rules between a pod and the existing pods, precomputed for one
 //! decision.
+//!
+//! A *topology* groups the nodes by the value of one label, such as the zone. Each group is a *domain*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +20,8 @@ const NO_DOMAIN: u32 = u32::MAX;
 /// Nodes grouped into topology domains by the value of a label.
 #[derive(Debug, Default)]
 pub(super) struct Topology {
-    computed_at: u64,
+    // The number of node changes so far when this was computed; a further change makes it stale.
+    node_changes: u64,
     // The domain index of each node.
     domain: Vec<u32>,
     domain_count: usize,
@@ -33,7 +36,7 @@ impl Topology {
             *index_by_value.entry(value).or_insert(next)
         });
         let node_domains = node_domains.collect();
-        Self { computed_at: changes, domain: node_domains, domain_count: index_by_value.len() }
+        Self { node_changes: changes, domain: node_domains, domain_count: index_by_value.len() }
     }
 
     fn domain_of(&self, node: usize) -> Option<usize> {
@@ -46,7 +49,7 @@ pub(super) struct Topologies(BTreeMap<String, Arc<Topology>>);
 
 impl Topologies {
     fn for_label(&mut self, label: &str, nodes: &[Node], changes: u64) -> Arc<Topology> {
-        if let Some(cached) = self.0.get(label).filter(|cached| cached.computed_at == changes) {
+        if let Some(cached) = self.0.get(label).filter(|cached| cached.node_changes == changes) {
             return Arc::clone(cached);
         }
         if self.0.len() >= TOPOLOGIES_MAX {
@@ -99,6 +102,7 @@ pub(super) struct Rules {
     /// True if the pod is the first to match its own affinity terms, so that any domain will do.
     is_first: bool,
     anti_affinity: Vec<OccupiedDomains>,
+    // Domains in which an existing pod's anti-affinity rejects this pod.
     existing_anti_affinity: Vec<OccupiedDomains>,
     spread: Vec<SpreadState>,
     preferred_spread: Vec<SpreadState>,
@@ -110,6 +114,7 @@ pub(super) struct Rules {
 /// The scheduler state from which rules are computed.
 pub(super) struct Sources<'a, I> {
     pub(super) nodes: &'a [Node],
+    // The number of node changes so far.
     pub(super) changes: u64,
     pub(super) template_matches: &'a TemplateMatches,
     pub(super) namespaces: &'a Namespaces,
@@ -149,6 +154,7 @@ impl Rules {
         }
         for (weight, term) in &pod.preferred {
             let count = counts.of(&filter_for(term), pods.clone(), namespaces);
+            // Kubernetes' weights go up to 100.
             #[allow(clippy::cast_precision_loss)]
             rules
                 .preferred
@@ -169,22 +175,25 @@ impl Rules {
             let has_match = rules.affinity.iter().any(|domains| domains.is_occupied.contains(&true));
             rules.is_first = !has_match && filter.selects(pod, namespaces);
         }
+        // Required and preferred spread constraints are handled as two separate groups.
         for is_required in [true, false] {
             let spread: Vec<&Spread> =
                 pod.spread.iter().filter(|spread| spread.is_required == is_required).collect();
-            let topologies: Vec<Arc<Topology>> =
+            let group_topologies: Vec<Arc<Topology>> =
                 spread.iter().map(|spread| topology_of(&spread.topology)).collect();
-            for (spread, topology) in spread.iter().zip(&topologies) {
+            for (spread, topology) in spread.iter().zip(&group_topologies) {
                 let filter =
                     PodFilter { selectors: vec![spread_selector(pod, spread)], includes_terminating: false };
                 let matches_itself = filter.selects(pod, namespaces);
                 let count = counts.of(&filter, pods.clone(), namespaces);
+                // A node counts if it exists, passes the affinity and taint checks that the constraint
+                // honors, and has the labels of all constraints in the group.
                 let is_eligible = |node: usize| {
                     let node_match = &template.matches[node];
                     nodes[node].is_known
                         && (!spread.honors_affinity || node_match.is_selected)
                         && (!spread.honors_taints || node_match.is_tolerated)
-                        && topologies.iter().all(|topology| topology.domain_of(node).is_some())
+                        && group_topologies.iter().all(|topology| topology.domain_of(node).is_some())
                 };
                 let state =
                     SpreadState::new(spread, Arc::clone(topology), count, matches_itself, is_eligible);
@@ -211,6 +220,8 @@ impl Rules {
             }
         }
         let has_labels = self.affinity.iter().all(|domains| domains.topology.domain_of(node).is_some());
+        // Each affinity term needs its label on the node and, unless this pod is the first, a matching pod in
+        // the node's domain.
         if !has_labels || (!self.is_first && !self.affinity.iter().all(|domains| domains.has(node))) {
             Some(Reason::PodAffinity)
         } else if self.anti_affinity.iter().any(|domains| domains.has(node)) {

@@ -1,8 +1,8 @@
 //! Shadow mode: compares another scheduler's decisions with those that CODECO would make, without acting.
 //!
-//! It uses two models of the cluster. Each decision of the other scheduler is checked against the real state.
-//! A second, hypothetical state follows CODECO's decisions with bin packing, and shows how many nodes that
-//! would save.
+//! It uses two models of the cluster. Each decision of the other scheduler is checked against the real state;
+//! a disagreement is a *dissent*. A second, hypothetical state follows CODECO's decisions with bin packing,
+//! and shows how many nodes that would save.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -59,7 +59,8 @@ impl Shadow {
             }
             Err(error) => {
                 self.report.refused_by_both += 1;
-                // Compare only the prefix: the rest of the message is about preemption.
+                // Both refuse the pod, so compare the reasons. The other scheduler's message continues with
+                // text on preemption, so ours need only be its prefix.
                 if !reasons.starts_with(&error.to_string()) {
                     self.report.other_reasons += 1;
                     self.record_dissent(pod, format!("nowhere: {reasons}"), format!("nowhere: {error}"));
@@ -92,6 +93,7 @@ impl Shadow {
         } else {
             self.report.other_node += 1;
         }
+        // Place the pod in the hypothetical state; if it fits nowhere there, use its real node.
         let packed = self.hypothetical.choose(pod).map_or_else(|_| node.to_owned(), |choice| choice.node);
         self.hypothetical.set_pod(Arc::clone(pod), &packed);
     }

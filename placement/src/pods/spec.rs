@@ -10,6 +10,7 @@ pub type Labels = BTreeMap<String, String>;
 
 /// Kubernetes names of the resources that every node has. Their units are millicores, bytes, bytes and pods.
 pub const COMMON: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
+/// Indices in `COMMON`.
 pub(super) const CPU: usize = 0;
 pub(super) const MEMORY: usize = 1;
 pub(super) const PODS: usize = 3;
@@ -95,8 +96,8 @@ pub struct NodeTerm {
     pub fields: Selector,
 }
 
-/// A pod's requirements of a node that do not depend on other pods. They are the same for all pods of a
-/// template.
+/// A pod's requirements of a node that do not depend on other pods. They are the same for all pods made from
+/// one pod template.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Demand {
     /// Labels the node must have.
@@ -107,7 +108,7 @@ pub struct Demand {
     pub preferred: Vec<(u32, NodeTerm)>,
     /// The pod's tolerations.
     pub tolerations: Vec<Toleration>,
-    /// For each of the pod's volumes, the nodes that can access it.
+    /// For each of the pod's volumes, the nodes that can access it: those that match one of the terms.
     pub volumes: Vec<Vec<NodeTerm>>,
 }
 
@@ -122,7 +123,7 @@ pub struct PodSelector {
     pub labels: Selector,
 }
 
-/// A pod affinity term: a set of pods, and the node label that defines the topology domains.
+/// A pod affinity term: a set of pods, and the node label whose values group the nodes into topology domains.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AffinityTerm {
     /// The pods that the term refers to.
@@ -140,7 +141,7 @@ pub struct Spread {
     pub pods: Selector,
     /// `maxSkew`: the number of pods that a domain may have above the emptiest one.
     pub skew: u32,
-    /// `minDomains`: with fewer domains than this, the minimum count is taken as zero.
+    /// `minDomains`: with fewer domains than this, the emptiest one counts as having no pods.
     pub domains_min: u32,
     /// True if the pod stays pending rather than violate the constraint.
     pub is_required: bool,

@@ -25,6 +25,7 @@ fn scheduler_with(zones: &[(&str, usize)]) -> Scheduler {
 
 fn node(name: &str, zone: &str) -> NodeSpec {
     let labels = labels(&[("zone", zone), ("host", name)]);
+    // Millicores, memory, ephemeral storage and pods.
     let allocatable = Amounts { common: [4_000, 8 << 30, 1 << 40, 10], ..Amounts::default() };
     NodeSpec { name: name.to_owned(), labels, allocatable, ..NodeSpec::default() }
 }
@@ -42,6 +43,7 @@ fn pod(name: &str, millicores: u64) -> PodSpec {
         is_pinned: false,
         is_terminating: false,
         started_at: 0,
+        // Millicores, no memory, no storage, and one pod.
         requests: Amounts { common: [millicores, 0, 0, 1], ..Amounts::default() },
         demand: Arc::default(),
         ports: Vec::new(),
@@ -58,6 +60,8 @@ fn selector(text: &str) -> Selector {
     text.parse().unwrap()
 }
 
+/// Returns an affinity term for the pods that the selector `pods` matches, with the node label `topology` as
+/// its key.
 fn term(pods: &str, topology: &str) -> AffinityTerm {
     let pods =
         PodSelector { namespaces: vec!["default".into()], namespace_selector: None, labels: selector(pods) };
@@ -192,6 +196,7 @@ fn namespaces_are_selected_by_their_labels_as_they_are_now() {
 #[test]
 fn pods_respect_the_spread_constraints_skew() {
     let mut scheduler = scheduler_with(&[("a", 3), ("b", 1)]);
+    // This node has no zone label.
     scheduler.set_node(NodeSpec { labels: labels(&[("host", "c-0")]), ..node("c-0", "") });
     let spread = Spread {
         topology: "zone".into(),
@@ -209,12 +214,13 @@ fn pods_respect_the_spread_constraints_skew() {
         let count_in = |zone: &str| nodes[..=index].iter().filter(|node| node.starts_with(zone)).count();
         assert!(count_in("a").abs_diff(count_in("b")) <= 1, "{index}: {node}");
     }
-    // Zone b is full, so the skew keeps further pods out of zone a too.
+    // Zone b is full with eight pods and zone a has nine, so the skew keeps further pods out of zone a too.
     assert_eq!(
         place(&mut scheduler, web("web-17")).unwrap_err(),
         "0/5 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod topology spread constraints \
          (missing required label), 3 node(s) didn't match pod topology spread constraints."
     );
+    // With fewer than three zones the emptiest counts as zero, so all four nodes with a zone exceed the skew.
     let wide = Spread { domains_min: 3, ..spread.clone() };
     let refused = scheduler.choose(&PodSpec { spread: vec![wide], ..pod("web-18", 0) }).unwrap_err();
     assert_eq!(refused.reasons[&Reason::Spread], 4);
@@ -267,6 +273,7 @@ fn pods_of_one_template_are_spread_evenly_over_equal_nodes() {
 
 #[test]
 fn queue_orders_by_priority_and_backs_off_refused_pods() {
+    // Times are in microseconds.
     let (mut queue, at) = (Queue::default(), BootTime);
     for (name, priority) in [("a", 0), ("b", 0), ("c", 5)] {
         queue.push(Arc::new(PodSpec { priority, ..pod(name, 1) }));
@@ -298,6 +305,7 @@ fn shadow_reports_disagreements_and_the_nodes_it_would_save() {
         actual.set_node(node.clone());
         shadow.set_node(node);
     }
+    // Records the other scheduler's choice of a node.
     let mut place = |pod: PodSpec, node: &str| {
         let pod = Arc::new(pod);
         shadow.on_placed(&mut actual, &pod, node, true);
@@ -307,7 +315,9 @@ fn shadow_reports_disagreements_and_the_nodes_it_would_save() {
         place(pod(&format!("x-{index}"), 1_000), &format!("a-{index}"));
     }
     place(PodSpec { is_pinned: true, ..pod("daemon", 0) }, "a-3");
+    // CODECO would refuse this: `a-0` has only three cores free.
     place(pod("big", 3_500), "a-0");
+    // The other scheduler refuses `y`, which would fit, and `z`, which is too large for any node.
     shadow.on_unschedulable(&mut actual, &pod("y", 3_000), "no room");
     shadow.on_unschedulable(
         &mut actual,

@@ -14,11 +14,12 @@ use crate::ranking::score::{Candidate, Part, SAFETY_SHARE, Site};
 
 /// Name of this part in a score.
 pub const PART: &str = "advice";
-/// Lower bound on the divisor that normalizes the load above `SAFETY_SHARE`, so that a small mean excess is
-/// not magnified.
+/// Lower bound on the divisor that normalizes the excess, so that a small mean excess is not magnified. The
+/// excess is the load above `SAFETY_SHARE`, the share of a node's capacity that is safe to use.
 const EXCESS_DIVISOR_MIN: f64 = 0.1;
 
-/// Forecast peak load of a node: the largest P95 over the horizon, as shares of its capacity.
+/// Forecast peak load of a node, as shares of its capacity: the largest 95th percentile in the forecast
+/// period.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Peak {
     /// CPU.
@@ -73,7 +74,8 @@ fn weight(profile: Profile) -> f64 {
     }
 }
 
-/// Adds the part to every candidate that passed the filters. `candidates` are in the order of `sites`.
+/// Adds the advice part to the score of every candidate that passed the filters. `candidates` are in the
+/// order of `sites`.
 pub(crate) fn add(candidates: &mut [Candidate], sites: &[Site], wanted: &Resources, profile: Profile) {
     let uses_forecast = |site: &Site| site.outlook != Outlook::Off;
     if !sites.iter().any(uses_forecast) {
@@ -154,6 +156,7 @@ mod tests {
     use super::*;
     use crate::ranking::score::rank;
 
+    /// Returns a node of 1,000 millicores, of which `free` are free.
     fn site(name: &str, free: u64, outlook: Outlook) -> Site {
         Site { outlook, ..crate::ranking::score::tests::site(name, free) }
     }
@@ -184,6 +187,7 @@ mod tests {
             assert!((sum - candidate.total).abs() < 1e-9);
         }
         let overloaded = ranking.candidates.iter().find(|c| c.name == "a").unwrap();
+        // The forecast, plus the replica's request, minus `SAFETY_SHARE`.
         assert!((overloaded.parts.last().unwrap().raw - 0.25).abs() < 1e-9, "0.95 + 0.1 - 0.8");
         assert!(total_without_advice(overloaded) < overloaded.total);
     }
@@ -232,6 +236,8 @@ mod tests {
         fn ranking_without_advice_equals_the_other_parts_bit_for_bit(
             sites in proptest::collection::vec((100_u64..1_000, 0_u32..4, 0_u64..9, 0.0_f64..1.2), 1..12),
         ) {
+            // Each tuple holds the free millicores, two numbers that add up to the node's copies, and the
+            // forecast CPU load.
             let with = |advised: bool| -> Vec<Site> {
                 let of = |(at, (free, copies, delay, cpu)): (usize, &(u64, u32, u64, f64))| {
                     let outlook = if advised { peak(*cpu) } else { Outlook::Off };

@@ -29,11 +29,11 @@ pub struct Decision {
     pub namespace: Namespace,
     /// Name of the application.
     pub app: AppName,
-    /// Weights used.
+    /// The profile, which sets the weights of the score.
     pub profile: Profile,
     /// The replica's resource requests.
     pub resources: Resources,
-    /// Candidates.
+    /// The candidates, best first, with their scores or the reasons that ruled them out.
     pub ranking: Ranking,
     /// The winner, if there was one.
     pub chosen: Option<String>,
@@ -41,7 +41,8 @@ pub struct Decision {
     pub cause: String,
     /// The token of the resulting attempt.
     pub token: Option<Token>,
-    /// The forecast model that gave advice or is being evaluated, with its version and trust level.
+    /// The load forecast model that influenced the scores or is being evaluated, with its version and trust
+    /// level.
     pub model: Option<String>,
     /// The effects of the application's intents (its QoS, security, spread and energy settings) on the
     /// decision.

@@ -1,5 +1,5 @@
-//! Network delay between two places: measured if possible, otherwise estimated from their coordinates,
-//! otherwise unknown.
+//! Network delay between two places: measured if possible, otherwise estimated, otherwise unknown. Estimates
+//! use *network coordinates*: positions whose distance approximates the round trip.
 
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
@@ -68,6 +68,8 @@ mod tests {
     const A: MemberId = MemberId(1);
     const B: MemberId = MemberId(2);
 
+    /// Returns a node's facts. All coordinates have the same position, so an estimated round trip is the sum
+    /// of both heights, in microseconds.
     fn facts(round_trips: Vec<(MemberId, Micros)>, height: Option<u32>) -> NodeFacts {
         NodeFacts {
             name: NodeName::new("n").unwrap(),

@@ -1,4 +1,5 @@
-//! Explains why no node can take a replica and what would make it fit, by summarizing the filter reasons.
+//! Explains why no node can take a replica and what would make it fit. It summarizes the *filter reasons*:
+//! for each node, the constraint that ruled it out.
 
 use std::collections::BTreeMap;
 
@@ -102,6 +103,7 @@ fn describe_group(wanted: &Resources, list: &[&(String, FilterReason)]) -> Strin
         }
         FilterReason::Insufficient(shortages) => {
             let Some(shortage) = shortages.first() else { return String::new() };
+            // The node with the most free; the first by name among equals.
             let largest = list
                 .iter()
                 .filter_map(|(name, reason)| match reason {
@@ -154,7 +156,8 @@ fn names(list: &[&(String, FilterReason)]) -> String {
 /// reasons.
 fn remedies(wanted: &Resources, reasons: &[(String, FilterReason)]) -> Vec<String> {
     let mut remedies = Vec::new();
-    // Find the node that lacks the smallest share of the requested resources.
+    // Find the node that comes nearest to fitting. `missing_ppm` is the largest missing share of any request,
+    // in millionths.
     let missing_ppm = |list: &[Shortage]| {
         let share =
             |s: &Shortage| (s.wanted - s.free.min(s.wanted)).saturating_mul(1_000_000) / s.wanted.max(1);
@@ -234,6 +237,7 @@ mod tests {
 
     use super::*;
 
+    /// Returns the filter reason of a node with `cpu` millicores and 1 GiB free.
     fn short(wanted: &Resources, cpu: u64) -> FilterReason {
         FilterReason::Insufficient(shortages(wanted, &Resources::new(MilliCpu(cpu), Bytes(1 << 30))))
     }

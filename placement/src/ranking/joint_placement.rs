@@ -6,8 +6,8 @@
 /// Maximum number of rounds.
 const ROUNDS_MAX: usize = 4;
 
-/// Returns a place for each of `count` replicas: the `best` one, given the places of the others. A replica
-/// for which `has_channel` is false does not depend on the others and is placed only once.
+/// Returns a place for each of `count` replicas. `best(replica, places)` chooses one, given the places of the
+/// others. A replica for which `has_channel` is false does not depend on the others and is placed only once.
 pub fn place_jointly<P: Copy + PartialEq>(
     count: usize,
     has_channel: impl Fn(usize) -> bool,
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn first_replica_follows_a_partner_that_cannot_move() {
-        // The first prefers place 0 as long as it is alone. The second fits in place 1 only.
+        // Replica 1 fits only in place 1. Replica 0 joins it once it is placed, and takes place 0 until then.
         let best = |replica: usize, places: &[Option<u32>]| {
             if replica == 1 { Some(1) } else { places[1].or(Some(0)) }
         };
@@ -45,6 +45,7 @@ mod tests {
     #[test]
     fn placement_that_never_settles_stops_after_the_last_round() {
         let mut calls = 0;
+        // The single replica gets a new place in every round.
         let places = place_jointly(
             1,
             |_| true,

@@ -1,5 +1,6 @@
-//! The scale of scores: a replica's contribution to each term of the objective, and the values for an average
-//! replica.
+//! The scale of scores. The *objective* is the cost of a cluster's whole placement: a sum of *terms* for
+//! load, spread, delay, power and price. This file computes a replica's contribution to each term, and the
+//! values for an average replica.
 //!
 //! The planner, which optimizes all replicas of a cluster (`rebalance/terms.rs`), and the choice of a node
 //! for one replica use the same scale. Each part of a node's score is the increase of the term of the same
@@ -10,13 +11,14 @@ use codeco_protocol::units::{Micros, MilliWatts};
 
 use crate::ranking::score::{DELAY_REFERENCE, PART_COUNT, Site};
 
-/// Share of a resource above which load counts four times more.
+/// Share of a resource that is safe to use; load above it has an extra weight of four.
 pub const SAFETY_SHARE: f64 = 0.8;
 /// Load thresholds, as shares of a node, each with the weight of the load above it.
 pub(crate) const LOAD_LEVELS: [(f64, f64); 2] = [(0.5, 1.0), (SAFETY_SHARE, 4.0)];
 /// Extra weight of the delay above a channel's limit.
 pub(crate) const EXCESS_DELAY_WEIGHT: f64 = 4.0;
-/// The load term is 1 if this share of the total demand lies above [`LOAD_LEVELS`].
+/// Sets the unit of the load term: the term is 1 if the weighted load above [`LOAD_LEVELS`] is this share of
+/// all CPU requests.
 const LOAD_UNIT_SHARE: f64 = 0.25;
 /// Lower bound on a term's divisor, as a share of the number of replicas or channels.
 const DIVISOR_FLOOR: f64 = 0.1;
@@ -49,9 +51,9 @@ pub struct ClusterTotals {
     demand: f64,
     /// Number of replica pairs within the same service.
     sibling_pairs: f64,
-    /// Number of communicating replica pairs, and the sum over those pairs of the cluster's mean delay
-    /// divided by their limit.
+    /// Number of communicating replica pairs.
     channel_pairs: f64,
+    // The cluster's mean delay divided by the pair's limit, summed over those pairs.
     delay_in_limits: f64,
 }
 
@@ -128,6 +130,7 @@ impl ClusterTotals {
     pub fn score_scale(&self) -> ScoreScale {
         let replicas = self.replicas.max(1.0);
         let mean_request = self.demand / replicas;
+        // Dividing by 1,000 turns millicores into cores here, and mW into W below.
         let load = (self.load() / replicas).max(CPU_REQUEST_MIN * LOAD_UNIT_SHARE) / 1_000.0;
         ScoreScale {
             memory: self.memory(),
@@ -175,6 +178,7 @@ impl ScoreScale {
             };
             (rise(cpu) + rise(memory) * self.memory) / 1_000.0
         };
+        // `steady` is the part `load`; the difference that variation makes is the part `room`.
         let (steady, varying) = (load_increase(0.0), load_increase(LOAD_SWING));
         [
             Some(steady),

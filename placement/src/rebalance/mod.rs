@@ -23,8 +23,9 @@ use crate::ranking::score::ScoreWeights;
 pub use terms::Term;
 pub use trigger::{Cause, RebalanceOutcome, RebalanceTrigger};
 
-/// Minimum number of search slices, of a few milliseconds each. On a busy node the time could otherwise run
-/// out before the annealing cools, leaving a practically random result.
+/// Minimum number of search slices, of a few milliseconds each. The search is simulated annealing, which must
+/// cool gradually: on a busy node the time could otherwise run out first, leaving a practically random
+/// result.
 const SLICES_MIN: f64 = 16.0;
 
 /// A snapshot of a cluster's nodes and replicas: the input of rebalancing.
@@ -161,8 +162,8 @@ impl Plan {
 /// Searches for at most `moves_max` moves. `progress` reports the share of the time that is used up, and the
 /// search ends when it reaches 1. The same survey, seed and progress give the same plan.
 ///
-/// If forecasts are in use, half the time is reserved for a plan without them. A plan based on forecasts is
-/// accepted only if it does no harm when they are wrong.
+/// If load forecasts are in use, the first half of the time searches with them. That plan is accepted only if
+/// it would do no harm without the forecasts. Otherwise the second half searches without them.
 ///
 /// # Errors
 /// If the survey is inconsistent and cannot be searched.
@@ -186,6 +187,7 @@ pub fn plan(
 
 /// Returns `true` if the moves do not increase the total cost, ignoring the cost of moving.
 fn is_harmless(survey: &Survey, steps: &[Step]) -> Result<bool, InvalidProblem> {
+    // The move cost factor is 0, so moves are free.
     let model = terms::Model::new(survey, 0.0);
     let mut after = model.before.clone();
     for step in steps {
@@ -209,9 +211,10 @@ fn search(
     let may_move = |running: &SurveyReplica| running.may_move && !survey.nodes[running.node].drained;
     let running =
         survey.running.iter().map(|replica| SurveyReplica { may_move: may_move(replica), ..replica.clone() });
+    // The move cost factor is 1, the normal cost.
     let model = terms::Model::new(&Survey { running: running.collect(), ..survey.clone() }, 1.0);
     let (problem, before) = (Arc::clone(&model.problem), &model.before);
-    // The current placement is already good; a search that starts hot would first undo it.
+    // The current placement is already good; a search that starts with many random moves would first undo it.
     let mut search = Search::improving(&problem, before, seed)?;
     if problem.nodes.len() > 1 && problem.replicas.iter().any(|replica| !replica.pinned) {
         search = run_search(search, &mut progress);
@@ -238,8 +241,8 @@ fn search(
 /// If the survey is inconsistent and cannot be searched.
 pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, InvalidProblem> {
     let extended = survey.with_placeholder_nodes();
-    // A `fence` replica has to leave a drained node too. It moves by another mechanism, so it gets no step,
-    // but room is reserved for it.
+    // A `fence` replica has to leave a drained node too, so let the solver reserve room for it. It gets no
+    // step, because it cannot overlap with its replacement.
     let may_move = |running: &SurveyReplica| running.may_move || extended.nodes[running.node].drained;
     let running = extended
         .running
@@ -254,8 +257,8 @@ pub fn evacuate(survey: &Survey) -> Result<Vec<Step>, InvalidProblem> {
     let mut after = before.clone();
     moves.iter().for_each(|step| after[step.replica as usize] = step.to);
     checked_costs(problem, before, &after)?;
-    // Leave out the waiting replicas, which are not in `survey.running`, and those that move by another
-    // mechanism.
+    // Leave out the waiting replicas, which are not in `survey.running`, and the replicas that may not move
+    // without downtime.
     let moves = moves
         .iter()
         .filter(|step| survey.running.get(step.replica as usize).is_some_and(|replica| replica.may_move));
@@ -270,8 +273,8 @@ impl Survey {
         nodes
     }
 
-    /// Returns the survey with each waiting replica on a drained placeholder node of its own, which has no
-    /// delay to any other node.
+    /// Returns the survey with each waiting replica on a drained placeholder node of its own, so that the
+    /// solver places it like a replica that must leave. A placeholder's delay to every node is zero.
     fn with_placeholder_nodes(&self) -> Self {
         let mut extended = self.clone();
         let Some(template) = self.nodes.first() else { return extended };

@@ -1,4 +1,5 @@
-//! The terms of the rebalancing objective, and their translation into the solver's problem.
+//! The terms of the rebalancing objective, and the translation of a survey (a snapshot of a cluster) into the
+//! solver's problem.
 //!
 //! Each term is a sum over the cluster in its own unit. It is normalised by its value for an arbitrary
 //! placement ([`ClusterTotals`]) and weighted by the applications' profiles. Neither depends on the current
@@ -159,7 +160,8 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
     let weight = |value: f64| (value * scale).round().min(f64::from(u32::MAX)) as u32;
     let load = units.weights[LOAD] * units.load;
     let mut resources = Vec::new();
-    // Each load level is a pair of solver resources, CPU and memory, whose safe capacity is that level.
+    // A load level is a share of a node above which load costs extra. Each becomes two solver resources, CPU
+    // and memory, whose safe (cost-free) capacity is that share.
     for (_, factor) in LOAD_LEVELS {
         resources.push(Resource { transient: false, weight: weight(load * factor) });
         resources
@@ -172,8 +174,8 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
             *total = total.saturating_add(*amount);
         }
     }
-    // Pair each extended resource with the unit in which it is counted. Resources beyond `RESOURCES_MAX` are
-    // left for the node itself to check.
+    // Pair each extended resource, such as a device, with the unit in which it is counted. Resources beyond
+    // `RESOURCES_MAX` are left for the node itself to check.
     let extended = extended.into_iter().take(RESOURCES_MAX - resources.len());
     let extended: Vec<(&String, u64)> =
         extended.map(|(name, total)| (name, total / EXACT_AMOUNT_MAX + 1)).collect();
@@ -221,6 +223,7 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
         replicas.push(Replica { service: running.service as u32, demand, move_cost: 1, pinned });
     }
     let nodes = survey.nodes.iter().zip(used).enumerate().map(|(at, (node, used))| {
+        // Named zones are numbered after the nodes, so that they cannot collide with a node's index.
         let new_zone = (survey.nodes.len() + zones.len()) as u32;
         // A node with an unknown zone gets a zone of its own.
         let zone =
@@ -235,8 +238,10 @@ fn problem(survey: &Survey, units: &Units, scale: f64) -> Problem {
         let mut safe = capacity.clone();
         let forecast = node.forecast.map_or([0.0; 2], |peak| [peak.cpu, peak.memory]);
         for (level, (share, _)) in LOAD_LEVELS.into_iter().enumerate() {
+            // The level's two resources: CPU at the even index, memory at the odd one.
             for kind in [level * 2, level * 2 + 1] {
-                // Foreign pods also fill the node, as does the replicas' forecast use beyond their requests.
+                // The safe capacity shrinks by the larger of two amounts: the replicas' forecast use beyond
+                // their requests, and the use by foreign pods.
                 let expected =
                     f64::from(physical[kind]) * forecast[kind % 2].clamp(0.0, 1.0) - f64::from(used[kind]);
                 let foreign = f64::from(physical[kind].saturating_sub(capacity[kind])).max(expected);
@@ -271,6 +276,7 @@ fn is_exact(problem: &Problem) -> bool {
     let nodes = problem.nodes.iter().flat_map(|node| [node.idle, node.draw, node.price]);
     let services = problem.services.iter().map(|service| service.sharing_cost);
     let weights = problem.resources.iter().map(|resource| resource.weight).chain(nodes).chain(services);
+    // The weight of the delay above a channel's soft limit.
     let late = |channel: &Channel| channel.soft_limit.map_or(0, |(_, weight)| weight);
     let channels = problem.channels.iter().flat_map(|channel| [channel.weight, late(channel)]);
     weights.chain(channels).chain([problem.replica_weight]).all(|weight| weight < u32::MAX)

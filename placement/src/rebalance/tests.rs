@@ -1,4 +1,5 @@
-//! Tests of rebalancing plans.
+//! Tests of rebalancing plans. A *survey* is the snapshot of a cluster that is planned for, and
+//! `planned(&survey, 10)` allows at most ten moves.
 
 use codeco_protocol::ids::{AppUid, MemberId, ServiceName};
 use codeco_protocol::messages::Profile;
@@ -17,6 +18,7 @@ fn size(cores: u64) -> Resources {
     Resources::new(MilliCpu(cores * 1_000), Bytes(cores * GIB))
 }
 
+/// Returns a node of ten cores, of which `used` are in use.
 fn node(id: u64, used: u64) -> SurveyNode {
     SurveyNode {
         id: MemberId(id.into()),
@@ -31,8 +33,8 @@ fn node(id: u64, used: u64) -> SurveyNode {
     }
 }
 
-/// Returns a survey of three nodes with one service per slice, and a one-core replica on each node that the
-/// slice lists.
+/// Returns a survey of three nodes. Each slice is a service, and lists the nodes of its one-core replicas:
+/// `&[&[0, 0], &[2]]` has two replicas of `s0` on `n0`, and one of `s1` on `n2`.
 pub(super) fn survey(nodes_by_service: &[&[usize]]) -> Survey {
     let used = |at: usize| {
         nodes_by_service.iter().flat_map(|of| of.iter()).filter(|place| **place == at).count() as u64
@@ -161,13 +163,15 @@ fn evacuation_moves_other_replicas_to_make_room() {
     for (node, used) in survey.nodes.iter_mut().zip([6, 6, 5]) {
         node.free = size(10 - used);
     }
+    // The six cores of `s0` fit on `n1` only once `s2` has left for `n2`.
     let steps = evacuate(&survey).unwrap();
     let moves: Vec<_> =
         steps.iter().map(|step| (step.replica.service.to_string(), step.to.1.to_string())).collect();
     assert_eq!(moves, [("s2".into(), "n2".into()), ("s0".into(), "n1".into())]);
     let leaves = |steps: &[Step]| steps.iter().any(|step| step.from.0 == survey.nodes[0].id);
     assert!(!leaves(&planned(&survey, 10).steps), "rebalancing moves nothing off a drained node");
-    // A `fence` replica moves by another mechanism, and room is left for it.
+    // A `fence` replica cannot move without downtime, so it gets no step. The move that makes room for it
+    // remains.
     let mut fenced = survey.clone();
     fenced.running[0].may_move = false;
     assert_eq!(evacuate(&fenced).unwrap(), steps[..1]);
@@ -189,6 +193,7 @@ fn replicas_move_for_a_waiting_one_only_if_that_helps() {
             |step: Step| (step.replica.service.to_string(), step.from.1.to_string(), step.to.1.to_string());
         evacuate(survey).unwrap().into_iter().map(describe).collect()
     };
+    // The five waiting cores fit on `n1` once `s1` has left it.
     assert_eq!(moves(&survey), [("s1".into(), "n1".into(), "n2".into())]);
     survey.waiting[0].resources = size(9);
     assert_eq!(moves(&survey), []);
@@ -250,6 +255,7 @@ fn no_search_runs_if_no_replica_may_move() {
 #[test]
 fn node_score_differences_equal_objective_differences() {
     let existing: [&[usize]; 2] = [&[0, 0, 0, 0, 0, 1, 1, 1], &[2]];
+    // Returns the survey with one more replica of service 1, on the node `at`.
     let with_new_replica_on = |at: usize| {
         let mut survey = survey(&[existing[0], &[existing[1], &[at]].concat()]);
         survey.channels.push(SurveyChannel {
@@ -263,6 +269,7 @@ fn node_score_differences_equal_objective_differences() {
     };
     let term_value =
         |name: &str, terms: &[super::Term]| terms.iter().find(|term| term.name == name).unwrap().before;
+    // With no moves (0) and no time left (1.0), a plan only reports the current terms.
     let terms = [0, 1, 2].map(|at| plan(&with_new_replica_on(at), 0, 1, || 1.0).unwrap().terms);
     let sites: Vec<Site> = (0..3)
         .map(|at| {

@@ -1,8 +1,9 @@
 //! Decides when a cluster searches for a better placement on its own, and which results are worth moving for.
 //!
-//! A move is never free, and a placement that is better now may be worse in a minute. So a cluster searches
-//! only while it is stable, limits its moves per hour, and moves only after two consecutive checks find it
-//! worthwhile. The longer it finds nothing, the less often it searches.
+//! A move is never free, and a placement that is better now may be worse in a minute. So a cluster *checks*
+//! its placement once per period, but searches only while it is stable. It limits its moves per hour, and
+//! moves only after two consecutive searches find it worthwhile. The longer it finds nothing, the less often
+//! it searches.
 
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -58,9 +59,9 @@ pub struct RebalanceTrigger {
     routine_in: u32,
     routine_interval: u32,
     awaits_confirmation: bool,
-    /// The problem seen at the last check, and the checks left until it is urgent again after a fruitless
-    /// search.
+    /// The problem seen at the last check.
     last_cause: Option<Cause>,
+    // Checks left until that problem is urgent again, after a search that found nothing.
     urgent_in: u32,
     /// Number of services, and of allowed (service, node) pairs, at the last check.
     last_shape: (usize, usize),
@@ -99,7 +100,7 @@ impl RebalanceTrigger {
     }
 
     /// Checks whether to search. If so, returns the cause and the maximum number of moves. Call once per
-    /// survey.
+    /// survey, the snapshot of the cluster.
     pub fn check(&mut self, now: BootTime, survey: &Survey) -> Option<(Cause, usize)> {
         self.next_check = now + self.period;
         self.refill_budget(now);
@@ -109,6 +110,7 @@ impl RebalanceTrigger {
         }
         let allowed_pairs =
             survey.services.iter().flat_map(|service| &service.nodes).filter(|is_open| **is_open).count();
+        // Store the new shape, and compare it with the previous one.
         if std::mem::replace(&mut self.last_shape, (survey.services.len(), allowed_pairs)) != self.last_shape
         {
             // The services or their allowed nodes changed, so the best placement may have too.
@@ -120,7 +122,7 @@ impl RebalanceTrigger {
         let is_new = std::mem::replace(&mut self.last_cause, cause) != cause;
         // A problem is urgent when it first appears, and then again after a pause.
         let urgent = cause.filter(|_| is_new || self.urgent_in == 0);
-        // A plan that awaits confirmation always triggers another search, whatever its cause.
+        // Search only for an urgent problem, to confirm a plan, or when the routine search is due.
         if urgent.is_none() && !self.awaits_confirmation && self.routine_in > 0 {
             return None;
         }
@@ -140,6 +142,7 @@ impl RebalanceTrigger {
             self.routine_interval = (self.routine_interval * 2).min(ROUTINE_INTERVAL_MAX);
             return RebalanceOutcome::NoGain;
         }
+        // The first worthwhile plan only sets the flag; the second confirms it.
         if !std::mem::replace(&mut self.awaits_confirmation, true) {
             return RebalanceOutcome::Unconfirmed;
         }
@@ -215,8 +218,9 @@ mod tests {
 
     #[test]
     fn moves_need_confirmation_and_stay_within_the_hourly_budget() {
+        // Four moves per hour, for 180 minutes, with three replicas on node 0.
         let (_, moved) = run_checks(&mut RebalanceTrigger::new(MINUTE, 4), 180, &[0, 0, 0]);
-        // Four moves per hour, with a burst of one.
+        // The budget gains one move every 15 minutes, and holds at most one.
         assert!(moved[0] >= 15 && (9..=12).contains(&moved.len()), "{moved:?}");
         assert!(moved.windows(2).all(|two| two[1] - two[0] >= 15), "{moved:?}");
         assert!(!RebalanceTrigger::new(MINUTE, 0).is_due(BootTime(u64::MAX)));
@@ -232,6 +236,7 @@ mod tests {
         let mut trigger =
             RebalanceTrigger { routine_in: 99, budget: 1.0, ..RebalanceTrigger::new(MINUTE, 60) };
         let mut survey = Survey { stable_for: Some(MINUTE + MINUTE), ..survey(&[&[0]]) };
+        // One service with three allowed nodes, as in the survey.
         trigger.last_shape = (1, 3);
         assert_eq!(trigger.check(BootTime(1), &survey), None);
         survey.services[0].nodes[2] = false;

@@ -1,5 +1,5 @@
-//! The lead's rule for one replica: decides when it is safe to start another attempt or to hand the mandate
-//! back.
+//! The lead's rule for one replica: decides when it is safe to start another attempt, or to hand the mandate
+//! back to its home.
 //!
 //! An attempt can be abandoned until its Commit is sent, because only this lead could commit it. After that,
 //! no other node may be asked until the node answers `Closed` or its lease has been waited out: a silent node
@@ -109,8 +109,8 @@ impl Stage {
         ends
     }
 
-    /// Handles a node whose lease has been waited out. Returns `true` if this ends an attempt on that node
-    /// (for replicas that need a lease).
+    /// Handles a node whose lease has been waited out. Returns `true` if this ends an attempt on that node.
+    /// Only a copy that needs a lease has then surely stopped.
     pub fn on_waited_out(&mut self, node: NodeId) -> bool {
         let ends = self.placement().is_some_and(|p| p.node == node);
         if ends {
@@ -156,6 +156,7 @@ mod tests {
     #[test]
     fn attempt_after_commit_goes_nowhere_else_until_closed_or_waited_out() {
         let mut stage = Stage::default();
+        // Attempt 1 on node 1, and attempt 2 on node 2.
         let (first, second) = (placement(1, 1), placement(2, 2));
         assert!(stage.reserve(first));
         assert!(stage.reserve(second), "a mere reservation may be abandoned");

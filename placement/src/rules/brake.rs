@@ -61,9 +61,9 @@ struct EngagedBrake {
 impl Brake {
     /// Updates the brake with the current count of missing members.
     ///
-    /// The brake engages only when a failover is due for one of them. It is released at once when no member
-    /// is missing. Otherwise it is released after at most half have been missing for `settle`, because
-    /// members do not all return at the same moment after a partition.
+    /// The brake engages only if `failover_due`: a replica is about to be moved off a missing member. It is
+    /// released at once when no member is missing. Otherwise it is released after at most half have been
+    /// missing for `settle`, because members do not all return at the same moment after a partition.
     pub fn update(
         &mut self,
         now: BootTime,
@@ -173,6 +173,7 @@ mod tests {
             (2, 4, false),
             (3, 4, true),
         ] {
+            // `true` means that a failover is due.
             let change = Brake::default().update(at(1), missing(silent, total), true, SETTLE);
             assert_eq!(change == Some(BrakeChange::Engaged), engages, "{silent} of {total}");
         }
@@ -209,12 +210,14 @@ mod tests {
                 if limiter.try_step_within(now, per_second) {
                     taken.push(now);
                 }
+                // Requests come at the limit's rate on average.
                 now = now + Micros(rng.u64(0..2_000_000 / per_second));
             }
             let limit = usize::try_from(per_second).unwrap();
             // Any `limit + 1` consecutive steps must span at least a second.
             let closest = taken.windows(limit + 1).map(|steps| steps[limit].since(steps[0]).0).min();
             assert!(closest > Some(999_999), "{per_second}: {closest:?}");
+            // The limiter is not too strict: it allows more than a third of the limit.
             assert!(taken.len() as u64 > now.since(at(1)).0 / 1_000_000 * per_second / 3, "{per_second}");
         }
     }
@@ -224,6 +227,7 @@ mod tests {
         let mut limiter = StepLimiter::default();
         let steps = |limiter: &mut StepLimiter, now| (0..1_000).take_while(|_| limiter.try_step(now)).count();
         assert_eq!(steps(&mut limiter, at(100)), 32);
+        // One second earns eight steps of `STEP_PERIOD`.
         assert_eq!(steps(&mut limiter, at(101)), 8);
         assert_eq!(steps(&mut limiter, at(1_000)), 32, "what was not used is not saved up beyond a burst");
     }

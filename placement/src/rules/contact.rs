@@ -3,8 +3,9 @@
 //!
 //! The cluster counts from when it sent its last answered request; the home counts from when it last
 //! answered. So the cluster's timer always expires first, regardless of network delays, as with node leases
-//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica: the
-//! lease its nodes may still hold if a lead dies in between, plus the replica's own shutdown time.
+//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica. That
+//! is the *allowance*, the lease its nodes may still hold if a lead dies in between, plus the *grace*, the
+//! replica's own shutdown time.
 
 use std::collections::VecDeque;
 
@@ -130,6 +131,8 @@ mod tests {
     #[test]
     fn clusters_permission_ends_first_however_late_the_answer_arrives() {
         let mut cluster = ClusterContact::default();
+        // The request has nonce 1. The home answers it nine seconds later, and keeps the longer allowance of
+        // five seconds.
         assert!(cluster.try_request(BootTime(1_000), 1, Micros::from_secs(1)));
         let mut home = HomeContact::assumed(BootTime(0), Micros::from_secs(5));
         home.on_answer_sent(BootTime(9_000_000), Micros::from_secs(2));
@@ -143,6 +146,7 @@ mod tests {
     fn other_message_triggers_one_early_request_if_an_answer_is_overdue() {
         let (pause, timeout) = (Micros::from_secs(1), Micros::from_millis(100));
         let mut cluster = ClusterContact::default();
+        // The second argument is the nonce; times are in microseconds.
         assert!(cluster.try_request(BootTime(0), 1, pause));
         cluster.on_other_message(BootTime(50_000), timeout);
         assert!(!cluster.try_request(BootTime(50_000), 2, pause), "the answer may be on its way");
@@ -161,6 +165,7 @@ mod tests {
         assert_eq!(cluster.until(LIMIT), None, "never heard is not heard just now");
         cluster.try_request(BootTime(1), 1, Micros(1));
         cluster.try_request(BootTime(5), 2, Micros(1));
+        // Nonce 3 was never sent, and the answer to 2 voids the older request 1.
         assert!(!cluster.on_answer(3) && cluster.on_answer(2) && !cluster.on_answer(1));
         assert_eq!(cluster.until(LIMIT), Some(BootTime(5) + LIMIT));
     }

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// Maximum number of unanswered requests that are remembered.
+/// Maximum number of unanswered requests that are remembered. Each has a nonce, a number that its answer
+/// repeats.
 const OUTSTANDING_MAX: usize = 16;
 
 /// A member's lease settings. They may differ between members: a node uses the shorter of its own duration
@@ -24,7 +25,8 @@ pub struct LeaseConfig {
 }
 
 impl LeaseConfig {
-    /// Returns these settings scaled up to another member's `duration`, if that is longer.
+    /// Returns these settings with another member's `duration`, if that is longer. The margin grows in
+    /// proportion.
     #[must_use]
     pub fn at_least(self, duration: Micros) -> Self {
         if duration <= self.duration {
@@ -170,12 +172,14 @@ mod tests {
 
     #[test]
     fn grant_for_another_life_or_an_overtaken_request_is_ignored() {
+        // This life's nonces start at 100, so 99 belongs to another life.
         let mut node = NodeLease::new(100);
         assert!(!node.on_granted(99, Micros(10)));
         let first = node.start_request(BootTime(1));
         let second = node.start_request(BootTime(2));
         assert!(node.on_granted(second, Micros(10)));
         assert!(!node.on_granted(first, Micros(1_000)), "older than one that was answered");
+        // The second request was sent at 2, and its grant lasts 10.
         assert_eq!(node.until(), BootTime(12));
     }
 }

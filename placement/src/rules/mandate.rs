@@ -2,7 +2,8 @@
 
 use codeco_protocol::token::Term;
 
-/// The home's state for one mandate. A mandate is exclusive from its first offer until it is handed back.
+/// The home's state for one mandate. A mandate is exclusive from its first offer until the cluster's lead
+/// hands it back, by declining or returning it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct MandateRule {
     /// The highest term it was offered to. Leads of older terms can no longer hand it back.

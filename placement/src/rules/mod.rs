@@ -1,5 +1,6 @@
-//! The rules that keep a replica single. Each is small enough for the model checker to search exhaustively
-//! (`simulations/tests/models`), and ledger, lead and home are built on these very types.
+//! The rules that keep a replica single: they prevent duplicate copies. Each is small enough for the model
+//! checker to search exhaustively (`simulations/tests/models`), and ledger, lead and home are built on these
+//! very types.
 //!
 //! | module | party | rule |
 //! |---|---|---|

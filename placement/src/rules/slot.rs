@@ -1,4 +1,5 @@
-//! One replica on one node: the rule that decides whether an order is obeyed.
+//! A slot is one replica on one node. Its rule decides whether an order of the lead (Reserve, Commit or
+//! Close) is obeyed.
 //!
 //! This is all of a node's authority. It is kept free of resources, leases and runtimes so that the model
 //! checker can search it exhaustively (`simulations/tests/`). [`crate::ledger`] adds the rest.
@@ -39,7 +40,7 @@ impl Slot {
         self.closed.is_some_and(|closed| token <= closed) && self.held.is_none_or(|(held, _)| held != token)
     }
 
-    /// Closes `token` and every lower token that is not held. The result says whether the slot changed.
+    /// Closes `token` and every lower token that is not held. Returns `Closed(true)` if the slot changed.
     fn close(&mut self, token: Token) -> OrderOutcome {
         let changed = self.closed.is_none_or(|closed| closed < token);
         if changed {
@@ -142,8 +143,8 @@ impl Slot {
         false
     }
 
-    /// Starts a new term. A reservation of an older term can no longer be committed, so it is closed and its
-    /// token is returned.
+    /// Handles the order `Fence`, which starts a new term. A reservation of an older term can no longer be
+    /// committed, so it is closed and its token is returned.
     pub fn fence(&mut self, term: Term) -> Option<Token> {
         match self.held {
             Some((token, HeldPhase::Reserved)) if token.term < term => {
@@ -186,6 +187,7 @@ mod tests {
     #[test]
     fn slot_reserved_then_committed_repeats_its_answers() {
         let (mut slot, mut node_term) = (Slot::default(), Term::default());
+        // The last argument is `has_room`.
         assert_eq!(slot.reserve(&mut node_term, token(1, 1), true), OrderOutcome::Done);
         assert_eq!(slot.reserve(&mut node_term, token(1, 1), true), OrderOutcome::Duplicate);
         assert_eq!(slot.commit(&mut node_term, token(1, 1)), OrderOutcome::Done);

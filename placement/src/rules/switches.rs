@@ -4,11 +4,13 @@
 /// A rule that prevents duplicate copies and lies outside the model-checked files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rule {
-    /// `ledger/clones.rs`: copies that have vanished may still run on the original of a cloned disk.
+    /// `ledger/clones.rs`: copies that a node does not find at startup may still run on the original of a
+    /// cloned disk, so it waits a lease before it closes them.
     EarlierLifeIsWaitedOut,
-    /// `lead/clones.rs`: a node that does not know a copy may be an older clone of the one that runs it.
+    /// `lead/clones.rs`: a node that does not know a copy may be an older clone of the one that runs it, so
+    /// the lead waits out that one's lease.
     UnseenEndIsWaitedOut,
-    /// `lead/cold_start.rs`: a site that was off asks the home first.
+    /// `lead/cold_start.rs`: a site that was off asks the home before it runs a `fence` replica again.
     ColdStartAsks,
     /// `lead/lease_rules.rs`: a lead waits out the longest lease that a node may still hold.
     LongestLeaseCounts,

@@ -15,6 +15,7 @@ use crate::demands::{HOSTNAME_LABEL, ZONE_LABEL};
 pub const NODE_AFFINITY: &str = "(nodeAffinity)";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+/// Separates the alternative selectors in the value of `NODE_AFFINITY`.
 const OR: &str = " or ";
 
 /// Returns `true` if the labels match at least one selector in `terms`, the value of [`NODE_AFFINITY`].
@@ -45,6 +46,7 @@ impl PodSpec {
 
     /// Returns the node labels required by `nodeName` and by a required node affinity.
     pub(super) fn required_node_labels(&self) -> impl Iterator<Item = (String, String)> {
+        // Converts one node selector term to selector syntax.
         let term = |(_, term): (usize, &Value)| {
             let labels = items(term, "matchExpressions").map(|(_, expression)| {
                 requirement(expression["key"].as_str().unwrap_or_default(), expression)
@@ -58,6 +60,7 @@ impl PodSpec {
             items(&self.affinity()["nodeAffinity"][REQUIRED], "nodeSelectorTerms").map(term).collect();
         let name = self.other.get("nodeName").and_then(Value::as_str).filter(|name| !name.is_empty());
         let name = name.map(|name| (HOSTNAME_LABEL.to_owned(), name.to_owned()));
+        // The pair for `nodeName` comes first, then the affinity's terms, if there are any.
         name.into_iter().chain((!terms.is_empty()).then(|| (NODE_AFFINITY.to_owned(), terms.join(OR))))
     }
 
@@ -74,7 +77,8 @@ impl PodSpec {
         spread
     }
 
-    /// Returns the paths of the `affinity` fields that placement ignores.
+    /// Returns the paths of the `affinity` fields that placement ignores. `names` holds the service and
+    /// application names.
     pub(super) fn ignored_affinity_paths(&self, names: [&str; 2]) -> Vec<String> {
         let affinity = self.affinity();
         let unsupported = [
@@ -93,12 +97,14 @@ impl PodSpec {
     }
 }
 
-/// Returns the topology key of a term that spreads the service's own copies. A pod spec lacks its template's
-/// labels, so a selector that names the service or its application is assumed to select the service.
+/// Returns the topology key of a term that spreads the service's own copies over nodes or zones. A pod spec
+/// lacks its template's labels, so a selector with one of `names` as a value is assumed to select the
+/// service.
 fn own_topology<'a>(term: &'a Value, names: [&str; 2]) -> Option<&'a str> {
     let selector = &term["labelSelector"];
     let listed = items(selector, "matchExpressions").filter(|(_, expression)| expression["operator"] == "In");
     let listed = listed.flat_map(|(_, expression)| items(expression, "values")).map(|(_, value)| value);
+    // The label values that the selector asks for, in `matchLabels` or with `In`.
     let mut values =
         selector["matchLabels"].as_object().into_iter().flat_map(|labels| labels.values()).chain(listed);
     let is_own = values.any(|value| value.as_str().is_some_and(|value| names.contains(&value)));

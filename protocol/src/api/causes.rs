@@ -23,8 +23,8 @@ pub(super) struct Cause {
     pub(super) hint: &'static str,
 }
 
-/// Returns the likely cause of a syntax error reported at `line`. The parser may report it some lines late,
-/// never early.
+/// Returns the likely cause of a syntax error reported at `line`: the nearest one at or above it, since the
+/// parser may report an error some lines late.
 pub(super) fn find_cause(text: &str, line: u64) -> Option<Cause> {
     let lines = (1..=line).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with('#'));
     lines
@@ -48,6 +48,7 @@ pub(super) fn lookalike(line: u64, text: &str) -> Option<Cause> {
 
 fn unrendered_template(line: u64, text: &str) -> Option<Cause> {
     let (before, after) = text.split_once("{{")?;
+    // Braces after a quote may be part of a string, and do not count.
     (after.contains("}}") && !before.contains(['"', '\''])).then(|| Cause {
         line,
         found: "a template that was not rendered ({{ … }})".to_owned(),

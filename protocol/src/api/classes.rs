@@ -20,6 +20,7 @@ pub trait Choice: Copy + Sized + 'static {
     fn as_str(self) -> &'static str;
 }
 
+// Defines an enum with a manifest word for each variant, and implements `Choice` and `Display` for it.
 macro_rules! choice {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $word:tt,)+ }) => {
         $(#[$doc])*

@@ -8,8 +8,10 @@ use std::fmt::{self, Write as _};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ErrorCode {
     name: &'static str,
+    // Exit code of the command.
     exit: u8,
     cause: &'static str,
+    // The state that the error leaves behind.
     aftermath: &'static str,
     remedy: &'static str,
 }
@@ -28,6 +30,7 @@ impl fmt::Display for ErrorCode {
     }
 }
 
+// Defines a constant for each entry, and the list `ALL`.
 macro_rules! codes {
     ($($name:ident = $word:literal, exit $exit:literal: $cause:literal; aftermath: $left:literal; remedy: $next:literal.)+) => {
         $(
@@ -231,6 +234,7 @@ mod tests {
     #[test]
     fn codes_are_unique_sorted_and_plain() {
         let names: Vec<&str> = ALL.iter().map(|code| code.name).collect();
+        // A hyphen is compared as a space, so that it sorts before any letter.
         assert!(names.is_sorted_by(|a, b| a.replace('-', " ") < b.replace('-', " ")), "{names:?}");
         for name in names {
             assert!(name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-'), "{name}");

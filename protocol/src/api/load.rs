@@ -20,7 +20,7 @@ pub const FILE_DOCUMENTS_MAX: usize = 4_096;
 /// Maximum number of errors reported for one file.
 pub const FILE_ERRORS_MAX: usize = 64;
 
-/// Maximum size of a file after alias expansion, in multiples of the maximum document size.
+/// Maximum weight of a file: its size after alias expansion, in multiples of the maximum document size.
 const FILE_WEIGHT_MAX: f64 = 64.0;
 /// Maximum number of bytes re-parsed to find the line numbers of errors. Later errors have no line number.
 const SEARCH_BYTES_MAX: usize = 1024 * 1024;
@@ -45,6 +45,7 @@ pub fn load_manifests(file_name: &str, text: &str) -> Result<Vec<CodecoApp>, Vec
         return Err(vec![file_error(format!("{} bytes", text.len()), format!("at most {max_mib} MiB"))]);
     }
     let json = is_json(file_name, text);
+    // A chunk is the text of one document.
     let chunks = if json { split_json(text) } else { split(text) };
     if chunks.len() > FILE_DOCUMENTS_MAX {
         let found = format!("{} documents", chunks.len());
@@ -85,6 +86,8 @@ fn is_json(file_name: &str, text: &str) -> bool {
     let parses =
         || serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>().all(|value| value.is_ok());
     let has_markers = || text.lines().any(|line| line.trim_end() == "---");
+    // JSON starts with a bracket. It also either parses, or is in a `.json` file without YAML's `---`
+    // markers.
     text.trim_start().starts_with(['{', '[']) && (parses() || (has_json_extension && !has_markers()))
 }
 
@@ -119,6 +122,7 @@ impl File<'_> {
         for node in Node::root(&tree, &report).documents(FILE_DOCUMENTS_MAX) {
             let app = read_app(&node);
             let identity = (app.metadata.namespace.clone(), app.metadata.name.clone());
+            // A document without a name is no duplicate.
             if !identity.1.is_empty() && !self.seen.insert(identity) {
                 let found = format!("{:?} a second time", app.metadata.name);
                 report.add(
@@ -145,12 +149,15 @@ impl File<'_> {
             chunk.text
         });
         let line = text.filter(|_| !self.is_json).and_then(|text| line_of(text, &path));
+        // `QUOTE_IT` is the hint for a number or boolean in place of a string. Show the value as it was
+        // typed.
         if hint.as_deref() == Some(QUOTE_IT)
             && let Some(as_typed) = text.and_then(|text| source_text_at(text, &path))
         {
             found = format!("{as_typed:.80}");
             hint = Some(format!("{QUOTE_IT}: \"{found}\""));
         }
+        // A lookalike is a character that resembles YAML syntax, such as a no-break space.
         let lookalike_in =
             |line: u64| causes::lookalike(line, chunk.text.lines().nth(usize::try_from(line).ok()? - 1)?);
         if let Some(cause) = line.and_then(lookalike_in) {

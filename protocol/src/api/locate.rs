@@ -28,7 +28,8 @@ pub(super) fn source_text_at(text: &str, path: &Path) -> Option<String> {
     source_text.take()
 }
 
-/// The remaining path, and an optional cell that receives the source text at its end.
+/// A walk to a field. `.0` is the remaining path; `.1` is an optional cell that receives the field's source
+/// text.
 struct Walk<'a>(&'a [Segment], Option<&'a Cell<Option<String>>>);
 
 impl<'de> DeserializeSeed<'de> for Walk<'_> {
@@ -68,6 +69,7 @@ impl<'de> Visitor<'de> for Walk<'_> {
         let Some((Segment::Key(key), rest)) = self.0.split_first() else {
             return Err(de::Error::custom(HERE));
         };
+        // Fail at the key itself if it ends the path and only its line is wanted.
         while let Some(is_match) =
             map.next_key_seed(IsKey { key, fails_on_match: rest.is_empty() && self.1.is_none() })?
         {

@@ -1,5 +1,5 @@
 //! User-facing types: the manifest, the objects of the HTTP API, and command-line output. All use serde and
-//! have a JSON schema. Members exchange other types; see the crate documentation.
+//! have a JSON schema. Messages between members use other types; see the crate documentation.
 //!
 //! A manifest goes text → [`load_manifests`] → [`CodecoApp`] → [`CodecoApp::resolve`] → [`ResolvedApp`].
 

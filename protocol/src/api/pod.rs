@@ -65,6 +65,7 @@ impl PodSpec {
     /// Returns `true` if a volume holds state that two copies must not write at the same time.
     #[must_use]
     pub fn has_state(&self) -> bool {
+        // A volume's type is its key other than `name`.
         self.volumes.iter().filter_map(Value::as_object).any(|volume| {
             volume.keys().any(|key| key != "name" && !STATELESS_VOLUMES.contains(&key.as_str()))
         })
@@ -76,7 +77,7 @@ impl PodSpec {
         if self.has_state() { Partition::Fence } else { Partition::Autonomous }
     }
 
-    /// Returns, for each init container in order, whether it is a sidecar and its requests. Invalid
+    /// Returns a pair for each init container, in order: `true` if it is a sidecar, and its requests. Invalid
     /// quantities count as zero, because the cluster's API server rejects them anyway.
     pub(super) fn init_requests(&self) -> Vec<(bool, Resources)> {
         let init_containers =
@@ -106,6 +107,7 @@ fn parse_resource_list(list: &Map<String, Value>) -> Resources {
         match name.as_str() {
             "cpu" => sum.cpu = MilliCpu::parse_quantity(&text).unwrap_or_default(),
             "memory" => sum.memory = Bytes::parse_quantity(&text).unwrap_or_default(),
+            // A name with a slash is an extended resource, such as a GPU.
             name if name.contains('/') && sum.extended.len() < EXTENDED_MAX => {
                 sum.extended.insert(name.to_owned(), parse_count(&text).unwrap_or_default());
             }

@@ -90,8 +90,8 @@ impl Probe {
     /// Parses the probe of the given kind from a container in a pod spec.
     ///
     /// # Errors
-    /// Describes the first invalid field. Versions that did not parse probes may have accepted such a
-    /// manifest.
+    /// Describes the first invalid field. A stored manifest can have one, if a release that did not parse
+    /// probes accepted it.
     pub fn from_container(container: &Value, kind: ProbeKind) -> Result<Option<Self>, String> {
         let report = Report::default();
         let probe = Node::root(container, &report).object().and_then(|fields| read_probe(&fields, kind));

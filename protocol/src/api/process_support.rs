@@ -1,5 +1,5 @@
-//! Pod spec features that the `process` runtime does not support. Hubs use these lists for warnings, nodes
-//! for refusals.
+//! Pod spec features that are not supported by the `process` runtime, which runs replicas as plain processes
+//! without Kubernetes. Hubs use these lists for warnings, nodes for refusals.
 
 use serde_json::Value;
 
@@ -67,7 +67,7 @@ fn is_supported_mount(pod: &Value, mount: &Value) -> bool {
     let Some((_, volume)) = items(pod, "volumes").find(|(_, volume)| volume["name"] == mount["name"]) else {
         return true;
     };
-    // Selecting single keys with `items` is not supported.
+    // A volume that selects single keys in its field `items` is not supported.
     let is_supported_kind = |kind: &&str| volume.get(kind).is_some_and(|source| !is_filled(&source["items"]));
     VOLUMES.iter().any(is_supported_kind) && !is_filled(&mount["subPathExpr"])
 }
@@ -88,7 +88,8 @@ pub fn ignored_by_processes(pod: &Value, enforces_limits: bool) -> Vec<String> {
         let prefix = format!("containers[{index}].");
         ignored.extend(ignored_security_fields(container, &prefix));
         let limit_names = container["resources"]["limits"].as_object().into_iter().flat_map(|all| all.keys());
-        // Every runtime only counts extended resources, so they are not reported.
+        // Two kinds of limit are not reported: extended resources (with a `/`), which every runtime only
+        // counts, and CPU and memory if they are enforced.
         let unenforced = limit_names.filter(|name| {
             !(name.contains('/') || (enforces_limits && matches!(name.as_str(), "cpu" | "memory")))
         });

@@ -58,6 +58,7 @@ pub trait Quantity: Sized {
 impl Quantity for MilliCpu {
     const EXPECTED: &'static str = "a quantity such as 500m or 2";
     fn parse_quantity(text: &str) -> Result<Self, QuantityError> {
+        // The last argument is the power of ten of the target unit: 10³ millicores to a core.
         scaled(text, kubernetes_suffix, 3).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
 }
@@ -68,7 +69,8 @@ impl Quantity for Bytes {
         scaled(text, kubernetes_suffix, 0).map(Self).map_err(|p| error(text, Self::EXPECTED, p))
     }
 
-    /// `128MB` and `128 MiB` only get a hint: the string is passed on to Kubernetes, which would reject it.
+    /// Suggests `128Mi` for `128MB` or `128 MiB`. These cannot be accepted, because the string is passed on
+    /// to Kubernetes, which would reject it.
     fn hint(text: &str) -> Option<String> {
         let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
         let unit_prefix = unit.trim().chars().next()?.to_ascii_uppercase();
@@ -109,6 +111,7 @@ pub fn milli_bandwidth_warning(text: &str) -> Option<String> {
 
 /// Parses a duration, including Go's compound form (`1h30m`). Next to another unit, `m` means minutes.
 fn parse_duration(text: &str) -> Result<u64, QuantityProblem> {
+    // Try the text as one number with a unit first, then as a sum of such parts. A second has 10⁶ µs.
     let single = scaled(text, time_suffix, 6);
     if single != Err(QuantityProblem::Malformed) || text.len() > QUANTITY_LEN_MAX {
         return single;
@@ -179,8 +182,8 @@ fn kubernetes_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     })
 }
 
-/// Accepts Kubernetes' suffixes and the units that users and `codeco describe` write: `Mbit/s`, `Mbps`. A
-/// capital B would mean bytes.
+/// Accepts Kubernetes' suffixes and the units that users and `codeco describe` write: `Mbit/s`, `Mbps`.
+/// `MB/s` is refused, because it means bytes.
 fn rate_suffix(suffix: &str) -> Result<Scale, QuantityProblem> {
     let suffix = suffix.trim_start();
     match ["bit/s", "bps", "b/s", "bit"].iter().find_map(|unit| suffix.strip_suffix(unit)) {
@@ -230,7 +233,7 @@ fn scaled(
     if mantissa == 0 {
         return Ok(0);
     }
-    // At most 67 bits times 60 bits, or times 3600.
+    // The product fits in 128 bits: the mantissa has at most 67 bits, and its multiplier is at most 2⁶⁰.
     let product =
         mantissa.checked_mul(u128::from(scale.factor)).and_then(|m| m.checked_mul(1_u128 << scale.shift));
     let product = product.ok_or(TooLarge)?;

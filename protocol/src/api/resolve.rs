@@ -243,10 +243,13 @@ impl CodecoApp {
                 .map_err(|e| self.field_error("podspec", "a pod spec", &e))?,
             lost_after: self.quantity("lostAfter", rules.lost_after.as_deref())?,
         };
+        // With `coldStart: alone`, a `fence` copy may start after its whole cluster was down without asking
+        // the home.
         if rules.cold_start == Some(ColdStart::Alone) && workload.asks_after_cold_start() {
             workload.start_alone();
         }
         let min_ready: Option<Micros> = self.quantity("minReady", rules.min_ready.as_deref())?;
+        // These settings travel as environment variables of the workload.
         workload.set_setting(settings::MIN_READY, min_ready.map(|span| span.0));
         workload.set_setting(settings::EACH, rules.each);
         workload.set_setting(settings::SCHEDULE, rules.schedule);
@@ -293,6 +296,7 @@ impl CodecoApp {
         let mut requests = Resources::new(cpu.unwrap_or_default(), memory.unwrap_or_default());
         // Limits first, so that a request of the same name wins.
         for (name, amount) in container.resources.limits.iter().chain(&container.resources.requests) {
+            // A name with a slash is an extended resource.
             if name.contains('/') {
                 let count = parse_count(amount).map_err(|e| self.field_error(name, &e.expected, &e.found))?;
                 requests.extended.insert(name.clone(), count);
@@ -319,8 +323,8 @@ impl CodecoApp {
         let to = self.service_name("otherService.serviceName", &other.service_name)?;
         let is_own_service =
             self.spec.services.iter().any(|service| service.service_name == other.service_name);
-        // Several objects can share one `appName`, so it means this object only if the receiver is listed
-        // here.
+        // The receiver is in this application if `app` is its `metadata.name`, or is its `appName` and the
+        // service is listed here. Several objects can share one `appName`.
         let is_own_app = |app: &&str| {
             *app == self.metadata.name || (is_own_service && Some(*app) == self.spec.app_name.as_deref())
         };
@@ -347,6 +351,7 @@ impl CodecoApp {
 
 /// Returns the bandwidth needed to send one frame per interval, rounded up.
 fn bandwidth_of(frame: Bytes, interval: Micros) -> Option<BitsPerSecond> {
+    // The interval is in µs, so the bits are multiplied by a million.
     let bits_per_million_seconds = u128::from(frame.0).checked_mul(8 * 1_000_000)?;
     let interval = u128::from(interval.0);
     (interval > 0)
@@ -355,8 +360,8 @@ fn bandwidth_of(frame: Bytes, interval: Micros) -> Option<BitsPerSecond> {
         .map(BitsPerSecond)
 }
 
-/// Makes a channel name unique in the application by prefixing its sender: two services may each have a
-/// channel `uplink`.
+/// Makes a channel name unique among `names`, and adds it there. Two services may each have a channel
+/// `uplink`, so a taken name gets its sender as a prefix, and then a number as well.
 fn unique_name(channel: &mut ChannelSpec, names: &mut BTreeSet<String>) {
     let base_name = channel.name.clone();
     let mut number = 1_u32;

@@ -8,7 +8,7 @@ use std::str::FromStr;
 pub const REQUIREMENTS_MAX: usize = 64;
 /// Maximum number of values in a requirement.
 const VALUES_MAX: usize = 64;
-/// Longest key or value.
+/// Longest key or value: a Kubernetes label key has up to 253 characters of prefix, a slash, and 63 of name.
 const TEXT_MAX: usize = 317;
 
 /// A condition on one label.
@@ -116,6 +116,8 @@ impl FromStr for Selector {
     }
 }
 
+/// Parses one requirement. The forms are tried in this order: `!KEY`, `in` and `notin`, `>` and `<`, `!=`,
+/// `==` and `=`, and a bare key.
 fn requirement(part: &str) -> Result<(String, LabelCondition), SelectorError> {
     const EXPECTED: &str =
         "KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY>NUMBER, KEY<NUMBER, KEY or !KEY";

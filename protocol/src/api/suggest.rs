@@ -16,8 +16,8 @@ pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
         .map(|(_, k)| k)
 }
 
-/// Returns the known word that `word` misspells. Ignoring case, separators and a plural, one character may
-/// differ, or two in a long word.
+/// Returns the known word that `word` misspells; stricter than `nearest`. Case, separators and a plural are
+/// ignored. Beyond that, one character may differ from a length of 5, and two from a length of 12.
 pub(super) fn misspelt<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let fold = |text: &str| text.to_lowercase().replace(['_', '-'], "").trim_end_matches('s').to_owned();
     let folded = fold(word);
@@ -35,6 +35,7 @@ pub(super) fn misspelt<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let width = b.len() + 1;
+    // `rows[i][j]` is the distance between the first `i` characters of `a` and the first `j` of `b`.
     let mut rows: Vec<Vec<usize>> = vec![vec![0; width]; a.len() + 1];
     rows[0] = (0..width).collect();
     for i in 1..=a.len() {

@@ -39,6 +39,7 @@ mod tests {
     fn time_round_trips_through_rfc3339() {
         assert_eq!(rfc3339(WallTime(0)), "1970-01-01T00:00:00.000Z");
         assert_eq!(rfc3339(WallTime(1_793_867_400_250)), "2026-11-05T08:30:00.250Z");
+        // The last two are 29 February 2000 and the last millisecond of the year 9999.
         for at in [0, 1, 951_782_400_000, 253_402_300_799_999] {
             assert_eq!(parse_rfc3339(&rfc3339(WallTime(at))), Some(WallTime(at)), "{at}");
         }

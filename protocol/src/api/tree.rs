@@ -30,14 +30,15 @@ pub(super) struct Chunk<'a> {
     pub(super) lines_before: u64,
 }
 
-/// Splits at `---` and `...`, which no YAML construct may hold at the start of a line. Documents without
-/// content are left out.
+/// Splits YAML into documents at the markers `---` and `...`, which cannot start a line in any other role.
+/// Documents without content are left out.
 pub(super) fn split(text: &str) -> Vec<Chunk<'_>> {
     let mut chunks = Vec::new();
     let (mut start, mut lines_before) = (0, 0);
     let mut offset = 0;
     for (number, line) in (0_u64..).zip(text.split_inclusive('\n')) {
         let end = offset + line.len();
+        // `---` begins the next document and belongs to it; `...` ends a document and is dropped.
         if is_marker(line, "---") && offset > start {
             push_chunk(&mut chunks, &text[start..offset], lines_before);
             (start, lines_before) = (offset, number);
@@ -75,6 +76,7 @@ fn is_marker(line: &str, marker: &str) -> bool {
 fn push_chunk<'a>(chunks: &mut Vec<Chunk<'a>>, text: &'a str, lines_before: u64) {
     let has_no_content = |line: &str| {
         let line = line.trim();
+        // `#` starts a comment, and `%` a YAML directive.
         line.is_empty() || line == "---" || line.starts_with(['#', '%'])
     };
     if !text.lines().all(has_no_content) {
@@ -93,8 +95,8 @@ pub(super) enum TreeError {
     Limit { found: String, expected: String },
 }
 
-/// Parses one document. Also returns its size as a multiple of the maximum document size. Duplicate fields
-/// are recorded in `report`.
+/// Parses one document. Also returns its weight: its size after alias expansion, as a multiple of the limit
+/// for one document. Duplicate fields are recorded in `report`.
 pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f64), TreeError> {
     // A list gets larger limits. The kind is guessed from the text here, and checked after parsing.
     let looks_like_list = |line: &str| line.contains("kind") && line.contains("List");
@@ -117,7 +119,7 @@ pub(super) fn parse(text: &str, json: bool, report: &Report) -> Result<(Value, f
     let seed = TreeBuilder { budget: &budget, report, path: Path::root(), depth: 0 };
     let (message, line) = match if json { read_json(text, seed) } else { read_yaml(text, seed) } {
         Ok(value) if budget.factor == 1 || is_list(&value) => return Ok((value, budget.weight())),
-        // The guess was wrong: the document is not a list, so the normal limits apply.
+        // The document only looked like a list, so the next two arms apply the normal limits.
         Ok(_) if text.len() > DOCUMENT_BYTES_MAX => return Err(too_long(1)),
         Ok(_) if budget.weight() > 1.0 => {
             let found = "too much once aliases are written out".to_owned();

@@ -17,7 +17,7 @@ const SUSPICIOUS_CORES: u64 = 100;
 const SUSPICIOUS_MEMORY: Bytes = Bytes(1 << 16);
 /// A unitless delay of at least this many seconds was probably meant as milliseconds.
 const SUSPICIOUS_DELAY: Micros = Micros::from_secs(5);
-/// Pod spec fields that placement ignores, each with its CODECO equivalent.
+/// Pod spec fields that placement ignores, each with advice on its CODECO equivalent.
 const IGNORED_BY_PLACEMENT: [(&str, &str); 3] = [
     ("topologySpreadConstraints", "use placement.spread"),
     ("resources", "give each container its requests"),
@@ -55,7 +55,8 @@ fn field_warnings(pod: &PodSpec) -> Vec<String> {
         .map(|(field, instead)| format!("{field} counts for nothing in placement; {instead}"))
         .collect();
     let mut note_unknown = |prefix: &str, other: &Map<String, Value>, known: &[&str]| {
-        // Fields that begin with `x-` hold YAML anchors.
+        // Not reported: known fields, `x-` fields, which hold YAML anchors, and `replicas`, which has its own
+        // warning.
         let is_unknown =
             |key: &&String| !known.contains(&key.as_str()) && !key.starts_with("x-") && *key != "replicas";
         let unknown = other.keys().filter(is_unknown).take(WARNINGS_MAX);
@@ -89,6 +90,7 @@ fn amount_warnings(pod: &PodSpec) -> Vec<String> {
             for (name, text) in amounts {
                 let warning = match name.as_str() {
                     "cpu" => cpu_warning(text),
+                    // Extended resources are plain counts; all others are measured in bytes.
                     name if name.contains('/') => None,
                     _ => memory_warning(text),
                 };
@@ -107,6 +109,7 @@ fn cpu_warning(text: &str) -> Option<String> {
     is_suspicious.then(|| format!("{text} is {text} cores; did you mean {text}m?"))
 }
 
+/// Warns of a tiny amount that has no unit or ends in `m`, which means thousandths of a byte.
 fn memory_warning(text: &str) -> Option<String> {
     let amount =
         Bytes::parse_quantity(text).ok().filter(|amount| amount.0 > 0 && *amount < SUSPICIOUS_MEMORY)?;

@@ -1,4 +1,5 @@
-//! Changes to a member's map of facts, and their signatures.
+//! Changes to a member's facts, and their signatures. The facts form a map, whose version rises with each
+//! change; the member is its owner.
 
 use std::sync::Arc;
 
@@ -10,22 +11,22 @@ use crate::ids::Identity;
 /// The changes to a member's map between two versions.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub struct Delta {
-    /// Incarnation of the map; a restarted member begins a new one.
-    pub incarnation: u64,
+    /// The owner's life. A restarted member begins a new map, with a higher life.
+    pub life: u64,
     /// The version the receiver must have; 0 replaces everything.
     pub from: u64,
     /// The receiver's version after applying the delta.
     pub to: u64,
-    /// Facts that were set, or removed (`None`), each with the version of the change.
+    /// The changes, as (key, version of the change, fact). The fact is `None` if it was removed.
     pub facts: Vec<(String, u64, Option<Arc<Fact>>)>,
 }
 
 /// The version of a map that a member holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub struct MapVersion {
-    /// Incarnation of the map.
-    pub incarnation: u64,
-    /// Version within that incarnation.
+    /// The owner's life.
+    pub life: u64,
+    /// Version within that life.
     pub version: u64,
 }
 

@@ -78,8 +78,8 @@ pub struct EnergyFact {
     pub problem: String,
     /// Recent power draw.
     pub power: Option<MilliWatts>,
-    /// Measured power as `(idle, full load)`. The idle power is `None` if it is declared instead of measured;
-    /// the whole is `None` if nothing was measured.
+    /// Measured power as `(idle, full load)`; `None` if nothing was measured. The idle power alone is `None`
+    /// if it was declared instead of measured.
     pub range: Option<(Option<MilliWatts>, MilliWatts)>,
     /// Energy used by the node since it began metering.
     pub node: MicroJoules,

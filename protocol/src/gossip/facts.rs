@@ -85,11 +85,11 @@ pub struct ClusterFact {
     pub lead: NodeName,
     /// The lead's term.
     pub term: Term,
-    /// True if the lead has completed its takeover.
+    /// True if the lead has completed its takeover: every node has reported to it or been waited out.
     pub ready: bool,
-    /// Nodes that hold a lease.
+    /// Number of nodes that hold a lease.
     pub nodes_ready: u32,
-    /// Nodes enrolled.
+    /// Number of nodes that are enrolled, that is, known to the lead.
     pub nodes: u32,
     /// Names of the nodes enrolled that do not answer.
     pub nodes_lost: Vec<NodeName>,
@@ -97,7 +97,7 @@ pub struct ClusterFact {
     pub capacity: Resources,
     /// Total free resources of the nodes that hold a lease.
     pub free: Resources,
-    /// Mandates of the cluster.
+    /// Number of the cluster's mandates.
     pub mandates: u32,
     /// Labels of the cluster.
     pub labels: Vec<(String, String)>,
@@ -126,7 +126,7 @@ pub const HOST_ITEMS_MAX: usize = 64;
 pub struct VoterFact {
     /// The member.
     pub member: MemberId,
-    /// Incarnation of the journal with which it votes.
+    /// Incarnation of the journal with which it votes; not the life of its process.
     pub life: Incarnation,
     /// True if it only votes and never leads.
     pub witness: bool,
@@ -170,9 +170,10 @@ pub struct CertificateFact {
     pub renewals: u32,
     /// Time of the last renewal.
     pub renewed: Option<WallTime>,
-    /// Serial and expiry of the member's issuer certificate for its cluster, if it has one.
+    /// Serial and expiry of the certificate that lets the member issue certificates for its cluster, if it
+    /// has one.
     pub issuer: Option<(Serial, WallTime)>,
-    /// True if the wall clock shows a time before the last recorded one.
+    /// True if the wall clock cannot be trusted, because it shows a time before the last recorded one.
     pub clock_unknown: bool,
     /// Version of the trust list (authorities and revocations) in use.
     pub trust: u64,
@@ -195,9 +196,9 @@ pub enum Fact {
     Certificate(Box<CertificateFact>),
     /// A node's load.
     Load(Box<LoadFact>),
-    /// A hub's model.
+    /// A hub's model for load forecasts.
     Model(Box<ModelFact>),
-    /// Its cluster's forecast gate, if it is the lead.
+    /// Its cluster's gate, which decides if forecasts are used, if it is the lead.
     Gate(Box<GateFact>),
     /// An application for which it is the home or a keeper.
     App(Box<AppFact>),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::ids::{AppUid, ReplicaId};
 
-/// The readers of a fact, which determine if a change wakes the decision cores.
+/// The reach of a fact: it decides if a change wakes the cores of homes and leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FactScope {
     /// It describes its owner and is read on demand: a change wakes no core.
@@ -75,11 +75,11 @@ fact_keys! {
     Electorate = "electorate", Fleet;
     /// A lead's brake, while it is engaged.
     Brake = "brake", Fleet;
-    /// State of a lead's forecast gate.
+    /// State of a lead's gate, which decides if load forecasts are used.
     Gate = "gate", Member;
     /// The forecast model that a hub has published.
     Model = "model", Fleet;
-    /// Training status of a hub's learner.
+    /// Status of a hub's learner, which trains that model.
     Learner = "learner", Fleet;
 }
 

@@ -1,5 +1,8 @@
-//! Facts for load forecasting: clipped load summaries from nodes, model weights from the hub, and the gate
-//! state from each lead. All of them are untrusted wire input, and must be checked before use.
+//! Facts for load forecasting. Nodes publish load summaries, with one value per step, a fixed interval. The
+//! hub's learner publishes the model that it trains on them. Each lead publishes its gate, which decides if
+//! forecasts are used, by comparing the model's error with that of reference forecasts, the baselines.
+//!
+//! All of these are untrusted wire input, and must be checked before use.
 
 use bincode::{Decode, Encode};
 
@@ -13,7 +16,7 @@ pub const WINDOW: usize = 24;
 pub const HORIZON: usize = 12;
 /// 100 % load. Loads are given in thousandths and clipped to this value.
 pub const FULL_LOAD: u16 = 1_000;
-/// Maximum size of a model artefact, in bytes.
+/// Maximum size of a model's artefact, its encoded weights, in bytes.
 pub const ARTEFACT_MAX: usize = 48 << 10;
 /// Maximum length of a text field in these facts, in bytes.
 const TEXT_MAX: usize = 300;
@@ -43,8 +46,8 @@ fn invalid_field(field: &'static str, found: impl ToString, expected: impl ToStr
 pub struct LoadSeries {
     /// The last [`WINDOW`] steps, oldest first.
     pub window: Vec<u16>,
-    /// The [`HORIZON`] steps that followed this time one season (one period of the load's cycle) ago; empty
-    /// if unknown.
+    /// The loads of the next [`HORIZON`] steps as they were one season ago; empty if unknown. A season is one
+    /// period of the load's cycle.
     pub season: Vec<u16>,
     /// Mean over the node's whole retained history.
     pub mean: u16,
@@ -102,7 +105,7 @@ impl LoadFact {
     }
 }
 
-/// A named loss value: mean pinball loss, in millionths of capacity.
+/// The name of a model or baseline, and its forecast error: the mean pinball loss, in millionths of capacity.
 pub type LossPpm = (String, u32);
 
 fn check_texts(text: &str, losses: &[LossPpm]) -> Result<(), LearningError> {
@@ -257,6 +260,7 @@ mod tests {
     fn weights_match_the_golden_bytes_and_reject_a_false_length() {
         let weights = Weights { inputs: 1, hidden: 2, horizon: 3, values: vec![1.0, -2.0] };
         let frame = wire::encode(&weights).unwrap();
+        // The bytes are: kind 80, flags, length 12; the three sizes; the count of values, and two `f32`.
         let golden = [80, 0, 0, 0, 12, 0, 0, 0, 1, 2, 3, 2, 0, 0, 0x80, 0x3f, 0, 0, 0, 0xc0];
         assert_eq!(frame, golden);
         assert_eq!(wire::decode::<Weights>(&golden).unwrap(), weights);

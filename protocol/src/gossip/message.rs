@@ -9,8 +9,9 @@ use crate::coordinate::Coordinate;
 use crate::ids::{Identity, MemberId};
 use crate::wire::WireMessage;
 
-/// Identifies a life of a member and counts its refutations in that life. A higher value overrides all rumors
-/// about a lower one, like SWIM's incarnation number (Das et al. 2002).
+/// Identifies a life of a member, and counts the suspicions that the member has refuted in it by announcing
+/// that it is alive. A higher value overrides all rumors about a lower one, like SWIM's incarnation number
+/// (Das et al. 2002).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 pub struct Life {
     /// Start time of the process; increases with each life.
@@ -29,14 +30,14 @@ pub enum Probe {
         /// True if the sender has recently received a probe or reply from the receiver. Only then does the
         /// ping prove that the link works both ways.
         reverse_path_ok: bool,
-        /// Digest of the sender's membership view.
+        /// Digest of the sender's list of alive and dead members.
         view: u32,
     },
     /// The reply to a ping (SWIM's ack).
     Pong {
         /// Sequence number of the ping.
         sequence: u32,
-        /// Digest of the sender's membership view.
+        /// Digest of the sender's list of alive and dead members.
         view: u32,
     },
     /// Measures the round-trip time. Not used for failure detection.
@@ -84,7 +85,8 @@ pub const LIST_MAX: usize = 4_096;
 /// A membership update. Each member forwards it once over every kept connection.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Rumor {
-    /// An observer reports a member as unresponsive (an alert in Rapid), or withdraws that report.
+    /// An observer, one of the neighbours that probe a member, reports it as unresponsive or withdraws that
+    /// report.
     Vote {
         /// The observer.
         observer: MemberId,
@@ -134,7 +136,8 @@ pub enum GossipMessage {
     Hints(Vec<Hint>),
     /// Membership updates.
     Rumors(Vec<Rumor>),
-    /// The sender's versions of these cluster members' maps. Requests the newer entries.
+    /// Requests facts: names the sender's version of each member's map of facts, from which the receiver is
+    /// to send.
     Have(Vec<(MemberId, MapVersion)>),
     /// Unsigned facts of another member. Never sent and always refused, like `State`.
     Relay {

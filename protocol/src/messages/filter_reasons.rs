@@ -40,7 +40,7 @@ pub enum FilterReason {
     Insufficient(Vec<Shortage>),
     /// Any other reason, in human-readable form.
     Other(String),
-    /// The node declares too low a level, or none.
+    /// The node declares too low a level of security or compliance, or none.
     Level {
         /// The manifest field that requires the level.
         field: String,
@@ -65,7 +65,7 @@ pub enum FilterReason {
         /// Allowed power draw.
         max: MilliWatts,
     },
-    /// An ASSURED channel would be too slow.
+    /// An `ASSURED` channel, one with guarantees, would exceed its delay limit.
     Delay {
         /// The channel.
         channel: String,

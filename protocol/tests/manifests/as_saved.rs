@@ -41,6 +41,7 @@ fn example_saved_in_any_way_is_the_same_application_without_warnings() {
         }
         let text = std::fs::read_to_string(&path).unwrap();
         let apps = load_manifests("a.yaml", &text).unwrap();
+        // `[""; 0]` is the empty list.
         assert_eq!(apps.iter().flat_map(CodecoApp::warnings).collect::<Vec<_>>(), [""; 0], "{path:?}");
         let list = json!({"apiVersion": "v1", "kind": "List", "items": apps});
         let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
@@ -87,6 +88,8 @@ fn thousand_applications_are_read_as_documents_as_lines_and_as_a_list() {
 #[test]
 fn document_that_only_mentions_a_list_keeps_the_normal_limits() {
     assert_only_error(&format!("# kind: List\na: {}", "x".repeat(300_000)), "at most 256 KiB");
+    // Each document expands to about 1 MB, just within its own limit; 70 of them exceed the limit of the
+    // file.
     let heavy = container(&format!("args: [&a {}, {}]", "x".repeat(2_000), vec!["*a"; 500].join(", ")));
     let many: Vec<String> =
         (0..70).map(|index| heavy.replace("{name: a}", &format!("{{name: a{index}}}"))).collect();
@@ -105,7 +108,7 @@ fn typo_in_a_pod_spec_is_an_error_with_a_hint() {
         (container("livenessProb: {}"), "did you mean \"livenessProbe\"?"),
         (container("env: [{name: A, Value: b}]"), "did you mean \"value\"?"),
         (container("imagePullPolicy: Sometimes"), "expected one of Always, IfNotPresent, Never"),
-        (container("resources: {cpu: 64}"), "cpu belongs into requests"),
+        (container("resources: {cpu: 64}"), "cpu belongs in requests"),
         (container("resources: {requests: {memory: 128MB}}"), "did you mean 128Mi?"),
         (container("command: [“sleep”]"), "a word processor's"),
         (container("readinessProbe: {periodSeconds: 1}"), "found no check"),
@@ -139,6 +142,7 @@ fn yaml_1_1_booleans_and_file_modes_are_read_like_kubectl() {
         "hostNetwork: yes, nodeSelector: {tty: no}, volumes: [{name: c, configMap: {defaultMode: 0644, optional: Off}}]",
     ));
     assert_eq!(read["hostNetwork"], true);
+    // 420 is octal 644.
     assert_eq!(read["volumes"][0]["configMap"], json!({"defaultMode": 420, "optional": false}));
     assert_eq!(read["nodeSelector"]["tty"], "no");
 }
@@ -175,6 +179,7 @@ fn manifest_of_another_tool_gets_one_error_with_advice() {
 
 #[test]
 fn suspicious_values_and_ignored_fields_get_warnings() {
+    // Builds a manifest with one channel. `os: {}` is a filler without effect, here and below.
     let channel = |settings: &str| {
         format!(
             "{}    serviceChannels: [{{otherService: {{appName: o, serviceName: t}}, advancedChannelSettings: {settings}}}]",
@@ -241,6 +246,7 @@ fn process_runtime_lists_only_unsupported_fields() {
         needs_kubernetes(&pod),
         ["initContainers", "containers[0].env[1].valueFrom", "containers[0].volumeMounts[1]"]
     );
+    // The flag tells if the nodes enforce CPU and memory limits.
     assert_eq!(ignored_by_processes(&pod, true), ["securityContext.fsGroup"]);
     assert_eq!(
         ignored_by_processes(&pod, false),

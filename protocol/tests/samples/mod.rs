@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
-/// Returns the directory of the published data, if it exists.
+/// Returns the directory with the published CRDs, if it exists.
 pub(crate) fn data() -> Option<PathBuf> {
     let default_folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data");
     let folder = std::env::var_os("CODECO_DATA").map_or(default_folder, PathBuf::from);
@@ -88,6 +88,7 @@ pub(crate) fn pods() -> Vec<Value> {
     ]
 }
 
+/// Wraps `spec` and `status` in a manifest, with the metadata that an API server adds.
 pub(crate) fn manifest(spec: &Value, status: Option<&Value>) -> Value {
     let mut manifest = json!({
         "apiVersion": "codeco.he-codeco.eu/v1alpha1",

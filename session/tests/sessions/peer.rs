@@ -1,4 +1,5 @@
-//! A peer process with one actor-system node, which executes commands from its standard input.
+//! A peer process with one actor-system node, which executes commands from its standard input. Its facade is
+//! its only remotely reachable actor; a binding is the secret that both ends derive from a connection.
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,6 +19,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 pub(super) struct Role {
     // The name that this peer uses in the handshake.
     claimed: String,
+    // The folder with the authority's certificate and this peer's certificate and key.
     folder: PathBuf,
 }
 
@@ -39,7 +41,8 @@ fn name(identity: &Identity) -> String {
     bytes.map(char::from).collect()
 }
 
-/// Keeps the connections alive; quinn would close them if they were dropped.
+/// Each connection with its peer's name and binding. They are kept alive here; quinn would close them if they
+/// were dropped.
 type Connections = Arc<Mutex<Vec<(String, Binding, quinn::Connection)>>>;
 
 #[derive(Clone)]
@@ -94,6 +97,7 @@ impl Node {
             let connection = incoming.await.unwrap();
             let peer = self.expected.lock().unwrap().remove(0);
             let (send, recv) = connection.accept_bi().await.unwrap();
+            // The last argument is `is_server`.
             tokio::spawn(self.clone().attach(peer, connection, send, recv, true));
         }
     }
@@ -123,6 +127,7 @@ impl Node {
         }
     }
 
+    /// Returns the binding of the latest connection with `peer`, in hex.
     fn binding(&self, peer: &str) -> String {
         let connections = self.connections.lock().unwrap();
         let binding = connections.iter().rev().find(|(name, ..)| name == peer).unwrap().1;
@@ -205,7 +210,9 @@ fn pose_as(peer: &str) -> String {
     "posed".to_owned()
 }
 
-/// Sends bytes to the peer's facade past all checks on this side, as a hostile peer would.
+/// Sends bytes to the peer's facade past all checks on this side, as a hostile peer would. `rest` is the
+/// binding and the remaining milliseconds, in hex like `version`, and then the body. Returns the answer's
+/// status byte.
 async fn forge(peer: &str, version: &str, rest: &str) -> String {
     let mut fields = rest.splitn(3, ' ');
     let mut field = || fields.next().unwrap_or_default();

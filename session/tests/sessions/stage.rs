@@ -27,7 +27,7 @@ impl Harness {
         Self { folder, authority }
     }
 
-    /// Starts the peers `ann` and `bob`. The harness and its folder may be dropped once they have read it.
+    /// Starts the peers `ann` and `bob`. They have read the folder by then, so the harness may be dropped.
     pub(super) fn pair(&self) -> (Peer, Peer) {
         (self.peer("ann"), self.peer("bob"))
     }
@@ -54,7 +54,7 @@ pub(super) struct Peer {
     child: Child,
     stdin: ChildStdin,
     lines: Receiver<String>,
-    // Lines that were received but not yet expected.
+    // Lines that were received but that no call of `expect` has asked for yet.
     unread: Vec<String>,
     // Number of commands sent so far.
     commands: u32,
@@ -62,6 +62,7 @@ pub(super) struct Peer {
 
 impl Peer {
     fn start(name: &str, claimed: &str, folder: &std::path::Path) -> Self {
+        // The peer is this test binary, running only the ignored test `peer_process`.
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["peer_process", "--exact", "--ignored", "--nocapture"])
             .env("CODECO_TEST_PEER", claimed)
@@ -124,6 +125,7 @@ impl Peer {
 
     /// Opens a session with `other` and waits until both say it is up.
     pub(super) fn dial(&mut self, other: &mut Peer) {
+        // The certificates carry no names, so `other` is first told who will dial in.
         assert_eq!(other.ask(&format!("expect {}", self.name)), "expecting");
         self.send(&format!("dial {} {}", other.port, other.name));
         self.expect(&format!("attached {}", other.name));

@@ -61,6 +61,8 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let effort = Effort { kills: options.kills, minutes: options.minutes };
+    // The quantiles are detection times in seconds. `FALSE` counts live members that were declared dead, and
+    // `B/S` is the traffic in bytes per second.
     println!(
         "{:<30} {:>6} {:>7} {:>7} {:>7} {:>7} {:>8}",
         "SCENARIO", "NODES", "MEDIAN", "P99", "WORST", "FALSE", "B/S"
@@ -86,6 +88,7 @@ fn main() -> ExitCode {
 fn print_figures(options: &Options, config: RingConfig) {
     let (kills, pauses) = (options.kills, options.pauses);
     for &nodes in &options.nodes {
+        // `rest`, `loss` and `pauses` are the lengths of the phases, in seconds.
         let plan = MeasurementPlan {
             kills,
             rest: 60,
@@ -116,8 +119,9 @@ fn print_figures(options: &Options, config: RingConfig) {
     }
 }
 
-/// Prints the cost of simulating idle clusters. Peak memory is per process, so the largest cluster must come
-/// last.
+/// Prints the cost of simulating idle clusters; `US/NODE-S` is real microseconds per node and virtual second.
+///
+/// Peak memory is per process, so the largest cluster must come last.
 fn bench(options: &Options, config: RingConfig, time: Micros) {
     println!(
         "{:>6} {:>10} {:>10} {:>8} {:>14} {:>10}",

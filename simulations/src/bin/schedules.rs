@@ -1,4 +1,5 @@
-//! Runs seeded fault schedules against the cores and prints event counts.
+//! Runs seeded fault schedules against the cores and prints event counts. A schedule is one simulated run
+//! with random faults, and its digest is a hash of all its events.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -63,6 +64,7 @@ fn main() -> ExitCode {
             #[allow(clippy::cast_precision_loss)]
             let slowest = batch.slowest.0 as f64 / 1e6;
             println!("slowest to converge: {slowest:.1} s of virtual time, seed {}", batch.slowest.1);
+            // These kinds of event should have occurred in some seed, but did not.
             let missing = batch.counts.missing();
             if !missing.is_empty() {
                 eprintln!("never happened, so nothing is proven about it: {}", missing.join(", "));

@@ -1,4 +1,5 @@
-//! The boot clock of one simulated machine, with its own origin and rate.
+//! The boot clock of one simulated machine, with its own starting value and rate. "True time" is the
+//! simulator's global time, in microseconds.
 
 use codeco_protocol::units::BootTime;
 
@@ -17,6 +18,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Creates the clock of a machine that boots at the true time `now`.
     pub(crate) fn boot(now: u64, rng: &mut fastrand::Rng) -> Self {
+        // The clock starts at a reading between 1 and 60 seconds.
         Self { booted_at: now, reading_at_boot: rng.u64(1_000_000..60_000_000), rate_ppm: rng.u64(RATE_PPM) }
     }
 
@@ -41,6 +43,7 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..1_000 {
             let clock = Clock::boot(rng.u64(0..1_000_000), &mut rng);
+            // The target lies after every possible reading at boot.
             let at = BootTime(rng.u64(60_000_000..90_000_000));
             assert!(clock.read(clock.true_time_of(at)) >= at);
         }

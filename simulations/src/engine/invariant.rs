@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// An invariant of the protocol.
+/// An invariant of the protocol. I1 to I8 number the main ones; several variants may check parts of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Invariant {
     /// I1: a node never promises more than its capacity minus the known use of foreign pods.
@@ -21,7 +21,7 @@ pub enum Invariant {
     Unknown,
     /// I6: a running copy is stopped only by a newer decision.
     Stops,
-    /// Commitments made to other members survive a crash.
+    /// I6 for deletions: a deleted application never returns.
     Deleted,
     /// I2 for attempts: an attempt that a node has closed never runs there.
     Closed,
@@ -33,9 +33,10 @@ pub enum Invariant {
     Links,
     /// I8: once faults stop, every feasible replica runs exactly once.
     Converges,
-    /// I8 during a rollout: no more copies are stopped than the service's budget allows.
+    /// I8 during a rollout: no more copies are stopped at once than the service's disruption budget allows.
     Budget,
-    /// The next copy receives its predecessor's checkpoint, correctly marked as fresh or not.
+    /// The next copy receives its predecessor's checkpoint, and an outdated checkpoint is never marked as
+    /// fresh.
     HandOver,
     /// No replica of a missing node is moved while most nodes are missing.
     Brakes,

@@ -1,4 +1,4 @@
-//! The event log: a digest of all lines, and the text of the last ones.
+//! The event log: a digest (hash) of all lines, by which runs are compared, and the text of the last lines.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
@@ -16,6 +16,7 @@ pub(crate) struct EventLog {
     tail: VecDeque<String>,
     // True if every line is also printed.
     trace: bool,
+    // False if lines are not formatted, and only their times are digested.
     has_text: bool,
 }
 
@@ -80,6 +81,7 @@ impl fmt::Display for Brief<'_> {
         use ControlMessage as M;
         match self.0 {
             M::LeaseRequest { nonce, term_seen, incarnation, facts: _, held, order: _ } => {
+                // The low 16 bits of a nonce are enough to match a request with its answer.
                 write!(f, "LeaseRequest {:x} term {term_seen} life {incarnation:?} holds", nonce & 0xffff)?;
                 held.iter().try_for_each(|h| write!(f, " {} {} {:?}", h.replica, h.token, h.phase))
             }

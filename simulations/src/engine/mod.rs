@@ -1,4 +1,4 @@
-//! The parts that every level of the simulator shares: event queue, clocks, event log, runtime, and invariant
+//! The parts that all simulations share: event queue, clocks, event log, container runtime, and invariant
 //! checks.
 
 pub(crate) mod clock;

@@ -1,7 +1,8 @@
 //! An event queue ordered by time and then by insertion, implemented as a timing wheel.
 //!
-//! There are millions of events, and most are due within milliseconds. They wait in the slots of a wheel, and
-//! only the current slot is sorted (Brown, «Calendar queues», Communications of the ACM 31(10), 1988).
+//! There are millions of events, and most are due within milliseconds. Time is therefore divided into slots
+//! of 256 µs, and the wheel is a ring with one unsorted bucket per upcoming slot. Only the events of the
+//! current slot are sorted (Brown, «Calendar queues», Communications of the ACM 31(10), 1988).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -57,6 +58,7 @@ pub(crate) struct Queue<T> {
     // Number of the current slot, counted from time zero.
     slot: u64,
     wheel: Vec<Vec<Entry<T>>>,
+    // Number of events in all buckets of `wheel`.
     in_wheel: usize,
     /// Events more than one turn of the wheel ahead.
     far: BinaryHeap<Reverse<Entry<T>>>,
@@ -131,6 +133,7 @@ impl<T> Queue<T> {
             return false;
         }
         self.slot = next;
+        // Move the far events that are now within one turn into the wheel.
         while self.far.peek().is_some_and(|Reverse(entry)| entry.slot() < next + SLOTS) {
             if let Some(Reverse(entry)) = self.far.pop() {
                 self.put(entry);

@@ -1,5 +1,5 @@
-//! I3: a repeated message changes nothing. The message is delivered again to a clone of the core that has
-//! just handled it.
+//! Checks invariant I3: a repeated message changes nothing. The message is delivered again to a clone of the
+//! core that has just handled it.
 
 use codeco_placement::election::elector::{Elector, ElectorInput, ElectorOutput};
 use codeco_placement::home::{Home, HomeInput, HomeOutput};
@@ -28,8 +28,9 @@ pub(crate) fn ledger(core: &Ledger, now: BootTime, input: &LedgerInput) -> Resul
 /// Replays a message to an elector (a voter's core, which contains the lead). `outputs` are those of the
 /// original step.
 ///
-/// The check is skipped if a timeout started a pre-vote in that step. A repeated answer to the previous
-/// pre-vote would then count in the new one, which is harmless because a pre-vote binds no voter.
+/// The check is skipped if a timeout started a pre-vote (a trial election) in that step. A repeated answer to
+/// the previous pre-vote would then count in the new one. That is harmless, because a pre-vote binds no
+/// voter.
 fn elector(
     core: &Elector,
     now: BootTime,
@@ -56,6 +57,7 @@ fn elector(
     let mut replayed = ticked.clone();
     out.clear();
     replayed.handle(now, input.clone(), &mut out);
+    // `stages` lists the progress of each of the lead's mandates.
     let stages = |core: &Elector| {
         let mandates = core.lead().mandates();
         mandates
@@ -64,6 +66,7 @@ fn elector(
     };
     let count_records =
         |out: &[ElectorOutput]| out.iter().filter(|o| matches!(o, ElectorOutput::Journal(_))).count();
+    // True if the replay ended in the same state as `core` and wrote `written` journal records.
     let replay_matches = |core: &Elector, written: usize| {
         replayed.snapshot() == core.snapshot()
             && stages(&replayed) == stages(core)
@@ -71,8 +74,8 @@ fn elector(
             && replayed.elected_lead().is_some() == core.elected_lead().is_some()
             && count_records(&out) == written
     };
-    // That tick may itself have enabled work, by giving up a planned move. So also compare with a second
-    // tick.
+    // The first tick may itself have enabled work, by giving up a planned move. The replay then does that
+    // work, so it may match a second tick instead.
     let replay_matches_second_tick = || {
         let (mut ticked_twice, mut out) = (ticked.clone(), Vec::new());
         ticked_twice.handle(now, ElectorInput::Tick, &mut out);
@@ -87,8 +90,8 @@ fn elector(
     })
 }
 
-/// Clones the elector before it handles `input`, if a timeout in the same step could give a repeat of that
-/// input a legitimate effect. There are two cases:
+/// Clones the elector before it handles `input`, if a repeat of that input may rightly have an effect. That
+/// happens when a timeout fires in the same step, in two cases:
 ///
 /// - An offer is granted only as far as is possible at that moment, and a timeout may allow more.
 /// - A lead without its lease ignores messages, but may regain the lease by removing a voter.

@@ -28,6 +28,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
+    /// Returns `true` once the process has started, ready or not.
     pub(crate) fn runs(&self) -> bool {
         self.state != State::Pending
     }
@@ -76,11 +77,12 @@ impl Runtime {
             self.processes.remove(&key);
             return Some(false);
         }
+        // Mark the process as stopping. The result is `None` if it already was.
         (!std::mem::replace(&mut process.stopping, true)).then_some(true)
     }
 
-    /// Removes a copy that has stopped as ordered. A `fence` copy that ran leaves its token as the checkpoint
-    /// for its successor.
+    /// Removes a copy that has stopped as ordered, and returns its checkpoint, if any. A `fence` copy that
+    /// ran leaves one for its successor: the text of its own token.
     pub(crate) fn stopped(&mut self, replica: &ReplicaId, token: Token) -> Option<Reference> {
         let key = (replica.clone(), token);
         if self.processes.remove(&key).is_some_and(|process| process.runs() && process.needs_lease()) {

@@ -1,5 +1,8 @@
-//! Executes acts: the faults, user requests and operator commands of a run. The target and duration of an act
-//! depend only on its own seed (the field `lot`), so that removing one act changes no other.
+//! Executes acts: the faults, user requests and operator commands of a run.
+//!
+//! Each act has its own random seed, the field `lot`. Its target and duration depend only on that seed, so
+//! that removing one act changes no other. A `host` is the index of a machine; the hubs come first. Times are
+//! in microseconds, unless their name ends in `_s`.
 
 use codeco_placement::election::elector::RecoveredJournal;
 use codeco_placement::election::electorate::Voter;
@@ -41,6 +44,8 @@ impl World {
             }
             Act::User { lot } if self.faults_active => self.user_request(&mut fastrand::Rng::with_seed(*lot)),
             Act::User { .. } => Ok(()),
+            // `app` is an application of the scenario, and `copy` one of its instances. `Move` takes that
+            // instance's user to a `stop` on its route.
             Act::Apply { app, copy } => self.apply_manifest(*app, *copy),
             Act::Move { app, copy, stop } => self.move_user(*app, *copy, *stop),
             Act::NewApp { lot } => self.new_app(&mut fastrand::Rng::with_seed(*lot)),
@@ -185,6 +190,7 @@ impl World {
                 let (capacity, foreign) = (node_state.capacity.clone(), node_state.foreign.clone());
                 self.feed_ledger(node, LedgerInput::Capacity { capacity, foreign })
             }
+            // The node claims more capacity than it has.
             FaultKind::Liar => {
                 if let Some(node_state) = &mut self.machines[node].node {
                     node_state.inflates_capacity = true;
@@ -261,7 +267,8 @@ impl World {
 
     /// Crashes the process and erases its journals. Its copies may keep running.
     fn lose_disk(&mut self, host: usize) -> Result<(), Violation> {
-        // Skip a machine that is down, is a home, or is needed for its cluster's records.
+        // Skip a machine that is down, is a home, has a home's records on disk, or is needed for its
+        // cluster's records.
         let is_down_or_home = self.machines[host].process.as_ref().is_none_or(|process| process.is_home());
         if is_down_or_home || !self.machines[host].disk.home.records.is_empty() || !self.can_spare(host) {
             return Ok(());
@@ -278,8 +285,10 @@ impl World {
         Ok(())
     }
 
-    /// Returns `true` if the cluster's records and votes survive the loss of this machine's disk. For a
-    /// voter, the electorate must have at least three voters, and all of them must have it in their journals.
+    /// Returns `true` if the cluster's records and votes survive the loss of this machine's disk.
+    ///
+    /// A voter can be spared only if the electorate has at least three voters, and each of them has journaled
+    /// that electorate.
     fn can_spare(&self, host: usize) -> bool {
         let Some(cluster) = self.machines[host].cluster() else { return false };
         let journals: Vec<_> = self
@@ -290,6 +299,7 @@ impl World {
                     .map(|journal| (host, journal))
             })
             .collect();
+        // A node counts as a voter if the electorate in its own journal includes it.
         let voters = journals.iter().filter_map(|(host, journal)| {
             let voter = Voter { member: self.machines[*host].id(), incarnation: journal.incarnation? };
             let electorate = journal.electorate.as_ref()?;
@@ -299,8 +309,8 @@ impl World {
         let Some((_, newest)) = voters.iter().max_by_key(|(_, electorate)| electorate.version()) else {
             return false;
         };
-        // An electorate of two can spare neither voter, so a node about to become the second voter cannot be
-        // spared either.
+        // This machine is no voter, but it may be about to become the second one, and an electorate of two
+        // can spare neither. In a cluster of three or more nodes, wait until the electorate has three voters.
         if !voters.iter().any(|(voter, _)| *voter == host) {
             return self.scenario.fleet.nodes < 3 || newest.size() >= 3;
         }
@@ -318,6 +328,7 @@ impl World {
             .filter(|process| process.workload.spec.partition == PartitionPolicy::Fence)
             .map(|process| process.workload.replica.clone())
             .collect();
+        // These replicas are exempt from the check that a `fence` replica runs only once.
         self.oracles.single.excused.extend(fence_replicas);
         self.command_all_homes(|home, now, out| {
             home.cluster_lost(now, &name, out);

@@ -1,5 +1,5 @@
-//! A timer that needs few queue events. Postponing it queues no new event; the pending event reschedules
-//! itself when it fires.
+//! A timer that needs few events in the simulator's queue. Postponing it queues no new event: when the
+//! pending event fires too early, it is queued again for the new deadline.
 
 /// A timer with one deadline and the queue events that are pending for it.
 #[derive(Debug, Default, Clone)]
@@ -21,6 +21,7 @@ impl Alarm {
     /// one is needed.
     pub(crate) fn set(&mut self, when: u64) -> Option<u64> {
         self.due = Some(when);
+        // No new event is needed if the earliest pending one fires by `when`.
         if self.pending.last().is_some_and(|next| *next <= when) {
             return None;
         }

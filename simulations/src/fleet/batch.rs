@@ -15,7 +15,7 @@ use crate::engine::seeds::run_all;
 pub struct Batch {
     /// Event counters, summed over all runs.
     pub counts: Counts,
-    /// Digest of all run digests, in seed order.
+    /// Hash of the runs' digests (the hashes of their event logs), in seed order.
     pub digest: u64,
     /// Simulated time, in seconds.
     pub simulated_s: f64,
@@ -25,7 +25,7 @@ pub struct Batch {
     pub slowest: u64,
     /// Most copies moved by one cluster within a second.
     pub peak_moves_per_second: u64,
-    /// The scenario's KPIs, each with the sorted values of all runs.
+    /// The scenario's key performance indicators (KPIs), each with the sorted values of all runs.
     pub kpis: Vec<(KpiResult, Vec<f64>)>,
 }
 

@@ -55,7 +55,8 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// Reads a file that a scenario refers to, from the scenario's folder or else from the built-in files.
 pub(super) fn read_referenced_file(folder: Option<&Path>, file: &str) -> Result<String, String> {
-    // Only a missing file falls back to the built-in ones; any other error is reported.
+    // Only a missing file falls back to the built-in ones; any other error is reported. `local_read` is
+    // `None` without a folder, and otherwise holds the "not found" error.
     let local_read = match folder.map(|folder| read(&folder.join(file))) {
         Some(Ok(text)) => return Ok(text),
         Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
@@ -126,6 +127,7 @@ mod tests {
     fn scenario_with_an_invalid_value_is_refused_with_the_valid_ones() {
         let app = "[[apps]]\nmanifest = \"smart-buildings.yaml\"\n";
         let kpi = "[[kpis]]\nabout = \"k\"\nat_most = 1.0\nmeasure = ";
+        // Each case is a scenario's text and a part of the expected error.
         for (text, expected) in [
             ("[[apps]]\nmanifest = \"x.yaml\"\n".to_owned(), "found no file x.yaml beside the scenario"),
             (format!("{kpi}\"power\""), "app: found 1, expected the number of one of 0 apps"),

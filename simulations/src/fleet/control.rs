@@ -1,4 +1,4 @@
-//! Control messages between processes.
+//! Control messages between simulated processes. `from` and `to` are indices of machines.
 
 use codeco_placement::cores::Core as _;
 use codeco_placement::election::elector::ElectorInput;
@@ -39,6 +39,7 @@ impl World {
         self.traffic.control_batch(&mut self.sent[from], &messages);
         let Some(process) = &self.machines[from].process else { return };
         let now = self.now;
+        // A link carries messages from `session_at` on, when its handshake is complete.
         let is_connected = process.links.get(&to).is_some_and(|link| link.session_at <= now);
         if !is_connected || !self.net.passes(from, to) {
             self.counts.undelivered += count;
@@ -65,6 +66,7 @@ impl World {
             self.counts.lost += count;
             return;
         };
+        // A delay of half a second or more counts as "delayed".
         self.counts.delayed += if delay >= 500_000 { count } else { 0 };
         self.after(delay, Event::Control { to, from, messages });
     }
@@ -85,7 +87,8 @@ impl World {
             }
             match message.addressee() {
                 Addressee::Ledger => {
-                    // `lease_from_receipt` and `forget_closed` act only if their defect is planted.
+                    // `lease_from_receipt` and `forget_closed` are deliberate defects. They do nothing unless
+                    // a test has switched them on, to show that the invariants catch them.
                     if let ControlMessage::LeaseGrant { duration, .. } = &message {
                         self.lease_from_receipt(to, *duration);
                     }

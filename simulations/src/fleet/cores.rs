@@ -1,4 +1,6 @@
 //! Feeds inputs to the cores and executes their outputs in order, with a possible crash at any point.
+//!
+//! A step is one call of a core, and a `host` is the index of a machine. An elector is a voter's core.
 
 mod elector;
 mod home;
@@ -10,8 +12,8 @@ use super::net::MILLION;
 use super::process::Ticks;
 use super::world::{Core, Event, World};
 
-/// One step in this many is replayed on a clone of its core. Cloning the lead of a large cluster is
-/// expensive, so the interval grows with the number of nodes.
+/// One step in this many is replayed: its message is delivered again to a clone of the core. Cloning the lead
+/// of a large cluster is expensive, so `should_replay` uses a longer interval there.
 const REPLAY_INTERVAL: usize = 16;
 
 /// Describes how much of a step's outputs is executed. In every variant but `Whole` the process crashes.
@@ -27,8 +29,10 @@ pub(crate) enum StepExtent {
 }
 
 impl World {
-    /// Splits a core's outputs into records, which are written first, and the rest, and decides how far the
-    /// process gets. Returns `None` if the disk is full, which fails the core.
+    /// Splits a core's outputs into journal records and the rest, and decides how far the process gets.
+    /// `classify` pushes one output onto either list.
+    ///
+    /// Returns `None` if the disk is full, which fails the core.
     pub(super) fn split_outputs<R, O>(
         &mut self,
         host: usize,
@@ -117,6 +121,7 @@ impl World {
         tick: impl Fn(&mut Ticks) -> &mut Option<u64>,
         event: impl FnOnce(u64) -> Event,
     ) {
+        // The tick is at least one millisecond ahead.
         let when = self.true_time_of(host, next).max(self.now + 1_000);
         let life = self.machines[host].life;
         let Some(process) = &mut self.machines[host].process else { return };

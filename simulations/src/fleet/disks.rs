@@ -1,9 +1,10 @@
 //! Simulated slow disks, and journal batches torn by a crash.
 //!
 //! As in production, a core is blocked while its records are synced. Outputs that depend on the records are
-//! executed afterwards, and inputs are queued until then. The rest of the process keeps running. After a
-//! crash during a write, the real journal reader ([`codeco_protocol::journal`]) decides which records
-//! survive.
+//! executed afterwards, and inputs are queued until then. The rest of the process keeps running.
+//!
+//! A batch is torn if the process crashes while writing it. The real journal reader
+//! ([`codeco_protocol::journal`]) then decides which records survive. A `host` is the index of a machine.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -145,6 +146,7 @@ impl World {
             Core::Ledger => {
                 let Some(outputs) = process.syncing.ledger.finish_sync(now) else { return Ok(()) };
                 machine.disk.ledger.sync();
+                // `false`: the step does not count as routine, so no publishing is skipped.
                 self.finish_ledger_step(host, outputs, StepExtent::Whole, false)?;
                 while let Some(input) = self.next_queued_input(host, |syncing| syncing.ledger.next()) {
                     self.feed_ledger(host, input)?;
@@ -235,7 +237,7 @@ impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
     }
 
     /// Returns the file's bytes with the last batch cut at a random byte, and `true` if that batch is
-    /// complete. The file may already have its full length, in which case it ends in zeros.
+    /// complete.
     fn torn_file(&self, rng: &mut fastrand::Rng) -> Result<(Vec<u8>, bool), String> {
         let batch = |records| format::batch::<R>(records).map_err(|error| error.to_string());
         let mut bytes = format::header("simulated").to_vec();
@@ -246,6 +248,7 @@ impl<R: WireMessage + Clone + PartialEq + Debug> Journal<R> {
         // Half of the time, cut within the batch's first bytes, which hold its length.
         let end = if rng.bool() { rng.usize(0..=last.len()) } else { rng.usize(0..=last.len().min(16)) };
         bytes.extend(&last[..end]);
+        // Half of the time the file already has its full length, and the unwritten part reads as zeros.
         if rng.bool() {
             bytes.resize(bytes.len() - end + last.len(), 0);
         }

@@ -1,5 +1,8 @@
-//! Simulated users, each with its own application, who move along a route of stops. As in production, the
-//! manifest is applied again at each stop with that stop's selectors, and retried until the home accepts it.
+//! Simulated users, each with its own instance of an application, who move along a route of stops. A stop is
+//! a set of cluster and node labels.
+//!
+//! As in production, the manifest is applied again at each stop with those labels as selectors, and retried
+//! until the home accepts it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +14,7 @@ use super::scenario::Act;
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 
-/// Delay before retrying a manifest that was not accepted.
+/// Delay before retrying a manifest that was not accepted, in microseconds.
 const RETRY_DELAY: u64 = 1_000_000;
 /// Base of the uids of applications from manifests, which distinguishes them from generated ones.
 const UID_BASE: u32 = 0xb000_0000;
@@ -29,6 +32,7 @@ pub(crate) type Endpoints = BTreeMap<(usize, usize), UserLocation>;
 
 /// Returns the uid of one instance of a scenario's application.
 pub(crate) fn uid_of(app: usize, instance: usize) -> AppUid {
+    // An application has at most 1,000 instances. The number goes into the uid's top 32 bits.
     let number = u32::try_from(app * 1_000 + instance).unwrap_or(u32::MAX - UID_BASE);
     AppUid(u128::from(UID_BASE + number) << 96)
 }
@@ -55,6 +59,7 @@ impl World {
         };
         let to_violation = |error: String| Violation::of(Invariant::Panic, error);
         let manifest = template.manifest(instance, stop).map_err(to_violation)?;
+        // The argument of `resolve` is the generation.
         let resolved = manifest.resolve(1).map_err(|errors| to_violation(format!("{errors:?}")))?;
         let spec = app_spec(resolved, &manifest, uid_of(app, instance));
         self.inform_home(host)?;

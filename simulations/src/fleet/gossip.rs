@@ -1,4 +1,8 @@
 //! Gossip between simulated processes over their connections.
+//!
+//! A `host` or `peer` is the index of a machine, and times are in microseconds. A sealed delta is a signed
+//! change to one member's facts. A mark is the life and version up to which those facts are known; its field
+//! `incarnation` holds the life.
 
 use codeco_membership::spread::sender::{GossipSource as _, Outgoing};
 use codeco_membership::{DisconnectReason, MembershipInput, StateError};
@@ -58,6 +62,7 @@ impl World {
         else {
             return;
         };
+        // The flag is true if the alarm is due. If it was postponed, its event is queued again.
         match connection.send_alarm.on_event(now) {
             (true, _) => {}
             (false, next_event) => {
@@ -107,6 +112,7 @@ impl World {
         let Some(connection) = self.machines[to].process.as_mut().and_then(|p| p.links.get_mut(&from)) else {
             return Ok(());
         };
+        // The message hits a cut, or an earlier message is still waiting to be resent.
         if !passes || connection.blocked_until > now {
             // The message is resent until the connection is given up. Later messages wait behind it.
             if connection.blocked_until <= now {
@@ -120,7 +126,8 @@ impl World {
         connection.resend = 0;
         let clock = self.read_clock(to);
         let Some(process) = &mut self.machines[to].process else { return Ok(()) };
-        // Remember the change counters, to see afterwards what this message changed.
+        // Remember the change counters, to see afterwards what this message changed: any knowledge, the facts
+        // of this cluster's members (`relayed`), or members' addresses (`roster`).
         let (changes_before, relayed_before, roster_before) = (
             process.knowledge.change_count,
             process.knowledge.relayed.last(),
@@ -135,9 +142,10 @@ impl World {
         let mut view_check = None;
         let owner = match &mut message {
             GossipMessage::Sealed(sealed) => {
-                let (owner, life) = (sealed.owner.id, sealed.delta.incarnation);
+                let (owner, life) = (sealed.owner.id, sealed.delta.life);
                 let before = process.knowledge.mark(owner).unwrap_or_default();
                 view_check = Some((owner, before, (owner == sender.id).then_some(life)));
+                // A deliberate defect that tests switch on.
                 if self.planted == Some(PlantedDefect::MergeIgnoresTheIncarnation) {
                     process.knowledge.confuse_lives(sealed);
                 }
@@ -146,6 +154,7 @@ impl World {
             _ => None,
         };
         match message {
+            // The sender's own facts. `true` marks them as received directly.
             GossipMessage::Sealed(sealed) if sealed.owner == sender => {
                 match process.knowledge.apply_delta(clock, sealed, true) {
                     // `Old` is a delta of an earlier life: a later life of the member is already known
@@ -186,8 +195,8 @@ impl World {
                     self.feed_ring(to, MembershipInput::Rumor { from, rumor })?;
                 }
             }
-            // Hints name other members. Those of this cluster count only if a hub or a member of this cluster
-            // sent them.
+            // A hint names another member and its address. Hints about this cluster count only if a hub or a
+            // member of this cluster sent them.
             GossipMessage::Hints(hints) => {
                 process.knowledge.add_foreign_hints(&hints);
                 let own = self.machines[to].identity.clone();
@@ -200,6 +209,7 @@ impl World {
                     }
                 }
             }
+            // The sender's network coordinate, from which delays are estimated.
             GossipMessage::Point(point) => {
                 if let (Some(monitor), Some(point)) = (&mut process.network_monitor, point.checked()) {
                     monitor.points.insert(sender.id, point);
@@ -268,14 +278,15 @@ impl World {
         }
     }
 
-    /// Returns `true` if the process at `at` lacks facts that `owner` has published.
+    /// Returns `true` if the process on `host` lacks facts that `owner` has published: it knows another life
+    /// of `owner`, or an older version.
     pub(crate) fn lags_behind(&self, host: usize, owner: usize) -> bool {
         let (Some(observer), Some(publisher)) = (&self.machines[host].process, &self.machines[owner].process)
         else {
             return false;
         };
-        observer.knowledge.mark(self.machines[owner].id()).unwrap_or_default().incarnation
-            != publisher.knowledge.own_mark().incarnation
+        observer.knowledge.mark(self.machines[owner].id()).unwrap_or_default().life
+            != publisher.knowledge.own_mark().life
             || observer.knowledge.mark(self.machines[owner].id()).unwrap_or_default().version
                 < publisher.knowledge.flushed_version()
     }

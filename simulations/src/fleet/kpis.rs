@@ -1,5 +1,8 @@
-//! Measures the KPIs of a use case over a run. Every [`SAMPLE_INTERVAL`] it samples the copies that really
-//! run and the delays between them, independently of the members' views.
+//! Measures the key performance indicators (KPIs) of a use case over a run. Every [`SAMPLE_INTERVAL`] it
+//! samples the copies that really run and the delays between them, independently of the members' views.
+//!
+//! A scenario runs one or more instances of each application. Each instance may have a user who moves along a
+//! route of stops; its service "follows" by running at the current stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +72,7 @@ impl World {
         }
         for (app, template) in self.scenario.apps.iter().enumerate() {
             for instance in 0..template.copies {
+                // The manifest at stop 0, resolved as generation 1.
                 let manifest =
                     template.manifest(instance, 0).ok().and_then(|manifest| manifest.resolve(1).ok());
                 self.kpi_monitor.apps.extend(manifest.map(|manifest| ((app, instance), manifest)));
@@ -138,6 +142,7 @@ impl World {
                 let (from, to) = (replicas_of(channel.from.as_str()).0, replicas_of(channel.to.as_str()).0);
                 let delays = from.iter().map(|from| self.nearest_us(*from, to) / 1_000.0);
                 samples.values.extend(delays);
+                // A sender without a ready replica counts as an infinite delay.
                 if from.is_empty() {
                     samples.values.push(f64::INFINITY);
                 }
@@ -151,11 +156,12 @@ impl World {
                     return;
                 };
                 let stop = &route.stops[*stop];
+                // The service has already followed this move.
                 if samples.followed == Some(*since) {
                     return;
                 }
-                // The user moved again before the service had followed, so following took at least as long as
-                // the stay.
+                // `bad_since` holds the move that is being followed. If that is an earlier move, the user
+                // went on before the service arrived, and the whole stay is recorded as the time taken.
                 let previous_move = samples.bad_since.replace(*since).filter(|before| before != since);
                 samples.values.extend(previous_move.map(|before| seconds(since - before)));
                 let at_stop: Vec<usize> = replicas_of(&route.service)
@@ -191,6 +197,7 @@ impl World {
             }
             // The application's share of the fleet's full-load power, attributed by requested CPU.
             Measure::Power => {
+                // A node's `power` is its idle and its full-load power.
                 let full_load_power =
                     |node: &NodePart| node.ledger.power.map_or(0.0, |(_, full)| full.as_f64());
                 let fleet_power: f64 = self.nodes().map(|(_, _, node)| full_load_power(node)).sum();
@@ -256,6 +263,7 @@ impl World {
                     .flat_map(|samples| samples.values.iter().copied().chain(waiting(samples)));
                 quantile(values.collect(), percent)
             } else {
+                // The worst instance counts: the lowest value for a lower bound, and otherwise the highest.
                 let worst = if kpi.at_least.is_some() { f64::min } else { f64::max };
                 samples_of_kpi().filter_map(|samples| samples.value(&kpi.measure, self.now)).reduce(worst)
             };

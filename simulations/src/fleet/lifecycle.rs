@@ -1,5 +1,7 @@
 //! Starts, crashes and restarts of processes. Recovered state is checked against the messages sent before the
 //! crash.
+//!
+//! A `host` is the index of a machine, and times are in microseconds. The ring is the membership core.
 
 use codeco_membership::{MembershipInput, Ring};
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
@@ -25,6 +27,7 @@ const CONTACTS: usize = 4;
 impl World {
     /// Kills a machine's process with all its cores, and schedules its restart.
     pub(crate) fn crash(&mut self, host: usize) -> Result<(), Violation> {
+        // Half of the downtimes are short (under 0.8 s), and half last up to 9 s.
         let downtime =
             if self.rng.bool() { self.rng.u64(10_000..800_000) } else { self.rng.u64(800_000..9_000_000) };
         self.crash_for(host, downtime)
@@ -73,6 +76,7 @@ impl World {
 
     /// Checks that recovery from each journal equals recovery from its snapshot.
     fn compare_recoveries(&mut self, host: usize) -> Result<(), Violation> {
+        // `recover` uses this incarnation only if the journal has none.
         let fresh = Incarnation(1);
         let machine = &self.machines[host];
         if let Some(node) = &machine.node
@@ -105,6 +109,7 @@ impl World {
             })?;
         }
         if !machine.disk.home.records.is_empty() {
+            // The seed and the first revision do not matter for the comparison.
             let config = home_config(machine.id(), 0, 0);
             let from_records = Home::recover(config.clone(), &machine.disk.home.records);
             let from_snapshot = Home::recover(config, &from_records.snapshot());
@@ -176,6 +181,7 @@ impl World {
     }
 
     fn start_ledger(&mut self, host: usize) -> Result<(), Violation> {
+        // A random incarnation, in case the journal is empty.
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
         let machine = &mut self.machines[host];
@@ -256,12 +262,13 @@ impl World {
             let survived = home.apps().any(|(uid, app)| {
                 let key = (replica.service.clone(), replica.index);
                 let entry = app.replicas.get(&key);
+                // The replica's current mandate, and those in clusters that the home has lost.
                 let held = entry.into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
                 uid == replica.app
                     && held.into_iter().any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))
             });
-            // A home that gave an application up to another home withdraws the mandates that the new home
-            // does not know.
+            // A mandate need not survive if the home no longer has the application, or has given it up to
+            // another home.
             let retired = home.apps().all(|(uid, app)| uid != replica.app || app.retired);
             check(survived || retired, Invariant::Durable, || {
                 format!(

@@ -1,4 +1,7 @@
-//! Connections between processes, and the membership protocol that runs over them.
+//! Connections between processes, and the membership protocol (the ring) that runs over them.
+//!
+//! `host`, `peer`, `from` and `to` are indices of machines, and times are in microseconds. A cut is a network
+//! fault that drops packets. To reconcile is to derive a process's lead and connections from its views.
 
 use codeco_membership::spread::sender::{GossipSender, Outgoing};
 use codeco_membership::{DisconnectReason, Liveness, MembershipInput, MembershipOutput};
@@ -113,8 +116,9 @@ impl World {
         self.feed_ring(to, MembershipInput::Probe { from, probe })
     }
 
-    /// Returns `true` if a connection stays open regardless of the membership protocol, as those to hubs,
-    /// leads and voters do.
+    /// Returns `true` if a connection stays open regardless of the membership protocol. That holds if either
+    /// end is a hub or the lead, if the ends are in different clusters, or if the peer takes part in the
+    /// election.
     pub(crate) fn is_pinned(&self, host: usize, peer: usize) -> bool {
         let machine = &self.machines[host];
         let Some(process) = &machine.process else { return false };
@@ -144,7 +148,7 @@ impl World {
         }
         // While a dial is in progress, `next` holds the time at which it began.
         dial.next = now;
-        // The handshake takes one round trip plus its last flight.
+        // The handshake takes three one-way trips.
         let delay = 3 * self.net.delay(from, to, &mut self.rng);
         self.after(delay, Event::Connect { from, to, life });
     }
@@ -206,7 +210,7 @@ impl World {
             self.measure_soon(host);
             self.feed_ring(host, MembershipInput::Connected(identity))?;
         }
-        // Acts only if its defect is planted.
+        // `drop_unlisted` is a deliberate defect. It does nothing unless a test has switched it on.
         self.drop_unlisted(from, to)
     }
 
@@ -235,6 +239,7 @@ impl World {
     ) -> Result<(), Violation> {
         let Some(process) = &self.machines[host].process else { return Ok(()) };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return Ok(()) };
+        // The peer learns of the close at once if packets pass, and otherwise by its idle timeout.
         if self.net.passes(host, peer) {
             let delay = self.net.delay(host, peer, &mut self.rng);
             self.after(delay, Event::Lost { host: peer, peer: host, link, reason });

@@ -1,4 +1,4 @@
-//! Simulated machines: the state that outlives a process, and the process itself.
+//! Simulated machines: the state that outlives a process, and the process itself. Times are in microseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,13 +134,13 @@ pub(crate) struct Machine {
     pub(crate) paused_until: u64,
     /// The machine is overloaded until this time.
     pub(crate) slow_until: u64,
-    /// End time and lag of the `Echo` fault, during which every batch to this machine is delivered a second
-    /// time.
+    /// The `Echo` fault, during which every batch to this machine is delivered twice: the time at which the
+    /// fault ends, and the lag of the second delivery.
     pub(crate) echo: (u64, u64),
     /// The machine stays down until this time.
     pub(crate) down_until: u64,
-    /// Mandates that the machine's home has offered and not journalled as handed back, each with the highest
-    /// term offered to.
+    /// Mandates that the machine's home has offered and not journalled as handed back. The value is the
+    /// highest term of a lead that received the offer.
     pub(crate) offered: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
@@ -159,7 +159,8 @@ impl Machine {
     }
 }
 
-/// Returns the member id of a machine, chosen to be readable in the log.
+/// Returns the member id of a machine: its index plus one in the top 32 bits, which is easy to read in the
+/// log.
 pub(crate) fn member_id(host: usize) -> MemberId {
     MemberId((host as u128 + 1) << 96)
 }

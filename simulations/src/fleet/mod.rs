@@ -1,10 +1,14 @@
 //! Simulates whole fleets in one thread: hubs, leads and agents with their production cores, in virtual time,
 //! from one seed.
 //!
-//! Each simulated process runs membership ([`codeco_membership::Ring`]), the state maps (each member's
-//! versioned facts) with a gossip sender for each connection
-//! ([`codeco_membership::spread::sender::GossipSender`]), a ledger, an elector with its lead, and a home. The
-//! simulator provides connections, disks, clocks, runtimes, guards and users.
+//! Each simulated process runs:
+//!
+//! - membership ([`codeco_membership::Ring`]);
+//! - the state maps (each member's versioned facts), with a gossip sender for each connection
+//!   ([`codeco_membership::spread::sender::GossipSender`]);
+//! - a ledger, a home, and an elector, which is the election core and contains the lead.
+//!
+//! The simulator provides connections, disks, clocks, runtimes, guards and users.
 //!
 //! Times are in microseconds unless a name says otherwise, and `host` is the index of a machine. An act is a
 //! fault, a user request or an operator command; an oracle checks an invariant.

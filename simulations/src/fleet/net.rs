@@ -1,4 +1,4 @@
-//! The simulated network between machines: reachability, delay and loss.
+//! The simulated network between machines: reachability, delay and loss. Times are in microseconds.
 
 use super::scenario::NetShape;
 
@@ -30,6 +30,7 @@ struct Cut {
 
 #[derive(Debug)]
 pub(crate) struct Net {
+    // The network settings of the scenario.
     shape: NetShape,
     /// The site of each machine. All machines of a cluster share one site.
     sites: Vec<u32>,
@@ -41,7 +42,7 @@ pub(crate) struct Net {
     pub(crate) loss: u32,
     /// Messages repeated, per million.
     pub(crate) repeat: u32,
-    /// Messages delayed by seconds, per million.
+    /// Messages held up, that is, delayed by 0.5 to 12 seconds, per million.
     pub(crate) hold_up: u32,
 }
 
@@ -50,7 +51,7 @@ pub(crate) const MILLION: u32 = 1_000_000;
 const RESEND: u64 = 60_000;
 /// Maximum number of doublings.
 const DOUBLINGS_MAX: u32 = 4;
-/// A batch that takes longer than this is dropped.
+/// A batch of control messages is dropped if resending makes it take longer than this.
 const CALL_TIMEOUT: u64 = 1_000_000;
 
 impl Net {
@@ -111,6 +112,7 @@ impl Net {
     /// Draws the round-trip time of one packet in microseconds; `None` if it is lost in either direction.
     pub(crate) fn round_trip(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> Option<u64> {
         let total = self.delay(from, to, rng) + self.delay(to, from, rng);
+        // One draw for each direction.
         let lost = self.loses(rng) || self.loses(rng);
         (!lost && self.passes(from, to) && self.passes(to, from)).then_some(total)
     }

@@ -1,5 +1,7 @@
 //! Network measurement in a simulated process. The production core, [`Netma`], gets the statistics that a
 //! transport would have collected on each connection since the last sample.
+//!
+//! A point is a network coordinate: a position whose distance to another estimates the delay between them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +19,8 @@ use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
-/// Sampling intervals: the minimum, used after a connection opens or closes, and the regular one. As in
-/// `codeco_actors::netma`.
+/// Sampling intervals in microseconds, as in `codeco_actors::netma`. The first is the minimum, used after a
+/// connection opens or closes; the second is the regular one.
 const SAMPLE_INTERVALS: (u64, u64) = (250_000, 1_000_000);
 /// Largest UDP payload of every path.
 const MTU: u16 = 1_452;
@@ -37,6 +39,7 @@ pub(crate) struct SimNetworkMonitor {
 
 impl SimNetworkMonitor {
     pub(crate) fn new(member: MemberId, period: Micros, now: BootTime) -> Self {
+        // The seed is the machine's number, which is in the top 32 bits of its id.
         let mut core = Netma::new(u64::try_from(member.0 >> 96).unwrap_or(0), now);
         core.set_pace(period);
         let (points, echoes, paths) = Default::default();
@@ -69,7 +72,7 @@ impl SimNetworkMonitor {
         path.sent += 1;
         match net.round_trip(host, peer, rng) {
             Some(sample) => {
-                // RFC 9002 §5.3.
+                // The smoothed round-trip time of RFC 9002 §5.3.
                 path.smoothed = (path.smoothed * 7 + Duration::from_micros(sample)) / 8;
                 path.acks += 1;
             }
@@ -102,6 +105,7 @@ impl World {
         }
         let update = monitor.core.update(clock, &samples);
         monitor.sampled_at = self.now;
+        // Probe the members that the core asks for. The results go into the next sample.
         for member in update.probe {
             if let Some(round_trip) = net.round_trip(host, machine_of(member), rng) {
                 monitor.echoes.insert(member, Micros(round_trip));

@@ -1,5 +1,5 @@
 //! Deliberately planted defects, which prove that the simulator finds bugs. Each makes the fleet behave as if
-//! a core had it.
+//! a core had it. A `host` is the index of a machine.
 
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, RuntimeFact};
@@ -59,6 +59,7 @@ impl World {
         else {
             return Ok(());
         };
+        // The nodes that have not yet reported to this lead, with their last known facts.
         let members: Vec<(MemberId, NodeFacts, ReportOrder)> = elector
             .lead()
             .members()
@@ -93,10 +94,13 @@ impl World {
         let now = self.read_clock(host);
         let machine = &mut self.machines[host];
         let (Some(process), Some(node)) = (&mut machine.process, &mut machine.node) else { return };
+        // Leave a ledger alone while it is down or syncing.
         let (Some(ledger), false) = (&mut process.ledger, process.syncing.ledger.is_syncing()) else {
             return;
         };
         let slot = ledger.entries().find(|(id, _)| *id == replica).map(|(_, entry)| entry.slot);
+        // Go on only if the attempt is closed, the replica has no other one here, and the closing is older
+        // than the reservation's lifetime (`ttl`).
         let Some(closed) = slot.filter(|slot| slot.held.is_none() && slot.is_closed(*token)) else { return };
         let since = closed.closed.and_then(|closed| self.oracles.closed.closed_at(host, replica, closed));
         if since.is_none_or(|since| self.now < since + ttl.0) {
@@ -118,6 +122,7 @@ impl World {
             let input = LedgerInput::Runtime { replica, token, fact: RuntimeFact::Ready };
             forgetful.handle(now, input, &mut out);
         }
+        // Grant the new ledger what was left of the old one's lease.
         if let Some(from) = process.lead {
             forgetful.handle(now, LedgerInput::LeadIs(from), &mut out);
             let request_nonce = out.iter().find_map(|output| match output {
@@ -195,19 +200,21 @@ impl World {
 }
 
 impl SimGossipState {
-    /// Plants `MergeIgnoresTheIncarnation`. A full map with a higher version replaces the known one, whatever
-    /// its life. Any other delta is treated as belonging to the known life.
+    /// Plants `MergeIgnoresTheIncarnation`, for a delta (a change to a member's facts) from another life than
+    /// the known one.
+    ///
+    /// A delta with all facts (from version 0) and a higher version replaces the known facts, even if its
+    /// life is older. Any other delta is treated as belonging to the known life.
     pub(crate) fn confuse_lives(&mut self, sealed: &mut SealedDelta) {
         let owner = sealed.owner.id;
-        let Some(known) = self.mark(owner).filter(|known| known.incarnation != sealed.delta.incarnation)
-        else {
+        let Some(known) = self.mark(owner).filter(|known| known.life != sealed.delta.life) else {
             return;
         };
         if sealed.delta.from == 0 && sealed.delta.to > known.version {
             self.views.forget(owner);
             self.member_count -= 1;
         } else {
-            sealed.delta.incarnation = known.incarnation;
+            sealed.delta.life = known.life;
         }
     }
 }

@@ -1,4 +1,9 @@
 //! A running agent or hub: its cores, its connections and its gossip state.
+//!
+//! - A state map holds one member's versioned facts, and a delta is a signed change to it.
+//! - A mark is the life and version of a state map. Its field `incarnation` holds the life.
+//! - A flush releases the process's own new facts to its peers.
+//! - A hint names another member and its address.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,7 +45,7 @@ pub(crate) struct Link {
     pub(crate) round_trip: Micros,
     /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
     pub(crate) last_arrival: u64,
-    /// The time until which data that hit a cut is not resent.
+    /// Data that hit a network cut is resent at this time.
     pub(crate) blocked_until: u64,
     // The current resend delay.
     pub(crate) resend: u64,
@@ -169,20 +174,22 @@ impl SimGossipState {
     ) -> Result<(), StateError> {
         let owner = sealed.owner.clone();
         let has_new_facts = !sealed.delta.facts.is_empty() && self.views.is_newer(owner.id, &sealed.delta);
+        // A delta without news matters only if it comes from its owner.
         if !has_new_facts && !is_direct {
             return Ok(());
         }
+        // Some facts matter to every member, and so count as a change of knowledge below.
         let concerns_all_members = has_new_facts && concerns_all(&sealed.delta);
         let is_new_member = self.views.get(owner.id).is_none();
         if has_new_facts {
             self.views.apply_sealed(now, sealed, is_direct)?;
         } else {
             // A direct delta without news is applied as an empty one, which does not advance the version.
-            let Delta { incarnation, from, to, .. } = sealed.delta;
+            let Delta { life: incarnation, from, to, .. } = sealed.delta;
             self.views.apply(
                 now,
                 &owner,
-                Delta { incarnation, from, to: to.min(from), facts: Vec::new() },
+                Delta { life: incarnation, from, to: to.min(from), facts: Vec::new() },
             )?;
         }
         if has_new_facts && concerns_all_members {
@@ -201,7 +208,7 @@ impl SimGossipState {
     /// Applies a relayed delta and returns the reply to it.
     pub(crate) fn handle_relayed(&mut self, now: BootTime, sealed: SealedDelta) -> Outgoing {
         let owner = sealed.owner.id;
-        let theirs = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
+        let theirs = MapVersion { life: sealed.delta.life, version: sealed.delta.to };
         match self.apply_delta(now, sealed, false) {
             Ok(()) => {
                 self.requests.on_delivered(owner);
@@ -245,6 +252,8 @@ impl SimGossipState {
             .filter(|view| is_foreign(&view.identity) && view.cluster().is_some())
             .map(|view| (view.identity.id, hint(&view.identity)))
             .collect();
+        // A peer in the same cluster also gets the newest hint that this process has received for each other
+        // cluster.
         if peer.cluster() == self.own.cluster() {
             for (cluster, members) in &self.foreign {
                 let has_changed = |id: &&MemberId| self.roster.has_changed_since(since, **id);
@@ -346,10 +355,11 @@ pub(crate) struct Process {
     pub(crate) links: BTreeMap<usize, Link>,
     pub(crate) dials: BTreeMap<usize, DialBackoff>,
     pub(crate) ticks: Ticks,
-    /// The lead that the process follows, the highest term it knows, and the term and version of the last
-    /// electorate it learned.
+    /// The lead that the process follows.
     pub(crate) lead: Option<MemberId>,
+    // The highest term that the process knows.
     pub(crate) term: Option<Term>,
+    // The term and version of the last electorate that it learned.
     pub(crate) electorate: Option<(Term, u64)>,
     /// The value of `change_count` at the last reconciliation.
     pub(crate) reconciled_count: u64,
@@ -417,7 +427,8 @@ impl Process {
         }
     }
 
-    /// Returns the term in which this process leads, according to its elector.
+    /// Returns the term in which this process leads, according to its elector. During a sync it returns the
+    /// term as of the last sync, because newer state is not yet durable.
     pub(crate) fn leader_term(&self) -> Option<Term> {
         if self.syncing.elector.is_syncing() {
             return self.synced_leader_term;
@@ -452,7 +463,7 @@ impl PeerConnectivity for SimConnectivity<'_> {
         self.links.get(&machine_of(other)).map(|link| link.round_trip)
     }
 
-    fn point(&self, other: MemberId) -> Option<Coordinate> {
+    fn coordinate(&self, other: MemberId) -> Option<Coordinate> {
         self.network_monitor?.points.get(&other).copied()
     }
 }

@@ -38,6 +38,7 @@ impl Profiler {
         }
         let kind = event.kind();
         self.seen += 1;
+        // Count the event.
         self.kinds.entry(kind).or_default().0 += 1;
         self.seen.is_multiple_of(MEASURED_EVERY).then(|| (kind, Instant::now()))
     }
@@ -45,6 +46,7 @@ impl Profiler {
     pub(crate) fn after(&mut self, begun: Option<(&'static str, Instant)>) {
         let Some((kind, begun)) = begun else { return };
         let totals = self.kinds.entry(kind).or_default();
+        // Count it as timed, and add its duration.
         totals.1 += 1;
         totals.2 += begun.elapsed();
     }

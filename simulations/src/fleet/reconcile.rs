@@ -1,5 +1,7 @@
 //! Reconciles a process with its views: derives the lead, the voters, the known clusters and the peers to
 //! dial.
+//!
+//! A `host` is the index of a machine, and times are in microseconds. The ring is the membership core.
 
 use codeco_placement::clusters::{clusters_of, keepers_of, others_of};
 use codeco_placement::election::elector::ElectorInput;
@@ -26,7 +28,7 @@ impl World {
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let views_changed = process.reconciled_count != process.knowledge.change_count;
         process.reconciled_count = process.knowledge.change_count;
-        // Only homes use the age of a view.
+        // Mark the views of members that the ring sees alive as fresh. Only homes use the age of a view.
         if process.is_home() && !process.ring.is_cut_off() {
             for (member, started) in process.ring.living_since() {
                 process.knowledge.views.refresh_life(clock, member, started);
@@ -38,7 +40,8 @@ impl World {
                 process.term = process.term.max(gossiped_term(&process.knowledge.views, cluster));
             }
             process.term = process.term.max(leader_term);
-            // Follow the owner of the highest known term, but follow itself only while it really leads.
+            // The lead is the owner of the highest known term. If that is this process, it counts only while
+            // the process really leads.
             let lead =
                 process.term.map(|term| term.owner).filter(|lead| *lead != own_id || leader_term.is_some());
             let lead_changed = process.lead != lead;
@@ -104,7 +107,8 @@ impl World {
                 wanted.extend(elector.peers().map(machine_of));
             }
             if process.lead == Some(own_id) || process.is_home() {
-                // For each other cluster, dial all hinted members until one connected member is its lead.
+                // `foreign` lists, for each other cluster, the members that peers have named. Dial them all
+                // until one connected member is that cluster's lead.
                 let is_connected_lead = |member: &MemberId| {
                     let view = process.knowledge.views.get(*member);
                     process.links.contains_key(&machine_of(*member))

@@ -7,7 +7,7 @@ use super::run::Outcome;
 use super::scenario::Scenario;
 use super::series::Sample;
 
-/// Width and height of a plot, and the margin for its axis.
+/// Width and height of a plot, and the left margin for its axis, in pixels.
 const SIZE: (f64, f64, f64) = (920.0, 150.0, 60.0);
 
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:1000px;margin:2em auto;padding:0 1em;color:#222}\
@@ -84,15 +84,18 @@ pub fn report(name: &str, seed: u64, scenario: &Scenario, outcome: &Outcome) -> 
     page
 }
 
-/// Appends an SVG plot of up to two lines, with a vertical mark for each act.
+/// Appends an SVG plot of up to two lines, with a vertical mark for each act (a fault or a command) on the
+/// timeline.
 fn plot(page: &mut String, title: &str, lines: &[Line<'_>], outcome: &Outcome) {
     let (width, height, left) = SIZE;
+    // The tiny minimum here and for `max` avoids a division by zero.
     let end = outcome.simulated_s.max(1e-9);
     let max = outcome
         .samples
         .iter()
         .flat_map(|sample| lines.iter().map(move |(_, value)| value(sample)))
         .fold(1e-9, f64::max);
+    // The margins are 10 pixels on the right, 20 below and 15 above.
     let x = |seconds: f64| left + seconds / end * (width - left - 10.0);
     let y = |value: f64| height - 20.0 - value / max * (height - 35.0);
     let _ = write!(page, "<h2>{}</h2><p>", escape(title));
@@ -100,6 +103,7 @@ fn plot(page: &mut String, title: &str, lines: &[Line<'_>], outcome: &Outcome) {
         let _ = write!(
             page,
             "<span class=key-{}>━ {}</span> ",
+            // The CSS classes `a` and `b` give the two lines their colours.
             if line_index == 0 { 'a' } else { 'b' },
             escape(name)
         );
@@ -123,6 +127,7 @@ fn plot(page: &mut String, title: &str, lines: &[Line<'_>], outcome: &Outcome) {
     for (line_index, (_, value)) in lines.iter().enumerate() {
         let _ = write!(page, "<path class={} d=\"", if line_index == 0 { 'a' } else { 'b' });
         for (index, sample) in outcome.samples.iter().enumerate() {
+            // In an SVG path, `M` moves to the first point and `L` draws a line to the next.
             let step = if index == 0 { 'M' } else { 'L' };
             let _ = write!(page, "{step}{:.1} {:.1}", x(sample.at_s), y(value(sample)));
         }

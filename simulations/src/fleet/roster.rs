@@ -1,5 +1,5 @@
-//! The members that a process knows of, ordered by the last change to their address or to the peers that
-//! should learn it.
+//! A numbered log of changes to the members that a process knows of. A change means that a member's address
+//! must be announced again, so gossip sends each peer only the members that changed since it last sent.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,7 @@ pub(crate) struct Roster {
     last: u64,
     // The number of each member's latest change.
     by_member: BTreeMap<MemberId, u64>,
+    // The members of each cluster, keyed by the number of their latest change.
     by_cluster: BTreeMap<ClusterName, BTreeMap<u64, MemberId>>,
 }
 

@@ -1,4 +1,6 @@
-//! One complete run of a scenario with a seed.
+//! One complete run of a scenario with a seed: a fault phase, and then a wait for the fleet to converge.
+//!
+//! An act is a fault, a user request or an operator command. Its field `lot` is its own random seed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,8 +14,9 @@ use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 use crate::engine::log::fold;
 
-/// Interval between convergence checks after faults end: the time per machine, and the minimum.
+/// The interval between convergence checks, in microseconds: it grows by this much with each machine.
 const CHECK_INTERVAL_PER_MACHINE: u64 = 100;
+/// The shortest interval between convergence checks, in microseconds.
 const CHECK_INTERVAL_MIN: u64 = 100_000;
 
 /// Options of a run.
@@ -68,10 +71,12 @@ pub struct Failure {
 /// drawn at its rates.
 #[must_use]
 pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
+    // The constant makes this random stream differ from the world's, which has the same seed.
     let mut rng = fastrand::Rng::with_seed(seed ^ 0x5eed_0fac);
     let (begin, (min_duration, max_duration)) = (scenario.faults.begin_s, scenario.faults.last_s);
     let end = begin + min_duration + (max_duration - min_duration) * rng.f64();
     let mut acts = scenario.acts.clone();
+    // `draw` adds acts built by `make` at random times of the fault phase, `per_minute` on average.
     let mut draw =
         |per_minute: f64, make: &mut dyn FnMut(&mut fastrand::Rng) -> Act, rng: &mut fastrand::Rng| {
             if per_minute <= 0.0 {
@@ -110,6 +115,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> (Vec<TimedAct>, f64) {
     }
     acts.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
     let last = acts.last().map_or(0.0, |timed| timed.at_s);
+    // The fault phase lasts until just after the last act.
     (acts, end.max(last + 0.1))
 }
 
@@ -188,6 +194,7 @@ fn run_to_convergence(
             continue;
         }
         world.check_queues()?;
+        // A difference resets the time; otherwise the earlier time is kept, or it starts now.
         let update_since = |since: Option<u64>, differs: bool| (!differs).then(|| since.unwrap_or(now));
         let unsettled = world.find_unconverged();
         since.members = update_since(since.members, world.members_differ().is_some());
@@ -238,7 +245,8 @@ pub(super) fn begin(world: &mut World, acts: &[TimedAct], end_s: f64) {
     world.net.loss = world.net.loss.max(draw_rate(&mut world.rng, faults.loss_per_million));
     world.net.repeat = draw_rate(&mut world.rng, faults.repeat_per_million);
     world.net.hold_up = draw_rate(&mut world.rng, faults.hold_up_per_million);
-    // Delay the first applications until homes are up to accept them.
+    // The first applications arrive between a quarter and a half of the time before faults begin, when homes
+    // are up to accept them.
     let first = micros(faults.begin_s) / 2;
     for _ in 0..world.scenario.users.apps {
         let seed = world.rng.u64(..);

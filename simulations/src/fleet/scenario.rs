@@ -1,5 +1,8 @@
 //! A scenario: a fleet, its users' requests and its faults. Read from TOML.
 //!
+//! Each `…Shape` type is one section of the file. An act is a fault, a user request or an operator command,
+//! and a KPI is a key performance indicator.
+//!
 //! | file | purpose |
 //! |---|---|
 //! | `declared` | the options and location of each cluster's agents |
@@ -132,7 +135,7 @@ impl Default for NetShape {
     }
 }
 
-/// Microseconds per kilometre: light in fibre, with a factor for indirect routes.
+/// Microseconds per kilometre: 5 for light in fibre, times 1.5 for indirect routes.
 const US_PER_KM: f64 = 5.0 * 1.5;
 
 impl NetShape {
@@ -504,6 +507,7 @@ impl Scenario {
         self.apps.iter().try_for_each(|app| app.check(self.fleet.clusters))?;
         self.kpis.iter().try_for_each(|kpi| kpi.check(self))?;
         for shape in &self.clusters {
+            // Parse the options of the first node, only to validate them.
             shape.node_options(1, 1)?;
             let Some(town) = &shape.town else { continue };
             let Some(map) = &self.network.map else {

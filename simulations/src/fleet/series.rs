@@ -61,6 +61,7 @@ impl World {
         self.after(self.series.every, super::world::Event::Sample);
         let up = self.machines.iter().filter(|machine| machine.process.is_some()).count();
         let (mut pairs, mut seen) = (0_u64, 0_u64);
+        // In a large fleet, only every `step`th node is used as an observer.
         let step = self.machines.len().div_ceil(OBSERVERS);
         for observer in (self.scenario.fleet.hubs..self.machines.len()).step_by(step) {
             let machine = &self.machines[observer];
@@ -82,10 +83,12 @@ impl World {
             .flat_map(|(_, _, node)| node.runtime.processes())
             .filter(|process| process.state == State::Ready)
             .count();
+        // `sent` holds the bytes and messages that each machine has sent.
         let (bytes, messages) = self.sent.iter().fold((0, 0), |sum, sent| (sum.0 + sent.0, sum.1 + sent.1));
         let previous = std::mem::replace(&mut self.series.last_totals, (bytes, messages));
         let member_seconds = (up.max(1)) as f64 * seconds(self.series.every);
         let (idle, full) = self.scenario.fleet.power_w;
+        // A node's power grows linearly from idle to full with its promised CPU.
         let power = |(_, machine, node): (usize, &super::machine::Machine, &super::machine::NodePart)| {
             let ledger = machine.process.as_ref()?.ledger.as_ref()?;
             let share = ledger.allocated().cpu.as_f64() / node.capacity.cpu.as_f64().max(1.0);

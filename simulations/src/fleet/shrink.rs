@@ -1,6 +1,8 @@
-//! Shrinks a failing run to a smaller one that fails in the same way, with fewer faults, requests, machines
-//! and network anomalies (delta debugging: Zeller and Hildebrandt, IEEE Transactions on Software Engineering
-//! 28(2), 2002).
+//! Shrinks a failing run to a smaller one that fails in the same way, with fewer acts (faults and requests),
+//! machines and network anomalies.
+//!
+//! The method is delta debugging (Zeller and Hildebrandt, IEEE Transactions on Software Engineering 28(2),
+//! 2002).
 
 use super::run::{Failure, SimulationOptions, plan, run};
 use super::scenario::{Scenario, TimedAct};
@@ -104,11 +106,13 @@ pub fn shrink(scenario: &Scenario, failure: &Failure, options: SimulationOptions
         });
     }
     search.drop_acts(&mut best, &mut failure);
+    // End the fault phase half a second after the last remaining act.
     let last_act_s = best.acts.last().map_or(0.0, |timed| timed.at_s);
     search.try_change(&mut best, &mut failure, |scenario| {
         let span = (last_act_s - scenario.faults.begin_s).max(0.0) + 0.5;
         scenario.faults.last_s = (span, span);
     });
+    // Switch off each kind of random anomaly.
     for step in [
         |s: &mut Scenario| s.faults.crash_amid_per_million = 0,
         |s: &mut Scenario| s.faults.hold_up_per_million = 0,

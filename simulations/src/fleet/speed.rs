@@ -46,6 +46,7 @@ pub fn measure_speed(scenario: &Scenario, seed: u64) -> Result<SpeedReport, Box<
     let spans = run_until(&mut world, faults_begin).and_then(|start| {
         let before = world.counts.events;
         world.profiler.turn_on();
+        // Stop one microsecond before the event that ends the faults.
         let churn = run_until(&mut world, micros(end_s).saturating_sub(1))?;
         Ok((start, churn, world.counts.events - before))
     });

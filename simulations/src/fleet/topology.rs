@@ -18,7 +18,7 @@ const US_PER_KM: f64 = 1.468 / 0.299_792_458;
 /// Maximum number of nodes in a topology.
 const TOWNS_MAX: usize = 2_000;
 
-/// A site.
+/// A site: a node of the topology that has coordinates.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Town {
@@ -150,6 +150,7 @@ impl Topology {
                     .copied()
                     .ok_or_else(|| reader.error_at(edge, format!("{name} {id:?}"), "the id of a node"))
             };
+            // An edge is kept only if both of its ends have coordinates.
             edges.extend(end("source")?.zip(end("target")?));
         }
         let topology = Self { towns, edges };
@@ -177,6 +178,7 @@ impl Topology {
         for (index, row) in delays.iter_mut().enumerate() {
             row[index] = 0.0;
         }
+        // Edges with an index out of range are ignored.
         for (a, b) in self.edges.iter().copied().filter(|(a, b)| a.max(b) < &count) {
             let delay = great_circle_km(&self.towns[a], &self.towns[b]) * US_PER_KM;
             delays[a][b] = delays[a][b].min(delay);
@@ -210,6 +212,8 @@ pub(crate) fn site_delays(scenario: &Scenario, rng: &mut fastrand::Rng) -> Vec<V
     // Site 0 is that of the hubs and has no cluster options.
     let shape = |site: usize| site.checked_sub(1).and_then(|cluster| scenario.shape_of(cluster));
     let access = |site| shape(site).map_or(0.0, |shape| shape.access_ms * 1_000.0);
+    // The delays without the access networks: along the topology if there is one, and otherwise between
+    // random points in a square.
     let between: Vec<Vec<f64>> = if let Some(map) = &network.map {
         let town = |site| shape(site).and_then(|shape| map.find(shape.town.as_ref()?));
         let places: Vec<usize> =
@@ -252,7 +256,8 @@ mod tests {
 
     #[test]
     fn topology_delay_follows_the_shortest_fibre_path() {
-        // A quarter of the equator is 10,007.5 km; over the pole and back down it is twice that.
+        // A quarter of the equator (`a` to `b`) is 10,007.5 km, or 49,004 µs; by way of the pole it is twice
+        // that. `delays` is indexed in the order of `nodes`.
         let nodes = [("a", "0", "0"), ("b", "0", "90"), ("pole", "90", "0"), ("c", "0", "45")];
         let direct = graph(&nodes, &[("a", "b"), ("a", "pole"), ("pole", "b"), ("b", "c")]);
         let delays = Topology::parse("t", &direct).unwrap().delays_us();

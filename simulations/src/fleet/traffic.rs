@@ -1,5 +1,7 @@
 //! Accounts for the bytes and messages that machines send. The size of each kind of control message is
 //! sampled, not measured every time.
+//!
+//! The parameter `sent` is always the sender's running total of bytes and messages.
 
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -37,6 +39,7 @@ impl TrafficMeter {
     pub(crate) fn probe(&mut self, sent: &mut (u64, u64), probe: Probe) {
         // A pong needs its own acknowledgement packet; a ping's acknowledgement travels with the pong.
         let ack_bytes = if matches!(probe, Probe::Pong { .. }) { PACKET } else { 0 };
+        // 16 bytes is the probe itself.
         self.count(sent, "probes", PACKET + 16 + ack_bytes);
     }
 
@@ -52,6 +55,7 @@ impl TrafficMeter {
             GossipMessage::Hints(list) => 60 * list.len() as u64,
             other => wire::encode(other).map_or(0, |bytes| bytes.len() as u64),
         };
+        // A packet carries about 1,200 bytes.
         let packets = 1 + payload / 1_200;
         // Each packet is acknowledged by another.
         self.count(sent, "gossip", payload + packets * 2 * PACKET);

@@ -1,4 +1,5 @@
-//! Random user requests: new applications, changes and deletions.
+//! Random user requests: new applications, changes and deletions. A `host` is the index of a machine; the
+//! hubs come first.
 
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::Maintenance;
@@ -77,6 +78,7 @@ impl World {
             _ => {
                 self.counts.changed += 1;
                 spec.services[service].spec.resources = self.random_resources(rng);
+                // Any new text makes the pod spec differ.
                 spec.services[service].spec.pod_spec_json = format!("{}", rng.u8(..));
             }
         }
@@ -116,6 +118,7 @@ impl World {
     fn random_app(&mut self, rng: &mut fastrand::Rng) -> AppSpec {
         self.apps_created += 1;
         let users = self.scenario.users.clone();
+        // Generated uids start with the hex digit `a`, followed by a serial number.
         let uid = AppUid(u128::from(0xa000_0000 + self.apps_created) << 96);
         // Few names, so that deleted applications come back under another uid.
         let name_count = 4 * u32::try_from(users.apps.max(1)).unwrap_or(u32::MAX / 4);
@@ -123,6 +126,7 @@ impl World {
             .unwrap_or_else(|_| unreachable!("an RFC 1123 label"));
         let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
         let is_fence = chance(rng, users.fenced_percent);
+        // One or two services, named `s` and `t`.
         let services: Vec<ServiceSpec> = ["s", "t"]
             .iter()
             .take(rng.usize(1..=2))
@@ -142,6 +146,7 @@ impl World {
                     lost_after: chance(rng, users.lost_after_percent)
                         .then(|| Micros::from_secs(users.lost_after_s)),
                 },
+                // One service in six needs a node with an SSD.
                 node_selector: if rng.u8(0..6) == 0 {
                     vec![("disk".into(), "ssd".into())]
                 } else {

@@ -1,4 +1,7 @@
 //! Starts and stops copies on simulated machines, and simulates the guard.
+//!
+//! A `host` is the index of a machine, and delays are in microseconds. "Process" means a copy's process here,
+//! not the agent's.
 
 use codeco_placement::ledger::{LedgerInput, RuntimeFact};
 use codeco_protocol::ids::ReplicaId;
@@ -29,7 +32,8 @@ impl World {
         self.check_stop(host, &replica, token)?;
         let boot = self.machines[host].boot;
         let Some(node) = &mut self.machines[host].node else { return Ok(()) };
-        // A running process takes up to a second to stop; one that does not run is reported stopped soon.
+        // `Some(true)`: the process runs, and takes up to a second to stop. `Some(false)`: nothing runs, so
+        // it is reported stopped soon. `None`: it is already stopping.
         match node.runtime.stop(&replica, token) {
             Some(true) => {
                 let delay = self.rng.u64(1_000..1_000_000);
@@ -93,8 +97,8 @@ impl World {
         self.feed_ledger(host, LedgerInput::Runtime { replica, token, fact: RuntimeFact::Stopped })
     }
 
-    /// Checks whether the guard's lease has expired. If so, schedules the kill within the margin that leases
-    /// allow for.
+    /// Checks whether the guard's lease has expired. If so, schedules the kill up to 0.4 s later, which is
+    /// within the safety margin of leases.
     pub(crate) fn guard_fires(&mut self, host: usize) {
         let (now, boot) = (self.read_clock(host), self.machines[host].boot);
         let Some(node) = &self.machines[host].node else { return };

@@ -1,4 +1,8 @@
 //! The simulated fleet in virtual time, and its event dispatch.
+//!
+//! "True time" is the simulator's global time in microseconds; each machine's own clock differs from it.
+//! `host`, `peer`, `from` and `to` are indices of machines, with the hubs first. A cut is a network fault
+//! that drops packets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -130,6 +134,7 @@ pub(crate) enum Event {
         life: u64,
         core: Core,
     },
+    // The three `Process…` events concern the process of a copy, not that of the agent.
     ProcessStarts {
         host: usize,
         boot: u64,
@@ -154,6 +159,7 @@ pub(crate) enum Event {
         host: usize,
         boot: u64,
     },
+    // A fault, a user request or an operator command.
     Act(Box<Act>),
     Heal {
         cut: u64,
@@ -201,6 +207,7 @@ pub(crate) enum Core {
 
 pub(crate) struct World {
     pub(crate) scenario: Scenario,
+    // A deliberate defect, which the invariants should catch.
     pub(crate) planted: Option<PlantedDefect>,
     pub(crate) rng: fastrand::Rng,
     pub(crate) now: u64,
@@ -211,6 +218,7 @@ pub(crate) struct World {
     pub(crate) machines: Vec<Machine>,
     pub(crate) clusters: Vec<ClusterName>,
     pub(crate) next_link: u64,
+    // The invariant checkers.
     pub(crate) oracles: Oracles,
     pub(crate) counts: Counts,
     pub(crate) series: Series,
@@ -241,6 +249,7 @@ impl World {
         let (mut machines, mut sites) = (Vec::new(), Vec::new());
         let clusters: Vec<ClusterName> = (0..shape.clusters).map(cluster_name).collect();
         for hub in 0..shape.hubs {
+            // The hubs share site 0, and each cluster has the site after its index.
             sites.push(0);
             machines.push(new_machine(hub, format!("hub-{hub}"), None, &mut rng));
         }
@@ -248,6 +257,7 @@ impl World {
             for index in 0..shape.nodes {
                 let host = machines.len();
                 sites.push(u32::try_from(cluster + 1).unwrap_or(0));
+                // The first node of a cluster founds its electorate.
                 let mut node = node_part(host, cluster, name, index == 0, scenario, &mut rng);
                 if let Some(declared) = scenario.declared(cluster, index) {
                     node.declare(declared, scenario.shape_of(cluster).and_then(|shape| shape.power_w));
@@ -355,7 +365,7 @@ impl World {
                 self.queue.push(until.max(self.now) + 1, event);
                 return Ok(());
             }
-            // On an overloaded machine, about one event in ten is followed by a pause.
+            // On an overloaded machine, about one event in ten (24 of 256) is followed by a pause.
             if self.machines[host].slow_until > self.now && self.rng.u8(..) < 24 {
                 // Another process gets the CPU for a while.
                 self.machines[host].paused_until = self.now + self.rng.u64(5_000..400_000);
@@ -490,7 +500,8 @@ fn new_machine(
     let mut disk = Disk::default();
     let cluster = node.as_ref().map(|(name, _)| (*name).clone());
     let node = node.map(|(_, node)| node);
-    // The founder (see `node_part`) starts with a journal that makes it the only voter.
+    // A nonce of 1 marks the founder of the electorate (see `node_part`). It starts with a journal that makes
+    // it the only voter.
     if let Some(founder) = node.as_ref().filter(|node| node.elector.first_nonce == 1) {
         let voter = Voter { member: founder.ledger.id, incarnation: Incarnation(1) };
         disk.election.replace(founding_journal(voter, Vec::new()));
@@ -512,6 +523,8 @@ fn new_machine(
     }
 }
 
+/// Builds the node-specific part of a machine, with a random size and disk label. `founds` is true for the
+/// node that founds its cluster's electorate.
 fn node_part(
     host: usize,
     cluster: usize,

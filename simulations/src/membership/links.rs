@@ -5,6 +5,7 @@
 pub(super) struct Links(Vec<(u32, u64)>);
 
 impl Links {
+    /// Returns the position of the peer `other`, or else the position at which to insert it.
     fn find(&self, other: u32) -> Result<usize, usize> {
         self.0.binary_search_by_key(&other, |(peer, _)| *peer)
     }

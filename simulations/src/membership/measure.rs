@@ -1,4 +1,5 @@
-//! Measures a cluster of any size: detection and dissemination times, traffic and false deaths.
+//! Measures a cluster of any size: detection and dissemination times, traffic and false deaths (live members
+//! that are declared dead).
 
 use std::time::{Duration, Instant};
 
@@ -23,8 +24,8 @@ pub struct MeasurementPlan {
     pub loss: u64,
     /// Number of seconds in each of which some processes are paused.
     pub pauses: u64,
-    /// Processes paused each second. This is costly, because each vote on a paused process is sent to every
-    /// member.
+    /// Processes paused each second. Each is costly to simulate, because every suspicion of it is gossiped to
+    /// all members.
     pub paused_per_second: usize,
     /// Number of changes that members publish, one after the other.
     pub updates: usize,
@@ -74,6 +75,7 @@ impl MembershipStats {
 pub fn measure(nodes: usize, config: RingConfig, seed: u64, plan: MeasurementPlan) -> MembershipStats {
     let mut stats = MembershipStats { nodes, ..MembershipStats::default() };
     let mut world = converged_world(nodes, config, seed);
+    // The constant makes this random stream differ from the world's.
     let mut rng = fastrand::Rng::with_seed(seed ^ 0xf19);
     let before = (world.bytes(), world.probes());
     world.run_for(Micros::from_secs(plan.rest));
@@ -110,6 +112,7 @@ pub fn measure(nodes: usize, config: RingConfig, seed: u64, plan: MeasurementPla
     for times in [kills, kills_each, restarts, updates, updates_each] {
         times.sort_by(f64::total_cmp);
     }
+    // 10 % loss, in parts per million.
     world.set_loss(100_000);
     world.run_for(Micros::from_secs(plan.loss));
     world.set_loss(0);
@@ -151,6 +154,7 @@ fn run_until_detected(
     let began = world.now();
     let mut has_detected = vec![false; world.len()];
     let mut times = Vec::new();
+    // Every member but the subject must detect it.
     while times.len() + 1 < world.len() {
         if world.now().since(began) > TIMEOUT {
             stats.missed += 1;
@@ -197,6 +201,7 @@ pub fn measure_idle_cost(nodes: usize, config: RingConfig, seed: u64, time: Micr
 
 /// Returns the CPU time of this thread.
 fn thread_cpu_time() -> Option<Duration> {
+    // The first field is the time on the CPU, in nanoseconds.
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
     text.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }

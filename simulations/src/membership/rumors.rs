@@ -50,7 +50,7 @@ impl Rumors {
     }
 
     /// Releases a rumor that will never be delivered.
-    pub(super) fn drop(&mut self, handle: RumorHandle) {
+    pub(super) fn release(&mut self, handle: RumorHandle) {
         let (rumor, pending) = &mut self.all[handle.0 as usize];
         *pending -= 1;
         if *pending == 0 {

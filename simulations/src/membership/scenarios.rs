@@ -1,4 +1,7 @@
 //! Membership scenarios: faults in a cluster, and how quickly and accurately its members detect them.
+//!
+//! A false death is a live member that is declared dead. `at`, `a` and `b` are indices of members. Loss is
+//! given per million, so `100_000` is 10 %.
 
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::units::Micros;
@@ -104,7 +107,8 @@ fn all_see_all(world: &World) -> bool {
     let (up, down): (Vec<usize>, Vec<usize>) = (0..world.len()).partition(|at| world.is_up(*at));
     up.iter().all(|a| {
         let stale_alive = down.iter().filter(|b| world.liveness(*a, **b) == Some(Liveness::Alive)).count();
-        // `counts` returns the numbers of alive, suspected and dead members in `a`'s view.
+        // `.0` is the number of members that `a` sees as alive. Without the stale ones, that must be all
+        // other running members.
         world.counts(*a).0 - stale_alive == up.len() - 1
     })
 }
@@ -263,13 +267,15 @@ fn halves(nodes: usize, config: RingConfig, seed: u64) -> [Row; 2] {
     let half = nodes / 2;
     world.partition(|at| u8::from(at >= half));
     let is_split = |world: &World| {
-        // Cheap check first: each member must count at least as many dead as the other half has members.
+        // Cheap check first: each member must count at least as many dead (`.2`) as the other half has
+        // members.
         let has_enough_dead = |a| world.counts(a).2 >= if a < half { nodes - half } else { half };
         let other_half = |a: usize| if a < half { half..nodes } else { 0..half };
         (0..nodes).all(has_enough_dead)
             && (0..nodes).all(|a| other_half(a).all(|b| world.liveness(a, b) == Some(Liveness::Dead)))
     };
-    // Count the changes as they come, because there are as many as pairs of members.
+    // A death is false if it is declared within a half. Count the changes as they come, because there are as
+    // many as pairs of members.
     let mut false_deaths = 0;
     let mut count_false_deaths = |world: &mut World| {
         let changes = world.take_liveness_changes();

@@ -1,8 +1,10 @@
 //! Measures how long one member's change takes to reach all others, over the connections of an idle cluster.
 //!
 //! Each connection runs the production gossip sender ([`GossipSender`]). A member's versioned facts form its
-//! state map. Here, members store only the state maps of the few that will publish a change: unchanged maps
-//! delay nothing, and all maps of ten thousand members would not fit in memory.
+//! state map, and a sealed delta is a signed change to it. `at` is the index of a member.
+//!
+//! Here, members store only the state maps of the few that will publish a change. Unchanged maps delay
+//! nothing, and all maps of ten thousand members would not fit in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,7 +74,7 @@ impl SpreadMember {
                 if owner == self.own.id || !self.publishers.contains(&owner) {
                     return None;
                 }
-                let theirs = MapVersion { incarnation: sealed.delta.incarnation, version: sealed.delta.to };
+                let theirs = MapVersion { life: sealed.delta.life, version: sealed.delta.to };
                 let applied = self.apply_if_newer(now, sealed, owner == from);
                 // Only a relayed delta needs a follow-up: request the map if the delta did not fit, or else
                 // note that the peer has it.
@@ -186,6 +188,7 @@ pub(super) fn spread(world: &World, changes: usize, seed: u64) -> Vec<Vec<f64>> 
     let mut rng = fastrand::Rng::with_seed(seed);
     let origins: Vec<usize> = (0..changes).map(|_| rng.usize(..world.len())).collect();
     let mut spread = Spread::over(world, &origins, rng);
+    // `usize::MAX`: run for the whole pause, however many members have the change.
     spread.run_for(PAUSE, usize::MAX);
     let mut times = Vec::new();
     for origin in origins {
@@ -216,6 +219,7 @@ impl Spread {
             // A dummy signature: authenticity of facts is not tested here.
             let sign = Arc::new(|_: &[u8]| Some(vec![1]));
             let signer = Signer { domain: "simulated".into(), owner: own.clone(), sign };
+            // Every member is in its first life.
             let mut state = OwnState::signed(1, signer);
             if publishers.contains(&own.id) {
                 state.set(FACT, Fact::Dialable(false));
@@ -231,6 +235,7 @@ impl Spread {
                 publishers,
             });
             let streams = world.connected(at).map(|to| {
+                // `true`: the peer is in the same cluster.
                 let sender = GossipSender::new(world.identity(to), true, now);
                 Stream { to, sender, due: now, last_arrival: now }
             });

@@ -1,4 +1,7 @@
 //! The simulated cluster and its network.
+//!
+//! `at` is the index of a member, a ring is its membership core, and a `link` is the id of a connection. A
+//! cut drops the packets in one direction between two members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -146,6 +149,7 @@ impl World {
             out: Vec::new(),
         };
         for at in 0..narrow(nodes) {
+            // All members start in life 1.
             let mut ring = world.new_ring(at, 1);
             if already_joined {
                 ring.assume_all_alive(Life { started: 1, refutations: 0 });
@@ -234,7 +238,7 @@ impl World {
         self.hosts[at].up
     }
 
-    /// Returns the liveness of `about` as seen by `observer`.
+    /// Returns the liveness of `subject` as seen by `observer`.
     #[must_use]
     pub fn liveness(&self, observer: usize, subject: usize) -> Option<Liveness> {
         self.hosts[observer].ring.liveness(member_id(narrow(subject)))
@@ -286,13 +290,13 @@ impl World {
         if queue.len() < BLOCKED_MAX {
             queue.push(rumor);
         } else {
-            self.rumors.drop(rumor.handle);
+            self.rumors.release(rumor.handle);
         }
     }
 
     fn drop_blocked(&mut self, from: u32, to: u32) {
         for BlockedRumor { handle, .. } in self.blocked.remove(&(from, to)).unwrap_or_default() {
-            self.rumors.drop(handle);
+            self.rumors.release(handle);
         }
     }
 
@@ -394,7 +398,7 @@ impl World {
                     let rumor = self.rumors.take(handle);
                     self.feed(to, In::Rumor { from: member_id(from), rumor });
                 } else {
-                    self.rumors.drop(handle);
+                    self.rumors.release(handle);
                 }
             }
             Event::Connect { from, to } => self.connect(from, to),
@@ -450,6 +454,7 @@ impl World {
         match output {
             Out::Send { to, probe } => {
                 let to = index(to);
+                // 16 bytes is the probe itself.
                 self.bytes += PACKET + 16;
                 self.probes += 1;
                 if matches!(probe, Probe::Pong { .. }) {
@@ -468,6 +473,7 @@ impl World {
             }
             Out::SendRumor { to, rumor } => {
                 let to = index(to);
+                // The size is estimated from the typical bytes per entry.
                 let size = match &rumor {
                     Rumor::Living(list) => 60 * list.len() as u64,
                     Rumor::Dead(list) => 28 * list.len() as u64,
@@ -475,6 +481,7 @@ impl World {
                 };
                 self.bytes += 2 * PACKET + size;
                 let mut wait = self.delay();
+                // Each loss delays the rumor by one resend.
                 while self.rng.u32(0..MILLION) < self.loss {
                     wait.0 += RESEND_DELAY.0;
                 }

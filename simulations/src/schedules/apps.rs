@@ -1,4 +1,6 @@
 //! Simulated user requests: apply, change, scale and delete applications.
+//!
+//! A schedule is one simulated run. Its chore, if it has one, is a special operator action that it tests.
 
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
@@ -32,6 +34,7 @@ impl World {
         }
         let delay = self.rng.u64(200_000..3_500_000);
         self.after(delay, Event::User);
+        // Three requests in nine come from operators; the rest concern an application.
         match self.rng.u8(0..9) {
             0 => return self.operate_on_a_node(),
             1 => return self.operate_on_a_cluster(),
@@ -39,8 +42,7 @@ impl World {
             _ => {}
         }
         let now = self.read_clock(self.home_machine());
-        // A schedule with a special operator action (see `Chore`) uses fewer names, so that more requests
-        // change a running application.
+        // A schedule with a chore uses only two names, so that more requests change a running application.
         let name_count = if self.chores.kind.is_some() { 2 } else { NAMES.len() };
         let name = AppName::new(NAMES[self.rng.usize(0..name_count)])
             .unwrap_or_else(|_| unreachable!("a literal RFC 1123 label"));
@@ -86,6 +88,7 @@ impl World {
                 self.counts.changed += 1;
                 let index = self.rng.usize(0..spec.services.len());
                 spec.services[index].spec.resources = random_resources(&mut self.rng);
+                // Any new text makes the pod spec differ.
                 spec.services[index].spec.pod_spec_json = format!("{}", self.rng.u8(..));
                 spec
             }
@@ -143,8 +146,11 @@ impl World {
     /// Builds a random application with a new uid.
     fn new_app(&mut self, namespace: &Namespace, name: &AppName) -> AppSpec {
         self.users.apps_created += 1;
+        // The uid starts with the hex digit `a`, followed by a serial number.
         let uid = AppUid(u128::from(0xa000_0000 + self.users.apps_created) << 96);
         let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
+        // Two applications in three are `fence`. Each has one or two services, and one service in four needs
+        // an SSD.
         let partition =
             if self.rng.u8(0..3) < 2 { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous };
         let services = ["s", "t"].iter().take(self.rng.usize(1..=2)).map(|service| ServiceSpec {

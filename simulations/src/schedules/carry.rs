@@ -1,4 +1,8 @@
 //! Feeds inputs to the cores and executes their outputs in order, with a possible crash at any point.
+//!
+//! A step is one call of a core. To replay a step is to deliver its message again to a clone of the core,
+//! which must not change. An elector is a node's election core and contains the lead. The oracle keeps the
+//! history needed to check invariants. Times are in microseconds.
 
 use codeco_placement::election::elector::{
     ElectionRecord, Elector, ElectorInput, ElectorNote, ElectorOutput, Entry,
@@ -27,6 +31,8 @@ impl World {
     pub(crate) fn feed_ledger(&mut self, node: usize, input: LedgerInput) -> Result<(), Violation> {
         let now = self.read_clock(node);
         let replayed = self.should_replay().then(|| input.clone());
+        // A listing tells the ledger which copies already run. Those need not fit, so they skip the capacity
+        // check.
         let is_listing = matches!(input, LedgerInput::Listed(_));
         let host = &mut self.nodes[node];
         let Some(ledger) = &mut host.ledger else { return Ok(()) };
@@ -97,6 +103,7 @@ impl World {
                 LedgerOutput::Stop { replica, token } => {
                     self.check_stop(node, &replica, token)?;
                     // `None`: already stopping. `Some(true)`: a running process takes time to stop.
+                    // `Some(false)`: nothing runs.
                     let delay = match self.nodes[node].runtime.stop(&replica, token) {
                         None => continue,
                         Some(true) => self.rng.u64(1_000..1_500_000),
@@ -153,7 +160,8 @@ impl World {
             let (links, uplinks) = (lead.link_reservations(), lead.traits().uplink_reserved.0);
             self.counts.links_reserved += u64::from(!links.is_empty());
             self.counts.uplinks_reserved += u64::from(uplinks > 0);
-            // A channel needs 40 bit/s; beyond these levels, no further one fits.
+            // A channel needs 40 bit/s, so no further one fits on a link with over 60 in use, or an uplink
+            // with over 20.
             self.counts.links_full += u64::from(links.values().any(|used| used.0 > 60) || uplinks > 20);
         }
         if let Some(lead) = elector.elected_lead() {
@@ -290,6 +298,7 @@ impl World {
             LeadNote::NodeBack(_) => self.counts.nodes_back += 1,
             LeadNote::BrakeEngaged(_) => {
                 self.counts.brakes_engaged += 1;
+                // In half of the cases an operator releases the brake some seconds later.
                 if self.faults_active && self.rng.bool() {
                     let delay = self.rng.u64(100_000..6_000_000);
                     self.after(delay, Event::ReleaseBrake { node });
@@ -327,6 +336,7 @@ impl World {
         home.handle(now, input, &mut out);
         if let Some(input) = replayed {
             self.counts.replays += 1;
+            // `false`: no timeout is known to have fired in this step.
             crate::engine::replay::home(home, now, &input, false)?;
         }
         self.execute_home_outputs_or_crash(out)

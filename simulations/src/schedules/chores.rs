@@ -1,5 +1,7 @@
-//! Operator actions («chores») that happen amid the faults of a schedule. The seed selects one kind per
-//! schedule.
+//! Operator actions («chores») that happen amid the faults of a schedule, which is one simulated run. The
+//! seed selects one kind per schedule.
+//!
+//! A site is a cluster, and times are in microseconds.
 
 use codeco_placement::election::elector::{ElectionRecord, ElectorConfig};
 use codeco_placement::home::HomeRecord;
@@ -51,7 +53,8 @@ impl Chore {
         Self::SecondHome,
     ];
 
-    /// Returns the chore for a seed. Half of the seeds have none.
+    /// Returns the chore for a seed. Half of the seeds have none, because `ALL` covers 8 of the 16
+    /// remainders.
     #[must_use]
     pub fn for_seed(seed: u64) -> Option<Self> {
         Self::ALL.get(usize::try_from(seed % 16).ok()?).copied()
@@ -80,8 +83,8 @@ pub(crate) struct ChoreState {
 }
 
 impl ChoreState {
-    /// Returns the extra duration of the fault phase. With the long lease, first copies start late and
-    /// waiting one out takes long.
+    /// Returns the extra duration of the fault phase: one and a half long leases for `ChangedLease`. With the
+    /// long lease, the first copies start late, and waiting a lease out takes long.
     pub(crate) fn extra_fault_time(&self) -> u64 {
         if self.kind == Some(Chore::ChangedLease) { 3 * LONG_LEASE.0 / 2 } else { 0 }
     }
@@ -128,7 +131,8 @@ impl World {
         }
     }
 
-    /// Picks a node, usually one with a `fence` copy, because chores on other nodes seldom exercise a rule.
+    /// Picks a node, three times in four one with a `fence` copy, because chores on other nodes seldom test a
+    /// safety rule.
     fn node_for_chore(&mut self) -> usize {
         let has_copy = |node: &usize| self.nodes[*node].runtime.has_fenced();
         let with_copies: Vec<usize> = (0..self.nodes.len()).filter(has_copy).collect();
@@ -138,9 +142,11 @@ impl World {
 
     /// Rolls the new lease out, starting from `node`.
     ///
-    /// A node with a `fence` copy and the old lease is not restarted; its non-leading peers are. Once they
-    /// all have the new lease, the node is cut off and the lead usually restarts, so that the next lead's
-    /// lease differs from the node's.
+    /// The aim is a lead whose lease differs from that of a node with a `fence` copy. There are three cases:
+    ///
+    /// 1. `node` has no `fence` copy, or has the new lease already: it restarts.
+    /// 2. Other nodes, apart from the lead, have the old lease: they restart.
+    /// 3. Otherwise `node` is cut off, and three times in four the lead restarts.
     fn change_lease(&mut self, node: usize) -> Result<(), Violation> {
         let cluster = self.nodes[node].cluster;
         let lead = self.lead_of(cluster).map(|(at, _)| at);
@@ -185,6 +191,7 @@ impl World {
         self.nodes[node].config.lease = lease;
         let config = &mut self.electors[node].config;
         let lead = LeadConfig { lease, ..config.lead.clone() };
+        // The 0 is the first nonce, which is set anew when the elector starts.
         *config = ElectorConfig { lost_after: config.lost_after, ..ElectorConfig::new(lead, 0, config.seed) };
     }
 
@@ -197,6 +204,7 @@ impl World {
         let running = runtime.processes().filter(|process| process.runs() && process.needs_lease());
         self.chores.originals.extend(running.map(|process| (process.workload.clone(), lease_end)));
         self.reboot(node)?;
+        // One clone in four lacks the ledger's journal.
         if self.rng.u8(..4) == 0 {
             self.nodes[node].disk.clear();
             self.nodes[node].reported_commits.clear();

@@ -1,4 +1,4 @@
-//! Event counters of a run.
+//! Event counters of a run. A step is one call of a core.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The events of a schedule.
+//! The events of a schedule, which is one simulated run with faults.
 
 use codeco_placement::election::electorate::Electorate;
 use codeco_placement::home::ClusterFacts;
@@ -6,7 +6,8 @@ use codeco_protocol::ids::{MemberId, ReplicaId};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
 
-/// An event at one point in true time. Life and boot numbers let events for dead processes be ignored.
+/// An event at one point in simulated time. `life` and `boot` name the process or the machine boot that it is
+/// for, so that it is ignored if that has ended.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
     Deliver {
@@ -70,12 +71,15 @@ pub(crate) enum Event {
     Summarize {
         node: usize,
     },
+    // A cluster's facts arrive at the home, with their sequence number and the time of sending.
     Summary {
         number: u64,
         sent: u64,
         facts: ClusterFacts,
     },
+    // The home is given the latest facts of all clusters.
     RefreshClusters,
+    // A random user request.
     User,
     /// An operator releases a lead's brake, confirming that the missing nodes are gone.
     ReleaseBrake {

@@ -1,4 +1,7 @@
-//! Random fault injection for schedules.
+//! Random fault injection for a schedule, which is one simulated run. Times are in microseconds.
+//!
+//! Machines are numbered by node, and the one after the last node is the home's. An elector is a node's
+//! election core.
 
 use codeco_placement::election::elector::RecoveredJournal;
 use codeco_placement::election::electorate::Voter;
@@ -20,6 +23,7 @@ impl World {
         let delay = self.rng.u64(100_000..3_000_000);
         self.after(delay, Event::Fault);
         let node = self.rng.usize(0..self.nodes.len());
+        // The width of each range is the weight of its fault, out of 16.
         match self.rng.u8(0..16) {
             0..=2 => self.crash_agent(node),
             3..=4 => self.reboot(node),
@@ -50,6 +54,7 @@ impl World {
         self.counts.reboots += 1;
         self.log.line(self.now, format_args!("{:?} reboots", self.nodes[node].config.id));
         self.nodes[node].runtime.reboot();
+        // Cancel the node's pending stops; the reboot has ended those processes.
         self.queue.retain(|event| !matches!(**event, Event::ProcessStops { node: stopping_node, .. } if stopping_node == node));
         self.nodes[node].boot += 1;
         self.crash_agent(node)?;
@@ -76,8 +81,10 @@ impl World {
         Ok(())
     }
 
-    /// Returns `true` if the cluster's records and votes survive the loss of this node's disk. For a voter,
-    /// the electorate must have at least three voters, and all of them must have it in their journals.
+    /// Returns `true` if the cluster's records and votes survive the loss of this node's disk.
+    ///
+    /// A voter can be spared only if the electorate has at least three voters, and each of them has journaled
+    /// that electorate.
     fn can_spare(&self, node: usize) -> bool {
         let cluster = self.nodes[node].cluster;
         let cluster_nodes = (0..self.nodes.len()).filter(|other| self.nodes[*other].cluster == cluster);
@@ -86,6 +93,7 @@ impl World {
                 RecoveredJournal::read(&self.electors[other].disk).ok().map(|journal| (other, journal))
             })
             .collect();
+        // A node counts as a voter if the electorate in its own journal includes it.
         let voters = journals.iter().filter_map(|(other, journal)| {
             let voter =
                 Voter { member: self.electors[*other].config.lead.id, incarnation: journal.incarnation? };
@@ -96,8 +104,8 @@ impl World {
         let Some((_, newest)) = voters.iter().max_by_key(|(_, electorate)| electorate.version()) else {
             return false;
         };
-        // An electorate of two can spare neither voter, so a node about to become the second voter cannot be
-        // spared either.
+        // A node that is no voter may be about to become the second one, and an electorate of two can spare
+        // neither. Unless the cluster is small, wait until the electorate has three voters.
         let is_small_cluster = journals.len() < 3;
         if !voters.iter().any(|(other, _)| *other == node) {
             return is_small_cluster || newest.size() >= 3;

@@ -1,5 +1,6 @@
-//! The hosts of nodes, electors and the home. Each has a core that may be down, and a disk that outlives the
-//! core.
+//! The hosts of nodes, electors (election cores) and the home. A host is a simulated process with its disk:
+//! the core is `None` while it is down, and the disk outlives it. `tick_at` is the time of the core's next
+//! tick.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,7 @@ pub(crate) struct NodeHost {
     pub(crate) disk: Vec<LedgerRecord>,
     pub(crate) runtime: Runtime,
     pub(crate) capacity: Resources,
+    // Resources used by foreign pods.
     pub(crate) foreign: Resources,
     /// True if an operator has ever drained the node.
     pub(crate) drained: bool,
@@ -49,7 +51,7 @@ pub(crate) struct ElectorHost {
 #[derive(Debug)]
 pub(crate) struct ClusterHost {
     pub(crate) name: ClusterName,
-    // Number of summaries sent so far.
+    // Number of summaries (reports of the cluster's facts to the home) sent so far.
     pub(crate) summaries: u64,
     /// Mandates that the cluster's leads have accepted and not handed back.
     pub(crate) accepted_mandates: BTreeSet<(ReplicaId, MandateId)>,
@@ -67,11 +69,12 @@ pub(crate) struct HomeHost {
     pub(crate) tick_at: Option<u64>,
     /// Latest summary of each cluster: number, time of sending, content.
     pub(crate) view: BTreeMap<ClusterName, (u64, u64, ClusterFacts)>,
-    /// Mandates offered and not journalled as handed back, each with the highest term offered to.
+    /// Mandates offered and not journalled as handed back. The value is the highest term of a lead that
+    /// received the offer.
     pub(crate) offered: BTreeMap<(ReplicaId, MandateId), Term>,
 }
 
-/// Returns a member id that is readable in the log.
+/// Returns a member id with `number` in its top 32 bits, which is easy to read in the log.
 pub(crate) fn member_id(number: u32) -> MemberId {
     MemberId(u128::from(number) << 96)
 }

@@ -1,4 +1,6 @@
-//! I8: the convergence conditions that must hold some time after faults have stopped.
+//! Invariant I8: the convergence conditions that must hold some time after faults have stopped.
+//!
+//! A running copy is described by a tuple of its node, token, generation and state.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +42,8 @@ impl World {
                 for index in 0..service.replicas {
                     let replica = ReplicaId { app: uid, service: service.name.clone(), index };
                     let copies = running.remove(&replica).unwrap_or_default();
+                    // A problem is excused while the replica waits for bandwidth, for the rollout budget or
+                    // for room.
                     if let Some(problem) = self.unconverged_replica(app, service, &replica, &copies)
                         && !waits_for_links(app, service, &copies)
                         && !self.waits_for_budget(service, &replica, &copies)
@@ -76,9 +80,11 @@ impl World {
         running
     }
 
-    /// Returns `true` if an outdated copy is serving and the rollout budget forbids replacing it, because
-    /// other replicas of its service are missing or have no room for the new generation. Those replicas are
-    /// checked separately.
+    /// Returns `true` if an outdated copy is serving and the rollout budget (`max_unavailable`) forbids
+    /// replacing it.
+    ///
+    /// The budget is used up by other replicas of the service that are missing, or have no room for the new
+    /// generation. Those replicas are checked separately.
     fn waits_for_budget(
         &self,
         service: &ServiceSpec,
@@ -122,6 +128,7 @@ impl World {
         copies: &[(usize, Token, u64, State)],
     ) -> Option<String> {
         let (node, token) = match copies {
+            // A replica without a copy is a problem only if some node has room for it.
             [] => return self.describe_unused_room(service),
             [(node, token, generation, State::Ready)] if *generation == service.spec.generation => {
                 (*node, *token)
@@ -156,6 +163,7 @@ impl World {
         let elector = self.electors[node].elector.as_ref()?;
         let nodes = self.nodes.iter().filter(|host| host.cluster == cluster).count();
         let voters: Vec<_> = elector.replication_progress().collect();
+        // A cluster of three or more nodes needs three voters; a smaller one needs one.
         if voters.len() < if nodes >= 3 { 3 } else { 1 } {
             return Some(format!("{nodes} nodes, and {voters:?} vote"));
         }
@@ -225,7 +233,7 @@ impl World {
 }
 
 /// Returns `true` if a missing or outdated copy may be waiting for bandwidth, because its application has
-/// ASSURED channels. The real cause is not verified; invariant I7 is checked instead.
+/// channels. The real cause is not verified; invariant I7 (no link is overbooked) is checked instead.
 fn waits_for_links(app: &App, service: &ServiceSpec, copies: &[(usize, Token, u64, State)]) -> bool {
     let outdated_copy_serves =
         matches!(copies, [(_, _, generation, State::Ready)] if *generation < service.spec.generation);

@@ -1,9 +1,10 @@
-//! Schedules of faults: the simulator's level that runs homes, leads and nodes without gossip.
+//! Schedules of faults: simulations that run homes, leads and nodes without gossip.
 //!
-//! [`run`] executes one schedule: users apply, change, scale and delete applications while processes crash at
-//! any point in their outputs, machines reboot, disks are lost, and the network loses, repeats and delays
-//! messages and cuts links. The invariants are checked at every step. Then the faults stop, and everything
-//! must converge.
+//! [`run`] executes one schedule, which is one seeded run. Users apply, change, scale and delete
+//! applications. Meanwhile processes crash at any point in their outputs, machines reboot and disks are lost.
+//! The network loses, repeats and delays messages, and cuts links.
+//!
+//! The invariants are checked at every step. Then the faults stop, and everything must converge.
 
 mod apps;
 mod carry;

@@ -21,6 +21,7 @@ impl World {
             return Ok(());
         }
         self.command_lead(node, |lead, now, _| {
+            // A survey is the lead's snapshot of its nodes and running copies.
             let steps = evacuate(&lead.survey(now)).unwrap_or_else(|error| unreachable!("{error}"));
             let transfers = steps.iter().map(|step| (step.replica.clone(), step.token, step.to.0));
             let transfers =
@@ -48,6 +49,7 @@ impl World {
                     gain: Some(0.0),
                 });
             }
+            // Half of the plans are moves; the others preempt the same copies instead.
             if rng.bool() {
                 return lead.transfer(now, transfers);
             }
@@ -67,6 +69,7 @@ impl World {
             preempted.retain(was_preempted);
             Ok(())
         })?;
+        // Tell the invariant checker that the lead may stop these copies.
         self.oracle.preempted.extend(preempted.into_iter().map(|copy| (copy.replica, copy.token)));
         Ok(())
     }

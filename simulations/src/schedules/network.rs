@@ -1,4 +1,5 @@
-//! The simulated network of schedules, which loses, repeats and delays individual messages and cuts links.
+//! The simulated network of schedules (seeded runs with faults). It loses, repeats and delays individual
+//! messages, and cuts links. Delays are in microseconds.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +30,7 @@ pub(crate) struct DeliveryPlan {
 
 impl Network {
     pub(crate) fn new(rng: &mut fastrand::Rng) -> Self {
+        // The product of two random numbers favours low rates.
         let rates = FaultRates {
             loss: rng.f64() * rng.f64() * 0.3,
             repeat: rng.f64() * 0.1,
@@ -59,6 +61,7 @@ impl Network {
     /// Draws the deliveries of a message between two machines.
     pub(crate) fn plan_delivery(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> DeliveryPlan {
         let mut plan = DeliveryPlan::default();
+        // A message within one machine always arrives, once and quickly.
         if from == to {
             plan.arrivals.push(rng.u64(10..500));
             return plan;
@@ -70,6 +73,7 @@ impl Network {
         if rng.f64() >= self.rates.loss {
             plan.arrivals.push(self.delay(rng, &mut plan.held_up));
         }
+        // A message arrives at most three times.
         while plan.arrivals.len() < 3 && rng.f64() < self.rates.repeat {
             plan.arrivals.push(self.delay(rng, &mut plan.held_up));
         }

@@ -1,4 +1,8 @@
 //! Ground truth over all hosts, and the invariant checks that compare each host's actions with it.
+//!
+//! A home recalls a mandate to get it back, and the lead hands it back once the copy has stopped. A service's
+//! rollout budget is the number of replicas that may be stopped at once. In this simulation, the checkpoint
+//! reference that a copy leaves is the text of its own token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +26,8 @@ use crate::schedules::world::World;
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     recalled: BTreeSet<(ReplicaId, MandateId)>,
-    /// Mandates that were recalled because the replica was no longer wanted.
+    /// Mandates whose copy is no longer wanted, so that stopping it does not count against the rollout
+    /// budget.
     unwanted: BTreeSet<(ReplicaId, MandateId)>,
     /// Mandates handed back. They are tracked individually, because a lost cluster's mandate may come back
     /// after later ones.
@@ -99,6 +104,8 @@ impl Oracle {
                 self.newest.insert(replica.clone(), *mandate);
             }
             HomeRecord::Reconciled { replica, keep } => {
+                // Of a replica's two copies, the one under `keep` stays. If that is not the newest mandate,
+                // the newest is dropped.
                 let dropped = self
                     .newest
                     .get(replica)
@@ -165,8 +172,8 @@ impl Oracle {
     /// Records that a lead has journalled a copy's checkpoint, whose reference `text` is the copy's token.
     /// `given_to` is the copy that received it, or `None` if it is newly stored.
     ///
-    /// A reference that came late is not promised to the next copy. That holds even if an earlier lead had it
-    /// in time but failed before a majority stored it.
+    /// A checkpoint that is given to its own author came late, so the next copy need not receive it. That
+    /// holds even if an earlier lead had it in time, but failed before a majority stored it.
     pub(crate) fn on_checkpoint_journalled(
         &mut self,
         replica: &ReplicaId,
@@ -219,6 +226,7 @@ impl Oracle {
         let author = text.and_then(|text| self.checkpoint_authors.get(&(replica.clone(), text.to_owned())));
         let acknowledged =
             self.acknowledged_at_commit.get(&(replica.clone(), token)).and_then(Option::as_ref);
+        // `None` orders below any token: receiving no checkpoint is fine only if none was acknowledged.
         check(author >= acknowledged, Invariant::HandOver, || {
             format!("{replica} {token} received {text:?}, but {acknowledged:?} left a newer checkpoint")
         })
@@ -279,8 +287,8 @@ fn excludes(fenced: &Workload, other: &Workload) -> bool {
 }
 
 impl World {
-    /// Checks a copy that has just started: I2, and that its mandate was not handed back nor its application
-    /// removed.
+    /// Checks a `fence` copy that has just started: no conflicting copy runs (invariant I2), its mandate was
+    /// not handed back, and its application was not removed.
     pub(crate) fn check_started(
         &self,
         node: usize,
@@ -300,6 +308,7 @@ impl World {
                 .filter(|process| process.runs())
                 .map(|p| (Some(host.config.id), &p.workload))
         });
+        // A cloned disk's original machine counts as running its copies until their lease ends.
         let originals = self
             .chores
             .originals
@@ -332,9 +341,11 @@ impl World {
     ) -> Result<(), Violation> {
         let LedgerRecord::Committed { replica, token, spec } = record else { return Ok(()) };
         let previous = self.oracle.promised.insert((replica.clone(), *token), spec.generation);
-        // A node that lost its journal records its running copies again. Only new commits count.
-        // A site that was restored from a snapshot or declared lost runs `autonomous` copies until its home
-        // learns of them.
+        // Only new commits count. The exceptions are:
+        // - A node that lost its journal records its running copies again (`previous`).
+        // - A home restored without a keeper has forgotten its hand-backs and deletions.
+        // - A site restored from a snapshot or declared lost runs `autonomous` copies until its home learns
+        //   of them.
         let is_unknown_to_home = self.chores.kind == Some(Chore::SiteSnapshot)
             || self.oracle.written_off.contains(&(replica.clone(), token.mandate));
         let may_return = self.chores.home_is_alone
@@ -363,8 +374,8 @@ impl World {
         Ok(())
     }
 
-    /// I6: a lead stops a running copy only because of a newer decision of the home, or its own newer
-    /// placement.
+    /// Invariant I6: a lead stops a running copy only because of a newer decision of the home, its own newer
+    /// placement, a drain or a preemption.
     pub(crate) fn check_lead_orders(
         &mut self,
         node: usize,
@@ -425,6 +436,8 @@ impl World {
             .map(|p| p.workload.token)
             .collect();
         let unwanted = self.oracle.unwanted.contains(&(replica.clone(), token.mandate));
+        // The budget applies only if the lead knew the copy to be serving, the copy and its replica are still
+        // wanted, and no other copy serves.
         if !by_choice || unwanted || !self.oracle.wants(replica) || serving != [token] {
             return Ok(());
         }
@@ -445,7 +458,7 @@ impl World {
         })
     }
 
-    /// I6: a node stops a running copy only on a lead's order, or if its journal forbids the copy.
+    /// Invariant I6: a node stops a running copy only on a lead's order.
     pub(crate) fn check_stop(&self, node: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let host = &self.nodes[node];
         let runs =

@@ -1,5 +1,8 @@
-//! A second home beside the first. It keeps backups and may be given applications with the same names. It
-//! never fails.
+//! A second home beside the first, called the peer. It keeps backups and may be given applications with the
+//! same names. It never fails.
+//!
+//! A chore is the special operator action that a run tests. A site is a cluster, and times are in
+//! microseconds.
 
 use codeco_placement::home::{Claim, ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, PeerOverview};
 use codeco_protocol::ids::{AppUid, MemberId};
@@ -13,8 +16,8 @@ use crate::schedules::world::World;
 
 /// Time for which the two homes get no gossip about each other after both have the same applications.
 const ISOLATED_FOR: u64 = 5_000_000;
-/// Longest delay with which a site reconnects after a restore. It is longer than the restored home's wait for
-/// keepers, and shorter than its wait for its clusters to report.
+/// Longest delay with which a site reconnects after a restore. The restored home has stopped waiting for
+/// keepers by then, but still waits for its clusters to report.
 const LATE_BY_MAX: u64 = 20_000_000;
 
 #[derive(Debug)]
@@ -33,6 +36,7 @@ fn accepted_by(home: &Home) -> Vec<(AppUid, u64)> {
 
 /// Returns a home's state as gossip would report it.
 fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
+    // A claim says that this home owns an application of that name; `holders` lists who keeps which backup.
     let claims = home.apps().map(|(uid, app)| {
         let (namespace, name) = (app.spec.context.namespace.clone(), app.spec.context.name.clone());
         Claim { namespace, name, uid, epoch: app.epoch, deleting: app.deleting }
@@ -42,12 +46,14 @@ fn gossip_view_of(id: MemberId, home: &Home) -> PeerOverview {
 }
 
 impl World {
-    /// Returns the wall clock of all machines, which starts about a day after the origin of epochs.
+    /// Returns the wall clock of all machines, in milliseconds. It starts about a day after `ORIGIN`, from
+    /// which epochs are counted.
     pub(crate) fn wall(&self) -> WallTime {
         WallTime(ORIGIN.0 + 100_000_000 + self.now / 1_000)
     }
 
     pub(crate) fn start_peer(&mut self) {
+        // The first home is member 1.
         let id = member_id(2);
         self.machines.insert(id, self.home_machine());
         let home = Home::recover(HomeConfig::new(id, self.rng.u64(..)), &[]);
@@ -115,6 +121,7 @@ impl World {
         self.home.disk = self.chores.backup.take().unwrap_or_default();
         self.home.offered.clear();
         self.chores.disk_restored = true;
+        // `HomeBackupAlone` removes the peer, which was the only keeper.
         self.chores.home_is_alone = self.peer.take_if(|_| kind == Chore::HomeBackupAlone).is_some();
         if self.chores.home_is_alone {
             self.oracle.restore_budgets_from(&self.home.disk);
@@ -129,6 +136,7 @@ impl World {
         let cluster = self.nodes[self.rng.usize(..self.nodes.len())].cluster;
         let span = self.rng.u64(..LATE_BY_MAX);
         let nodes = self.nodes_of(cluster);
+        // The cluster is delayed only if the backup knows that it has had a lead.
         if restored.is_founded(&self.electors[nodes[0]].config.lead.cluster) {
             self.log.line(self.now, format_args!("cluster {cluster} is late by {span} µs"));
             nodes.into_iter().for_each(|node| self.cut_both_ways(node, self.home_machine(), span));

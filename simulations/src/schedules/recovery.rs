@@ -1,4 +1,7 @@
 //! Crashes and restarts. Recovered state is checked against the messages sent before the crash.
+//!
+//! An elector is a node's election core and contains the lead. A snapshot is a compacted journal, which must
+//! recover to the same state as the full one.
 
 use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput, RecoveredJournal};
 use codeco_placement::home::{Home, HomeInput};
@@ -27,6 +30,7 @@ impl World {
         host.life += 1;
         host.tick_at = None;
         host.known_term = codeco_protocol::token::Term::default();
+        // `recover` uses this incarnation only if the journal has none.
         let (config, fresh_incarnation) = (host.config.clone(), Incarnation(1));
         let from_records = Ledger::recover(config.clone(), &host.disk, fresh_incarnation).0;
         let snapshot = from_records.snapshot();
@@ -54,6 +58,7 @@ impl World {
         if self.nodes[node].ledger.is_some() {
             return Ok(());
         }
+        // A random incarnation, in case the journal is empty.
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
         let host = &mut self.nodes[node];
@@ -132,9 +137,15 @@ impl World {
     ) -> Result<(), Violation> {
         let read = |journal: &[ElectionRecord]| {
             let recovered = RecoveredJournal::read(journal);
-            recovered.map(|w| {
-                let lead = Lead::recover(host.config.lead.clone(), &w.records);
-                (w.incarnation, w.promised, w.last, w.electorate, lead)
+            recovered.map(|journal_state| {
+                let lead = Lead::recover(host.config.lead.clone(), &journal_state.records);
+                (
+                    journal_state.incarnation,
+                    journal_state.promised,
+                    journal_state.last,
+                    journal_state.electorate,
+                    lead,
+                )
             })
         };
         let (from_records, from_snapshot) = (read(&host.disk), read(snapshot));
@@ -150,7 +161,8 @@ impl World {
         let now = self.read_clock(node);
         let fresh = Incarnation(u128::from(self.rng.u32(..)) << 96);
         let first_nonce = self.rng.u64(..);
-        // Elections take almost no time here, so terms use a finer time unit than on a real machine.
+        // Term numbers are seeded from the clock. Elections take almost no time here, so the unit is only 10
+        // ms.
         self.electors[node].config.first_term = self.now / 10_000;
         let host = &mut self.electors[node];
         host.config.first_nonce = first_nonce;
@@ -210,12 +222,14 @@ impl World {
         if self.home.home.is_some() {
             return Ok(());
         }
+        // The first revision grows with the time, so a later start numbers its revisions higher.
         self.home.config.first_revision = self.now << 16;
         let home = Home::recover(self.home.config.clone(), &self.home.disk);
         // Every mandate that the home has offered must have survived.
         for ((replica, mandate), term) in &self.home.offered {
             let survived = home.apps().any(|(uid, app)| {
                 let key = (replica.service.clone(), replica.index);
+                // The replica's current mandate, and those in clusters that the home has lost.
                 let mut held =
                     app.replicas.get(&key).into_iter().flat_map(|r| r.mandate.iter().chain(&r.lost));
                 uid == replica.app && held.any(|m| m.id == *mandate && m.offers.offered_to >= Some(*term))

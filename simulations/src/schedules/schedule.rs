@@ -1,4 +1,6 @@
-//! Runs one schedule from start to end.
+//! Runs one schedule (a seeded run with faults) from start to end. Times are in microseconds.
+//!
+//! A chore is the special operator action that a schedule tests, such as restoring the home from a backup.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -12,8 +14,8 @@ use crate::schedules::world::World;
 /// The time within which everything must converge after faults stop. It exceeds the sum of message delays,
 /// restarts, waiting out and back-off after a refusal.
 const CONVERGES_WITHIN: u64 = 60_000_000;
-/// A home that has permanently lost part of its journal need not converge. It is only watched for duplicate
-/// copies, for this long.
+/// The time for which a run is watched for duplicate copies if its home was restored without a keeper. Such a
+/// home has lost part of its journal for good, and need not converge.
 const ALONE_FOR: u64 = 25_000_000;
 /// Interval between convergence checks.
 const CHECK_INTERVAL: u64 = 500_000;
@@ -98,7 +100,7 @@ fn run_to_convergence(world: &mut World) -> Result<u64, Violation> {
             if !world.chore_at_rest()? {
                 return Ok(now - faults_end);
             }
-            // The operator action disturbed the fleet, which must now converge again.
+            // A chore that waited for convergence has now disturbed the fleet, which must converge again.
             (faults_end, passed_checks) = (now, 0);
         }
         world.after(CHECK_INTERVAL, Event::Inspect);

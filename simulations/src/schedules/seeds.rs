@@ -1,4 +1,4 @@
-//! Runs many schedules on several threads.
+//! Runs many schedules (seeded runs with faults) on several threads.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +13,8 @@ use crate::schedules::schedule::{Failure, search};
 pub struct Batch {
     /// Event counters, summed over all schedules.
     pub counts: Counts,
-    /// Digest of all run digests in seed order, independent of the number of threads.
+    /// Hash of the runs' digests (the hashes of their event logs) in seed order, independent of the number of
+    /// threads.
     pub digest: u64,
     /// Longest time to converge, in microseconds of virtual time, and the seed that took it.
     pub slowest: (u64, u64),

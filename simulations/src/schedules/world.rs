@@ -1,4 +1,7 @@
-//! The world of one schedule, and its event dispatch.
+//! The world of one schedule (a seeded run with faults), and its event dispatch.
+//!
+//! It has two clusters and one home. An elector is a node's election core and contains the lead. A summary is
+//! a lead's report on its cluster to the home. Times are in microseconds.
 
 use std::collections::BTreeMap;
 
@@ -46,12 +49,15 @@ pub(crate) struct World {
     pub(crate) clusters: Vec<ClusterHost>,
     pub(crate) home: HomeHost,
     pub(crate) users: Users,
+    // The history needed to check invariants.
     pub(crate) oracle: Oracle,
     pub(crate) counts: Counts,
     /// True during the fault phase.
     pub(crate) faults_active: bool,
     pub(crate) disk_losses_left: u32,
+    // The special operator action that this schedule tests, if any.
     pub(crate) chores: ChoreState,
+    // A second home, which some operator actions need.
     pub(crate) peer: Option<PeerHome>,
     // The machine of each member.
     pub(crate) machines: BTreeMap<MemberId, usize>,
@@ -73,12 +79,14 @@ impl World {
             // Some clusters replace a silent voter quickly.
             let lost_after = if rng.bool() { Micros::from_secs(6) } else { Micros::from_secs(90) };
             for index in 0..rng.u32(2..=4) {
+                // Node ids start at 0x10 in the first cluster and at 0x20 in the second. The home's id is 1.
                 let number = 0x10 * (cluster + 1) + index;
                 machines.insert(member_id(number), nodes.len());
                 let mut config = LeadConfig::new(member_id(number), cluster_name(cluster), lease);
                 config.uplink = Some(BitsPerSecond(60));
                 config.plan_within = Micros::from_secs(1);
                 let config = ElectorConfig { lost_after, ..ElectorConfig::new(config, 0, rng.u64(..)) };
+                // The first node of a cluster founds its electorate.
                 electors.push(elector_host(config, index == 0));
                 nodes.push(node_host(number, cluster, lease, &mut rng));
             }
@@ -274,6 +282,7 @@ impl World {
         process.state = State::Running;
         self.log.line(self.now, format_args!("{:?} runs {replica} {token}", self.nodes[node].config.id));
         self.check_started(node, &replica, token)?;
+        // Checkpoints are not checked after a restore, which may have lost the newest ones.
         if let Some(checkpoint) = checkpoint.filter(|_| !self.chores.disk_restored) {
             self.counts.handed_over +=
                 u64::from(checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.fresh));
@@ -364,7 +373,8 @@ impl World {
 
     fn on_summary(&mut self, number: u64, sent: u64, facts: ClusterFacts) -> Result<(), Violation> {
         let name = facts.name.clone();
-        // Summaries may arrive out of order; keep the one with the highest term and number.
+        // Summaries may arrive out of order; keep the one with the highest term and number. `stored` holds
+        // the number, the time of sending and the facts.
         let is_newer_than =
             |stored: &(u64, u64, ClusterFacts)| (stored.2.term, stored.0) < (facts.term, number);
         if self.home.view.get(&name).is_none_or(is_newer_than) {

@@ -1,5 +1,5 @@
-//! Compact encodings of the production rules' state. Each is unpacked before a step and packed after it; no
-//! decision is made here.
+//! Compact encodings of the production rules' state, so that the model checker can store millions of states.
+//! Each is unpacked before a step and packed after it; no decision is made here.
 
 use codeco_placement::rules::attempt::Stage;
 use codeco_placement::rules::mandate::MandateRule;
@@ -10,7 +10,7 @@ use codeco_protocol::token::Term;
 
 use crate::message::{Order, PackedToken, node_id, term, to_u8};
 
-/// A packed [`Slot`].
+/// A packed [`Slot`]: the attempt that a node holds for a replica, and the highest one that it has closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct PackedSlot {
     pub(crate) held: Option<(PackedToken, HeldPhase)>,
@@ -31,7 +31,7 @@ impl PackedSlot {
     }
 }
 
-/// A packed [`Stage`].
+/// A packed [`Stage`]: the progress of a lead's current attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) enum PackedStage {
     #[default]
@@ -72,7 +72,8 @@ impl PackedStage {
     }
 }
 
-/// The status of one node in a lead's [`Takeover`].
+/// The status of one node in a [`Takeover`], in which a new lead waits until each node has reported or has
+/// been waited out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum TakeoverStatus {
     Silent,
@@ -144,7 +145,7 @@ impl PackedMandate {
     }
 }
 
-/// Runs a rule that may raise a node's term.
+/// Runs a rule that may raise a node's term, whose packed form is `number`.
 pub(crate) fn with_term<R>(number: &mut u8, step: impl FnOnce(&mut Term) -> R) -> R {
     let mut raised = term(*number);
     let result = step(&mut raised);

@@ -9,11 +9,13 @@ use codeco_placement::rules::contact::{ClusterContact, ContactMargins, HomeConta
 use codeco_protocol::units::{BootTime, Micros};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-/// The silence that the application allows, and the length of a node's lease, in ticks.
+/// The silence that the application allows, in ticks. `Micros` counts ticks in this model.
 const LIMIT: Micros = Micros(3);
+/// The length of a node's lease, in ticks.
 const LEASE: u64 = 2;
 /// A slow clock misses one tick in four.
 const MARGINS: ContactMargins = ContactMargins { drift_ppm: 250_000, margin: Micros(1) };
+/// The fewest ticks between two that a slow clock misses.
 const TICKS_PER_LAG: u64 = 4;
 /// The extra time that the home waits: a node's lease, plus one tick of drift, plus one tick until the lead
 /// acts.
@@ -21,10 +23,10 @@ const ALLOWANCE: Micros = Micros(LEASE + 1 + 1);
 /// Maximum number of contact requests that the leads send.
 const REQUESTS_MAX: u64 = 2;
 
-/// Ticks searched in the first test tier: enough for a lead to die, another to follow, and the home to give
+/// Ticks searched in everyday test runs: enough for a lead to die, another to follow, and the home to give
 /// the replica away.
 const SHORT: u64 = 11;
-/// Ticks searched in the full tier.
+/// Ticks searched in the full tier, the slower set of tests.
 const LONG: u64 = 13;
 
 /// A deliberately weakened rule, applied around the real timers. Each must lead to two running copies.
@@ -174,6 +176,7 @@ impl Model for Contacts {
             Action::AnswerArrives { nonce } => {
                 let reports_loss =
                     s.answers.iter().any(|(answered, reports_loss)| *answered == nonce && *reports_loss);
+                // The weakened rule replaces the contact with one whose request was sent just now.
                 if self.weakness == Some(Weakness::CountedFromReceipt) {
                     let now = BootTime(s.clock());
                     let mut counted = ClusterContact::default();

@@ -1,6 +1,9 @@
 //! Model of leader election: three voters, of which two run for election. The third is a witness that only
 //! votes and stores.
 //!
+//! Each lead first installs its records on the voters as a snapshot, and then appends one record of its own.
+//! `Micros` counts ticks here.
+//!
 //! A message may arrive at any later time, any number of times, or never. Voters restart, and one may lose
 //! its disk. Time is discrete and short. Clock drift is checked in [`crate::lease`], and one-at-a-time
 //! changes of the electorate are checked next to that rule.
@@ -23,6 +26,7 @@ const CANDIDATES: [usize; 2] = [0, 1];
 /// The bounds of the search.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ElectionBounds {
+    // The number of ticks.
     pub(crate) horizon: u64,
     pub(crate) renewals: u8,
     pub(crate) restarts: u8,
@@ -108,7 +112,7 @@ fn owner(term: Term) -> usize {
 
 /// Returns the bit that stands for the record of `term`.
 fn bit(term: Term) -> u8 {
-    // Terms of one number differ by owner.
+    // Each term number has two bits, one for each candidate.
     1 << ((term.number - 1) * 2 + owner(term) as u64)
 }
 
@@ -227,7 +231,8 @@ impl Elections {
             ElectionAction::Tick => state.now += 1,
             ElectionAction::RunsForElection(index) => {
                 let term = state.agents[index].voter_state.promised().next_for(voter(index).member);
-                // Each life uses different nonces.
+                // The nonces differ for each term and for each life, so that an old answer matches no new
+                // request.
                 let life = u64::from(state.restarts) + u64::from(state.disk_lost);
                 let nonce = term.number * 100 + life * 10;
                 state.agents[index].leadership = Some(QuorumTracker::new(term, electorate(), nonce));
@@ -315,10 +320,11 @@ impl Model for Elections {
         for index in CANDIDATES {
             let agent = &state.agents[index];
             let next = agent.voter_state.promised().next_for(voter(index).member);
+            // The search covers only the term numbers 1 and 2.
             let may_run =
                 agent.voter_state.would_grant(state.clock(), next, agent.voter_state.last()).is_ok()
                     && next.number <= 2;
-            // By symmetry, the first term always belongs to n0.
+            // By symmetry, the first term always belongs to candidate 0.
             let in_turn = next.number == 2 || index == 0;
             if !agent.is_excluded && !state.has_lease(index) && may_run && in_turn {
                 actions.push(ElectionAction::RunsForElection(index));
@@ -376,6 +382,7 @@ impl Model for Elections {
                     .filter(|index| state.may_act(*index))
                     .all(|index| state.agents[index].records & state.committed == state.committed)
             }),
+            // Bit 0 is the record of the first term.
             Property::sometimes(
                 "a second lead acts on what the first committed",
                 |_, state: &ElectionState| state.may_act(1) && state.committed & 1 != 0,

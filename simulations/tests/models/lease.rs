@@ -13,8 +13,9 @@ use stateright::{Model, Property};
 /// one.
 pub(crate) const CONFIG: LeaseConfig =
     LeaseConfig { duration: Micros(4), drift_ppm: 250_000, margin: Micros(1) };
-/// Node ticks between two ticks that its clock misses.
+/// The fewest ticks between two that the node's clock misses.
 const TICKS_PER_LAG: u64 = 1_000_000 / CONFIG.drift_ppm;
+/// The nonce of the node's first request. Any value would do.
 const FIRST_NONCE: u64 = 7;
 const REQUESTS_MAX: u64 = 2;
 /// The time at which a lead with a successor loses its own lease.
@@ -77,6 +78,7 @@ impl LeaseState {
     /// Returns `true` if the workload may still run on the node, assuming that it is killed as late as
     /// allowed.
     pub(crate) fn runs(&self) -> bool {
+        // An end of zero means that the node has never had a lease.
         self.node.until() > BootTime(0)
             && (self.node.is_valid(self.node_clock()) || self.overdue < CONFIG.margin.0)
     }
@@ -135,6 +137,7 @@ impl Leases {
         waiter_is_lead && state.lead.is_waited_out(BootTime(state.now), &self.assumed_config)
     }
 
+    /// Returns the last tick of the search.
     fn horizon(&self) -> u64 {
         LEADERSHIP_ENDS + 2 * CONFIG.wait_out().0
     }

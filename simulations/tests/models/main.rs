@@ -1,9 +1,11 @@
 //! Exhaustive model checking of the rules that keep a replica from running twice.
 //!
 //! The rules are the production ones (`codeco_placement::{slot, attempt, takeover, mandate, lease}`). The
-//! models add only their environment: a network that loses, repeats and reorders, a lead that does not know
-//! it was replaced, a lost disk, and time. [`mandate`] checks which party may decide, [`lease`] how long a
-//! lease is waited out, and [`contact`] how long a silent cluster is waited out.
+//! models add only their environment: time, a lost disk, a lead that does not know it was replaced, and a
+//! network that loses, repeats and reorders.
+//!
+//! [`mandate`] checks which party may decide, [`lease`] how long a lease is waited out, and [`contact`] how
+//! long a silent cluster is waited out.
 //!
 //! Each model can also weaken one rule on purpose. The search must then find a violation, which shows that
 //! the rule is needed and that the model can detect its absence.

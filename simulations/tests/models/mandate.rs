@@ -1,8 +1,11 @@
 //! Model of mandates: one `fence` replica, its home and two clusters.
 //!
-//! The home offers mandate 1 to cluster A, whose lead of term 1 may have been replaced without knowing it. It
-//! offers mandate 2 to cluster B, which runs the replica at once. A has two nodes, and one may lose its disk.
-//! The end of a lease is a single event here («waited out»); its timing is checked in [`crate::lease`].
+//! The home offers mandate 1 to cluster A, whose lead of term 1 may have been replaced without knowing it.
+//! Once A has declined, it offers mandate 2 to cluster B, which runs the replica at once.
+//!
+//! A has two nodes, n0 and n1, and n0 may lose its disk. In its takeover, a new lead waits until each node
+//! has reported or has been waited out. The end of a lease is a single event here; its timing is checked in
+//! [`crate::lease`].
 
 use codeco_placement::rules::slot::OrderOutcome;
 use codeco_protocol::messages::HeldPhase;
@@ -109,6 +112,7 @@ impl Mandates {
             Action::LeadDeclines { term } => state.lead_declines(term),
             Action::LeadAdmits { term, node } => state.lead_admits(term, node),
             Action::NodeGets { message } => match message {
+                // The flag is true for a commit.
                 Message::Reserve(order) => outcome = state.node_gets_order(order, false, weakness),
                 Message::Commit(order) => outcome = state.node_gets_order(order, true, weakness),
                 Message::Fence { term, node } => state.node_gets_fence(term, node, weakness),
@@ -125,6 +129,7 @@ impl Mandates {
 
     /// Adds the actions that the lead of `term` can take.
     fn actions_of_lead(&self, state: &State, term: u8, actions: &mut Vec<Action>) {
+        // Terms count from 1, so this lead is at `term - 1` and its predecessor at `term - 2`.
         let lead = &state.leads[usize::from(term) - 1];
         if !lead.elected {
             if state.leads[usize::from(term) - 2].elected {
@@ -142,6 +147,8 @@ impl Mandates {
             // confirmed.
             let has_reason_to_wait = lead.takeover.is_silent(node)
                 || (self.bounds.waits_after_commit && (has_open_attempt || lead.to_revoke[index].is_some()));
+            // A lead with its own lease may wait a node out, up to the bound. One without may only under the
+            // weakness.
             let may_wait = if has_lease {
                 state.nodes[index].wait_outs < self.bounds.wait_outs
             } else {
@@ -165,6 +172,7 @@ impl Mandates {
             || self.weakness == Some(Weakness::DeclinesWhatIsOnlyWaitedOut);
         // With that weakness the lead retries and never declines.
         let may_decline = self.weakness != Some(Weakness::RetriesElsewhereAfterCommit);
+        // A lead declines only if no copy may run and every attempt is confirmed closed.
         if offered && lead.may_decide() && !lead.stage.get().may_run() && all_closed && may_decline {
             actions.push(Action::LeadDeclines { term });
         }

@@ -15,6 +15,7 @@ pub(crate) struct PackedToken {
 impl PackedToken {
     pub(crate) fn unpack(self) -> Token {
         Token {
+            // The home's id is arbitrary.
             epoch: Epoch { number: 1, owner: MemberId(9) },
             mandate: MandateId(1),
             term: term(self.term),
@@ -27,7 +28,8 @@ impl PackedToken {
     }
 }
 
-/// Returns the term with this number. Its owner is the lead with the same number.
+/// Returns the term with this number. Its owner is that term's lead, with the id 100 plus the number. Term 0
+/// means no term.
 pub(crate) fn term(number: u8) -> Term {
     Term { number: number.into(), owner: MemberId(if number == 0 { 0 } else { 100 + u128::from(number) }) }
 }
@@ -86,9 +88,10 @@ pub(crate) enum Message {
     Commit(Order),
     /// Node → lead: the node does not run this attempt and never will.
     Closed { node: u8, token: PackedToken },
-    /// Lead → node: grants a lease to this incarnation, except for the revoked attempts. It is valid only
-    /// until the node is waited out again, as the lease model shows. `term_at_request` is the node's term at
-    /// the time of its request.
+    /// Lead → node: grants a lease to this incarnation, except for the revoked attempts.
+    ///
+    /// `term_at_request` is the node's term when it asked. `wait_outs` is how often the node had been waited
+    /// out; the grant is valid only until the next time, as the lease model shows.
     Grant { term: u8, term_at_request: u8, node: u8, incarnation: u8, wait_outs: u8, revoke: PackedTokenSet },
 }
 
@@ -97,6 +100,7 @@ pub(crate) enum Message {
 pub(crate) struct PackedTokenSet(u16);
 
 impl PackedTokenSet {
+    /// Bits per term.
     const ATTEMPTS: u8 = 4;
 
     pub(crate) fn insert(&mut self, token: PackedToken) {

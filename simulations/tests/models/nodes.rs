@@ -1,4 +1,8 @@
 //! The nodes of the mandate model: the production slot rule, surrounded by terms, incarnations and leases.
+//!
+//! A slot is a node's state for one replica: the attempt that it holds, and the highest one that it has
+//! closed. A node is admitted once a lead has told its incarnation the term. A weakness is a rule that is
+//! broken on purpose.
 
 use codeco_placement::rules::slot::{OrderOutcome, Slot};
 use codeco_protocol::messages::HeldPhase;
@@ -28,6 +32,8 @@ impl State {
         let (after, outcome) = apply_order(*node, order.token, is_commit);
         *node = after;
         self.prune_slot(order.node, weakness);
+        // A commit gets no answer in this model, and neither does a stale order unless the weakness turns it
+        // into `Closed`.
         match outcome {
             OrderOutcome::Done | OrderOutcome::Duplicate if is_commit => {}
             OrderOutcome::Done | OrderOutcome::Duplicate => {
@@ -75,8 +81,8 @@ impl State {
             return;
         };
         let node = &mut self.nodes[usize::from(index)];
-        // The lead knows the node's promises at the time of the request, and its own orders since. It does
-        // not know promises made to an older lead in between, but in that case the request carried an earlier
+        // The lead knows the node's promises as of the request, and its own orders since. It would miss a
+        // promise made to an older lead in between. That is possible only if the request carried an earlier
         // term.
         let lead_knows_promises =
             term_at_request == node.term || weakness == Some(Weakness::AnswerToAnEarlierTermCounts);
@@ -135,7 +141,8 @@ impl State {
     /// production rule decides whether an order is stale.
     pub(crate) fn canonicalise(&mut self, bounds: &Bounds) {
         let nodes = self.nodes;
-        // Only n0 can lose its disk, and only once.
+        // A node keeps its disk from now on if it is n1, if n0 has lost its disk already, or if the search
+        // has no disk loss.
         let keeps_disk = |node: u8| node == 1 || self.disk_lost || !bounds.disk_loss;
         self.sent.retain(|message| match *message {
             // Drop a grant for another incarnation, for an earlier term, or with no lease to give and nothing
@@ -159,6 +166,7 @@ impl State {
             }
             _ => true,
         });
+        // All complete takeovers are equivalent.
         for lead in &mut self.leads {
             if lead.takeover != PackedTakeover::DONE && lead.elected && lead.takeover.get().is_complete() {
                 lead.takeover = PackedTakeover::DONE;
@@ -182,6 +190,7 @@ impl State {
 fn apply_order(mut node: Node, token: PackedToken, is_commit: bool) -> (Node, OrderOutcome) {
     let Node { slot, term, .. } = &mut node;
     let outcome = with_term(term, |term| {
+        // The last argument of `reserve` says that the copy fits.
         slot.with(|slot| match is_commit {
             true => slot.commit(term, token.unpack()),
             false => slot.reserve(term, token.unpack(), true),

@@ -1,5 +1,8 @@
 //! The state of the mandate model, and the actions of the home and the leads: the production rules,
 //! surrounded by the duties that they rely on. Nodes are in [`crate::nodes`].
+//!
+//! A lead is named by the `number` of its term. In its takeover, it waits until each node has reported or has
+//! been waited out. A weakness is a rule that is broken on purpose.
 
 use codeco_placement::rules::attempt::Stage;
 use codeco_protocol::messages::HeldPhase;
@@ -30,6 +33,7 @@ impl Node {
         self.leased && matches!(self.slot.held, Some((_, HeldPhase::Committed | HeldPhase::Stopping)))
     }
 
+    /// Returns the attempt that the node has committed. A mere reservation is no promise.
     pub(crate) fn promised(&self) -> Option<PackedToken> {
         self.slot.held.filter(|(_, phase)| *phase != HeldPhase::Reserved).map(|(token, _)| token)
     }
@@ -130,6 +134,7 @@ impl State {
 
     /// Returns `true` if this lead still has its own lease, because no later one has been elected.
     pub(crate) fn is_latest(&self, number: u8) -> bool {
+        // Terms count from 1, so the index `number` is that of the next lead.
         self.leads[number.into()..].iter().all(|later| !later.elected)
     }
 
@@ -176,6 +181,7 @@ impl State {
         let lead = self.lead(number);
         lead.takeover.with(|takeover| takeover.on_waited_out(node_id(node)));
         let stage_before = lead.stage;
+        // If this ends an attempt that may have run, the node must still confirm that it is closed.
         if lead.stage.with(|stage| stage.on_waited_out(node_id(node))) && stage_before.get().may_run() {
             lead.unclosed[index] = stage_before.order().map(|order| order.token);
         }
@@ -258,6 +264,8 @@ impl State {
         let index = usize::from(node);
         let lead = self.lead(number);
         lead.takeover.with(|takeover| takeover.on_reported(node_id(node)));
+        // The lead keeps the reported copy if it can. Otherwise it must revoke it, unless it has waited it
+        // out.
         if let Some(order) = held {
             let adopted = !lead.declined && lead.stage.with(|stage| stage.adopt(order.placement()));
             if adopted {
@@ -300,8 +308,8 @@ impl State {
                 }
             }
         }
-        // This lease starts any copy that waits for it, so no other copy may be unreported or awaiting
-        // revocation.
+        // This lease starts any copy that waits for it. So the takeover must be complete, and the other node
+        // must have no copy that awaits revocation.
         let elsewhere = lead.to_revoke[1 - usize::from(node)];
         let is_safe = (lead.takeover.get().is_complete() && elsewhere.is_none())
             || weakness == Some(Weakness::GrantsDuringTakeover);

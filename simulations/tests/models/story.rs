@@ -1,4 +1,4 @@
-//! Describes a counterexample in words, with one numbered sentence per step.
+//! Describes a counterexample of the mandate model in words, with one numbered sentence per step.
 
 use codeco_placement::rules::slot::OrderOutcome;
 
@@ -36,6 +36,7 @@ impl Mandates {
             let mut sentence = self.sentence(action, &state, &after, outcome);
             let ran_before: Vec<bool> = state.nodes.iter().map(Node::runs).collect();
             for (index, node) in after.nodes.iter().enumerate() {
+                // Mention a copy that has just started, unless the sentence says so already.
                 if node.runs() && !ran_before[index] && !sentence.contains("runs it") {
                     sentence += &format!("; n{index} now runs its copy");
                 }
@@ -122,6 +123,7 @@ impl Mandates {
                 format!("n{} {}", order.node, self.describe_answer(order, promise, outcome))
             }
             Message::Fence { term, node } => {
+                // The promise in the report that this step has sent, if any.
                 let held = after.sent.iter().rev().find_map(|sent| match sent {
                     Message::Report { term: t, node: n, held, .. }
                         if (*t, *n) == (term, node) && !before.was_sent(sent) =>
@@ -146,6 +148,8 @@ impl Mandates {
         }
     }
 
+    /// Describes a node's answer to an order. `done` is the phrase for an order that the node has carried
+    /// out.
     fn describe_answer(&self, order: Order, done: &str, outcome: Option<OrderOutcome>) -> String {
         let attempt = describe_attempt(order.token);
         match outcome {

@@ -5,6 +5,7 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::election::{ElectionBounds, ElectionWeakness, Elections};
 
+/// The smallest search: three ticks, without renewals, restarts or disk loss.
 const SMALL: ElectionBounds = ElectionBounds { horizon: 3, renewals: 0, restarts: 0, disk_loss: false };
 
 fn search_exhaustively(bounds: ElectionBounds) {
@@ -20,6 +21,7 @@ fn search_exhaustively(bounds: ElectionBounds) {
             panic!("violated property: {name}\n{}", checker.model().format_path(path));
         }
     }
+    // The only discovery left is the `sometimes` property.
     assert_eq!(reached.len(), 1, "a second lead acts, so the search has seen what it is for");
 }
 

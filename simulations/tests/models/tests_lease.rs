@@ -19,7 +19,8 @@ fn search_exhaustively(waiter: Waiter) {
     }
     let reached = checker.discoveries();
     for property in checker.model().properties() {
-        // Every `sometimes` property must be discovered, and the `always` property must not.
+        // The search must find an example of every `sometimes` property, and no counterexample to
+        // `AT_MOST_ONE`.
         assert!(
             reached.contains_key(property.name) != (property.name == Leases::AT_MOST_ONE),
             "{}",

@@ -15,12 +15,12 @@ const DISK_LOSS: Bounds = Bounds { disk_loss: true, ..CALM };
 /// One node loses its disk, and the new lead has only one attempt.
 const SHORT_DISK_LOSS: Bounds = Bounds { attempts: [2, 1], ..DISK_LOSS };
 
-/// Bounds of the first test tier: one attempt for each lead.
+/// Bounds for everyday test runs: one attempt for each lead.
 const FEW_WAITING: Bounds = Bounds { attempts: [1, 1], ..WAITING };
 const FEW_DISK_LOSS: Bounds = Bounds { attempts: [1, 1], ..DISK_LOSS };
 
-/// Asserts that two copies never run, and that the search reaches every other property but the `unreachable`
-/// ones.
+/// Asserts that two copies never run, and that the search finds an example of every `sometimes` property
+/// except the `unreachable` ones.
 fn search_exhaustively(title: &str, bounds: Bounds, unreachable: &[&str]) {
     let started = Instant::now();
     let model = Mandates { bounds, weakness: None };

@@ -1,5 +1,8 @@
-//! Steps that make room for a large replica, which often finds neither a node with enough room nor an equally
-//! large swap partner.
+//! Annealing steps that make room for a large replica, which often finds neither a node with enough room nor
+//! an equally large swap partner.
+//!
+//! A replica's *origin* is its node before the search; elsewhere it is *displaced*. A *leaver* is a replica
+//! that moves away to make room. A step is kept if it raises the cost by at most `limit`.
 
 use super::super::tables::{is_non_negative, plus};
 use super::{Annealing, SAMPLES};
@@ -22,7 +25,8 @@ impl<const W: usize> Annealing<W> {
             if leaver_count == LEAVERS_MAX {
                 return;
             }
-            // Moving a replica off its origin frees no transient resources.
+            // A transient resource, such as disk space, stays in use on a replica's origin. If one is
+            // lacking, only displaced leavers help.
             let must_be_displaced = self.state.lacks_transient(&free);
             let leaver = (0..SAMPLES).find_map(|_| {
                 let leaver = self.any_on(to)?;
@@ -50,8 +54,8 @@ impl<const W: usize> Annealing<W> {
         self.commit_or_undo(is_done, before, limit);
     }
 
-    /// Moves a replica, then moves others to the node it left until the total cost is acceptable. If demand
-    /// exceeds the safe capacity, the room left by a large replica is costly waste until it is refilled.
+    /// Moves a replica, then moves others to the node it left until the total cost is acceptable. If total
+    /// demand exceeds the nodes' safe (cost-free) capacity, room left unused here means overload elsewhere.
     pub(super) fn refill(&mut self, replica: usize, to: usize, limit: i64) {
         let (from, before) = (self.state.node_of(replica), self.state.cost());
         // At high temperatures the limit is effectively infinite.
@@ -60,7 +64,8 @@ impl<const W: usize> Annealing<W> {
         if !self.try_apply(replica, to) {
             return;
         }
-        // Refilling can hardly save more than the node's excess cost.
+        // Refill only if it could pay: it can hardly save more than the node's excess, its cost above the
+        // best achievable.
         if self.state.cost() - self.state.excess(from) <= cost_max {
             for _ in 0..LEAVERS_MAX {
                 let next =
@@ -107,8 +112,10 @@ mod tests {
             distances: vec![0; 9],
             ..Problem::default()
         });
+        // The arguments are the problem, the node of each replica, and the seed.
         let mut walk = Annealing::<4>::new(&problem, &[0, 1, 1, 1, 1], 1);
         let before = walk.state.cost();
+        // Replica 0 goes to node 2, with no cost increase allowed.
         assert!(!walk.state.try_shift(0, 2, 0), "alone it costs more");
         walk.refill(0, 2, 0);
         assert_eq!(

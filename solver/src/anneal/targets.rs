@@ -1,6 +1,8 @@
-//! The nodes that each replica could ever fit on. A replica that moves away keeps its transient resources on
-//! its origin, which leaves little room for incoming ones. A large replica may then fit on only one or two
-//! nodes in a hundred, and a random step would almost never find them.
+//! The nodes that each replica could ever fit on: its *targets*.
+//!
+//! A replica that moves away keeps its transient resources, such as disk space, on its *origin*, its node
+//! before the search. That leaves little room for incoming ones. A large replica may then fit on only one or
+//! two nodes in a hundred, and a random step would almost never find them.
 
 use super::super::state::State;
 
@@ -9,7 +11,8 @@ const TARGETS_MAX: usize = 64;
 
 /// For each replica, the nodes that would have room for it if all their replicas left.
 pub(super) struct Targets {
-    /// Start and end of each replica's list in `nodes`. The list is empty if most nodes have room.
+    /// Start and end of each replica's list in `nodes`. The list is empty if there are too many targets to
+    /// list.
     ranges: Vec<(u32, u32)>,
     nodes: Vec<u32>,
 }

@@ -1,5 +1,8 @@
-//! Steps that move replicas towards their origin. Once loads are nearly optimal only move costs can be saved,
-//! and few nodes are nearer to a replica's origin than its current one.
+//! Annealing steps that move replicas back towards their *origin*, their node before the search. A replica on
+//! another node is *displaced*, which has a move cost.
+//!
+//! These steps are used once loads are nearly optimal, when only move costs can be saved. Random steps would
+//! rarely do that, because few nodes are nearer to a replica's origin than its current one.
 
 use super::super::problem::Problem;
 use super::super::state::State;
@@ -56,9 +59,12 @@ impl DistanceIndex {
 }
 
 impl<const W: usize> Annealing<W> {
-    /// Returns `true` if load and balance costs are close to their lower bound, relative to the move costs.
-    pub(super) fn is_nearly_settled(&self) -> bool {
+    /// Returns `true` if loads are nearly optimal: load and balance costs are close to their lower bound,
+    /// relative to the move costs.
+    pub(super) fn has_nearly_optimal_loads(&self) -> bool {
         let loads = loads(&self.state);
+        // The problem must have no costs for delay, sharing, power or price. The total minus `loads` is then
+        // the move cost.
         self.state.nodes() <= NODES_MAX
             && !self.state.has_more_than_loads()
             && loads - self.load_lower_bound < NEARLY_OPTIMAL_FACTOR * (self.state.cost() - loads)
@@ -67,6 +73,7 @@ impl<const W: usize> Annealing<W> {
     /// Returns a displaced replica if sampling finds one, or else any replica.
     #[inline(always)]
     pub(super) fn any_displaced(&mut self) -> usize {
+        // Draw a random replica: `below` returns a random index, and `ranks` has one entry per replica.
         let mut replica = self.below(self.ranks.len());
         for _ in 1..SAMPLES {
             if self.state.node_of(replica) != self.state.origin(replica) {
@@ -89,6 +96,7 @@ impl<const W: usize> Annealing<W> {
     pub(super) fn nearer_partner(&mut self, replica: usize) -> Option<usize> {
         let here = self.state.node_of(replica);
         (0..PARTNERS).find_map(|attempt| {
+            // Every other attempt looks for the partner on the replica's origin.
             let other = self.partner(replica, attempt % 2 == 0)?;
             let there = self.state.node_of(other);
             let current_cost =
@@ -122,6 +130,7 @@ mod tests {
 
     #[test]
     fn distance_index_lists_exactly_the_nearer_nodes() {
+        // A 4 × 4 matrix, row by row, with some equal distances.
         let distances = vec![0, 2, 1, 2, 1, 0, 0, 3, 5, 4, 0, 4, 7, 7, 7, 0];
         let problem = Problem { nodes: vec![Node::default(); 4], distances, ..Problem::default() };
         let index = DistanceIndex::new(&problem);

@@ -1,8 +1,8 @@
-//! Steps that move all replicas of a node. A node draws idle power until its last replica has left, so moving
-//! replicas one by one would only add cost on the way.
+//! Annealing steps that move all replicas of a node. A node has its *idle cost*, for the power that it draws
+//! when idle, until its last replica has left. Moving replicas one by one would only add cost on the way.
 //!
-//! If all nodes are nearly full, none can be emptied in one step either. So for a while replicas on some
-//! nodes are penalised, and leave when they can.
+//! If all nodes are nearly full, none can be emptied in one step either. So for a while, called *draining*,
+//! replicas on some nodes are penalised and leave when they can.
 
 use super::super::state::State;
 use super::Annealing;
@@ -12,7 +12,7 @@ const REPLICAS_MAX: usize = 48;
 /// Number of target nodes sampled for each replica.
 const TARGET_SAMPLES: usize = 6;
 /// Penalty on a node being emptied: a replica pays this multiple of the node's idle cost, times its share of
-/// the safe capacity.
+/// the node's safe capacity (the part without a load cost).
 const PENALTY: f64 = 8.0;
 /// Out of 256 times, the number in which a second node is emptied too.
 const SECOND_NODE: u8 = 77;
@@ -27,7 +27,8 @@ pub(super) fn costly<const W: usize>(state: &State<W>) -> Vec<u32> {
 
 impl<const W: usize> Annealing<W> {
     /// Empties a node, sending each replica to the best of a few non-empty nodes. Half of the time it instead
-    /// exchanges all replicas with another node, which may be empty.
+    /// exchanges all replicas with another node, which may be empty. The step is kept if it raises the cost
+    /// by at most `limit`.
     pub(super) fn move_nodes(&mut self, limit: i64) {
         let (node, other) = (self.below(self.state.nodes()), self.below(self.state.nodes()));
         let count = self.state.replicas_on(node).len();
@@ -78,6 +79,7 @@ impl<const W: usize> Annealing<W> {
 
     fn largest_on(&self, node: usize) -> Option<usize> {
         let there = self.state.replicas_on(node).iter().map(|replica| *replica as usize);
+        // Rank 0 is the largest replica.
         there.min_by_key(|replica| self.ranks[*replica])
     }
 

@@ -1,4 +1,5 @@
-//! Faults of the network lab: their kinds, and how they are injected and healed.
+//! Faults of the network lab: their kinds, and how they are injected and healed. In the lab, each member has
+//! its own machine (a network namespace, named by a `Place`), and all are joined by a bridge.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -83,12 +84,12 @@ pub enum Fault {
     Kill(Process),
     /// A process is stopped with SIGSTOP, and continued when the fault is healed.
     Pause(Process),
-    /// An agent's disk is full. The agent must be listed in `small_disk`.
+    /// An agent's disk is full. The agent must be listed in `LabPlan::small_disk`.
     FullDisk {
         /// The agent.
         of: usize,
     },
-    /// An agent's wall clock is wrong. The agent must be listed in `own_clock`.
+    /// An agent's wall clock is wrong. The agent must be listed in `LabPlan::own_clock`.
     Clock {
         /// The agent.
         of: usize,
@@ -143,8 +144,9 @@ impl Fault {
     }
 
     /// Returns `true` if autonomous workloads must keep running even on the affected machines during the
-    /// fault. That holds if the machines are unreachable meanwhile, or if the fault ends none of their
-    /// workloads.
+    /// fault. There are two exceptions. A killed guard takes its workloads with it. And under loss, a rate
+    /// limit or delay, a node may be declared lost and yet be reached by an order to stop, which a cut would
+    /// block.
     #[must_use]
     pub fn spares_autonomous_copies(&self) -> bool {
         !matches!(
@@ -183,6 +185,7 @@ impl Fault {
             }
             Self::Rate { of, kbit } => {
                 for place in of {
+                    // Each `device` is `NAMESPACE dev NAME`; the `tc` subcommand is inserted before `dev`.
                     for device in lab.devices(*place) {
                         let queue = format!("root tbf rate {kbit}kbit burst 1600b latency 400ms");
                         run(&format!("tc -n {} {queue}", device.replace(" dev ", " qdisc add dev ")))?;
@@ -299,6 +302,7 @@ impl ActiveFault {
                 script(&bridge, &format!("nft delete table bridge {table}"))?;
             }
             (Undo::RemoveQueues, Fault::Rate { of, .. }) => {
+                // Each `device` is `NAMESPACE dev NAME`; the `tc` subcommand is inserted before `dev`.
                 for device in of.iter().flat_map(|place| lab.devices(*place)) {
                     run(&format!("tc -n {} root", device.replace(" dev ", " qdisc delete dev ")))?;
                 }
@@ -326,7 +330,7 @@ impl ActiveFault {
 impl LabFleet {
     fn kill(&mut self, process: Process) -> Result<Undo, TestError> {
         match process {
-            Process::Hub => self.fleet.local.kill(None),
+            Process::Hub => self.fleet.local.kill_hub(),
             Process::Agent(agent) => self.fleet.local.kill(Some(agent)),
             Process::Guard(_) => {
                 send_signal(self.pid(process).ok_or_else(|| not_running(process))?, Signal::KILL);
@@ -397,7 +401,7 @@ impl Lab {
     }
 }
 
-/// Number of packets that a rate-limiting queue has delayed.
+/// Number of packets that a rate-limiting queue has delayed. `device` is `NAMESPACE dev NAME`.
 fn delayed_packets(device: &str) -> u64 {
     let text = run(&format!("tc -s -n {}", device.replace(" dev ", " qdisc show dev "))).unwrap_or_default();
     let count = text.split("overlimits ").nth(1).and_then(|rest| rest.split(' ').next());

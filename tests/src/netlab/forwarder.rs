@@ -56,8 +56,8 @@ impl Forwarder {
         ];
         // Construct the value first, so that its `Drop` cleans up if a later step fails.
         let forwarder = Self { namespace: namespace.to_owned(), shaper, threads };
-        // Packets that leave the device carry the machine's own source address and are forwarded to the
-        // uplink.
+        // Packets that leave the device carry the machine's own source address, so the kernel's source checks
+        // are turned off. They are then forwarded to `uplink`, the machine's real interface.
         script(
             namespace,
             &format!(

@@ -1,4 +1,4 @@
-//! Runs a fleet on the machines of a network lab.
+//! Runs a fleet on the machines of a network lab: network namespaces that are joined by a bridge.
 
 use std::ffi::OsString;
 use std::fs;
@@ -36,6 +36,7 @@ pub struct LabFleet {
     /// The fleet.
     pub fleet: Fleet,
     clock_folder: PathBuf,
+    // Keeps this thread in the hub's namespace until dropped.
     _entered: NamespaceGuard,
     /// The machines.
     pub lab: Lab,
@@ -60,6 +61,7 @@ impl LabFleet {
         let entered = lab.enter(Place::Hub)?;
         // The closure cannot return anything, so it reports through these variables.
         let (mut clock_folder, mut prepared) = (PathBuf::new(), Ok(()));
+        // The `false` leaves the product's own fault injection off.
         let fleet = Fleet::start_placed(plan.shape, false, |local| {
             clock_folder = local.hub_state().with_file_name("clocks");
             prepared = prepare(&lab, plan, &clock_folder, local);

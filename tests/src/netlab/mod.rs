@@ -2,8 +2,9 @@
 //! be impaired like real ones.
 //!
 //! [`Lab`] creates the machines and links, [`LabFleet`] runs a fleet on them, and [`Fault`] injects faults.
-//! Loss, cuts and blocked UDP are nft rules on the bridge, and rate limits are kernel queues (tbf). Delay,
-//! jitter, reordering and duplication come from our own [`Forwarder`], because few kernels have netem.
+//! Loss, cuts and blocked UDP are nftables (nft) rules on the bridge, and rate limits are the kernel's token
+//! bucket queues (tbf). Delay, jitter, reordering and duplication come from our own [`Forwarder`], because
+//! few kernels have the network emulator netem.
 
 mod fault;
 mod forwarder;
@@ -56,8 +57,10 @@ struct Machine {
 #[derive(Debug)]
 pub struct Lab {
     seed: u64,
+    // The start of the names of this lab's namespaces and mounts.
     prefix: String,
     machines: Vec<Machine>,
+    // Folders with a mounted tmpfs.
     disks: RefCell<Vec<PathBuf>>,
     /// Counter for unique names.
     counter: Cell<u64>,
@@ -145,6 +148,7 @@ impl Lab {
         ip(&format!("-n {namespace} link set uplink up"))?;
         ip(&format!("-n {namespace} route add default via 192.168.{host_byte}.1"))?;
         script(router, "echo 1 >/proc/sys/net/ipv4/ip_forward")?;
+        // The router masquerades outgoing packets, lets replies in, and drops all other incoming UDP.
         let rules = "table inet router {\nchain leaving {\ntype nat hook postrouting priority srcnat\n\
                      oifname \"uplink\" masquerade\n}\nchain passing {\ntype filter hook forward priority filter\n\
                      ct state established,related accept\niifname \"uplink\" meta l4proto udp drop\n}\n}\n";
@@ -153,7 +157,7 @@ impl Lab {
         ip(&format!("-n {hub} route add 192.168.{host_byte}.0/24 via {outside}")).map(drop)
     }
 
-    /// Joins a namespace to the bridge.
+    /// Joins a namespace to the bridge with a veth pair: `port` at the bridge, `uplink` in the namespace.
     fn plug(&self, namespace: &str, port: &str, address: Ipv4Addr) -> Result<(), TestError> {
         let bridge = self.bridge_namespace();
         ip(&format!("-n {bridge} link add {port} type veth peer name uplink netns {namespace}"))?;

@@ -134,7 +134,8 @@ mod tests {
     };
     const COUNT: u32 = 2_000;
 
-    /// Returns the departure times of packets that arrive once per millisecond.
+    /// Returns the departure times of packets that arrive once per millisecond, and the counters. The second
+    /// argument is the seed.
     fn run(impairment: Impairment, seed: u64) -> (Vec<Vec<Duration>>, PacketStats) {
         let mut shaper = Shaper::new(impairment, seed);
         let departures = (0..COUNT).map(|index| shaper.schedule(MS * index)).collect();
@@ -206,6 +207,7 @@ mod tests {
     #[test]
     fn delay_queue_releases_due_packets_by_time_then_by_arrival() {
         let mut queue = DelayQueue::default();
+        // Each pair: the departure time in milliseconds, and a byte that identifies the packet.
         for (departure, packet) in [(30, 1), (10, 2), (30, 3), (20, 4)] {
             assert!(queue.put(MS * departure, vec![packet]));
         }

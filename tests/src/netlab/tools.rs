@@ -1,4 +1,5 @@
-//! Wrappers for the system's network tools, and a check that the machine supports labs.
+//! Wrappers for the system's network tools, and a check that the machine supports labs (fleets in network
+//! namespaces on a bridge).
 
 use std::fs::File;
 use std::io::Write as _;
@@ -140,6 +141,7 @@ pub(super) fn forward_table(name: &str, rules: &str) -> String {
 /// Removes the processes, namespaces and mounts that dead runs left behind. This process has no lab yet, so
 /// names with its own pid are leftovers too.
 fn remove_leftovers() {
+    // Returns `Some` for a lab's name whose creator is dead, or is this process.
     let as_leftover = |name: &str| {
         let owner_pid = name.strip_prefix(PREFIX)?.split('-').next()?.parse::<u32>().ok()?;
         (owner_pid == std::process::id() || !Path::new(&format!("/proc/{owner_pid}")).exists()).then_some(())

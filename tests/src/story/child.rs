@@ -1,4 +1,5 @@
-//! Runs each story in a child process of its own.
+//! Runs each story in a child process of its own. The parent is called the runner. A slot is a share of the
+//! machine that a running story holds; its number gives the story its own addresses and ports.
 
 use std::fs::File;
 use std::io;
@@ -38,6 +39,7 @@ pub(super) struct RunResult {
 #[must_use]
 pub fn host() -> IpAddr {
     static FLEETS: AtomicU8 = AtomicU8::new(1);
+    // Outside a story there is no slot; 255 is a number that no slot has.
     let slot = std::env::var(SLOT_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(255);
     IpAddr::V4(Ipv4Addr::new(127, 32, slot, FLEETS.fetch_add(1, Ordering::Relaxed)))
 }

@@ -1,9 +1,9 @@
 //! Decides if a story's failure is final or can be excused by machine load.
 //!
 //! A violated safety invariant is always final, and so is a failure on a machine with little CPU pressure.
-//! Any other failed story is rerun alone three times. If it passes each time, the failure is attributed to
-//! load, reported and counted. Such failures are not ignored: [`UnderLoad`] allows only a few per run, and
-//! none indefinitely.
+//! Any other failed story is rerun alone three times. If it passes each time, it is excused: the failure is
+//! attributed to load, reported and counted. Stories known to fail under load are listed in [`UnderLoad`].
+//! For all others («unlisted» ones), only a few excuses are allowed per run, and none indefinitely.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,8 +70,8 @@ impl UnderLoad {
         known.filter(|name| !names.iter().any(|story| story == name))
     }
 
-    /// Returns the reason to fail a run despite its excused stories, if any. `earlier_excuses` counts them by
-    /// story.
+    /// Returns the reason to fail a run whose stories were excused too often, if any. `earlier_excuses`
+    /// counts each story's excuses in earlier runs.
     pub(super) fn refusal(
         &self,
         excused: &[String],

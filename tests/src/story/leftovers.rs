@@ -1,4 +1,4 @@
-//! Temporary folders of stories, and cleanup after a runner that was killed.
+//! Temporary folders of stories, and cleanup after a killed runner (the process that starts the stories).
 
 use std::fs::{self, File};
 use std::io;
@@ -116,10 +116,12 @@ mod tests {
         let (killed, live) = (Folder::new_in(parent.path()).unwrap(), Folder::new_in(parent.path()).unwrap());
         let ((mut leftover, leftover_child), (mut other, other_child)) = (run(&killed), run(&live));
         // Release the lock, as the kernel does when a process dies.
+        // The braces move the folder into a temporary, which drops the lock but keeps the files.
         let killed = { killed }.dir.keep();
         clean_in(parent.path());
         assert!(!leftover.wait().unwrap().success());
         let state = |process: &Path| fs::read_to_string(process.join("stat")).unwrap_or_default();
+        // `S` is the state of a sleeping process, and `Z` that of a zombie.
         assert!(!killed.exists() && !state(&leftover_child).contains(" S "));
         assert!(live.path().exists() && other.try_wait().unwrap().is_none());
         // The child may not have called `exec` yet, so check only its state.

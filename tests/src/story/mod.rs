@@ -42,7 +42,8 @@ pub struct Story {
     module: &'static str,
     function: &'static str,
     run: fn(),
-    /// Number of hub and agent processes. Each takes one of the machine's slots while the story runs.
+    /// Number of hub and agent processes. Each takes one of the machine's slots, which limit how many run at
+    /// once.
     members: usize,
     /// True if `cargo test` runs the story, not only `.ci/run`.
     is_first_tier: bool,
@@ -79,7 +80,7 @@ impl Story {
 /// Declares a function as a [`Story`]. The second argument is its number of members (hub and agents).
 #[macro_export]
 macro_rules! story {
-    ($function:ident, $members:expr) => {
+    ($function:ident, members: $members:expr) => {
         $crate::Story::new(module_path!(), stringify!($function), $members, $function)
     };
 }

@@ -1,4 +1,6 @@
-//! The `stories` binary: selects and runs stories, and reports the results.
+//! The `stories` binary: selects and runs stories, and reports the results. A story takes one of the
+//! machine's limited slots per member. It is excused if it fails under CPU load but then passes alone. The
+//! first tier is the set of stories that plain `cargo test` runs; the full tier has all of them.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -12,6 +14,7 @@ use super::pressure::Pressure;
 use super::slots::{self, Slots};
 use super::{Need, Story, child, leftovers};
 
+/// The list of stories that are known to fail under load.
 const UNDER_LOAD: &str = include_str!("../../under-load.toml");
 /// Number of slowest stories listed at the end.
 const SLOWEST: usize = 5;
@@ -30,6 +33,7 @@ struct RunSummary {
 #[derive(Debug)]
 struct Excused {
     name: String,
+    // Share of the time in which processes waited for a CPU.
     pressure: Option<f64>,
     output_tail: String,
 }

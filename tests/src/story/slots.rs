@@ -117,6 +117,7 @@ mod tests {
             for count in [1, 3, 2, 9, 1, 2] {
                 let (taken, peak, folder) = (&taken, &peak, folder.path());
                 scope.spawn(move || {
+                    // Four slots, all usable on a busy machine too; the machine counts as idle.
                     let slots = Slots::acquire_in(folder, (4, 4), count, || true).unwrap();
                     assert_eq!(slots.numbers.len(), count.min(4), "a request is capped at the total");
                     let now = taken.fetch_add(slots.numbers.len(), Ordering::SeqCst) + slots.numbers.len();
@@ -132,6 +133,7 @@ mod tests {
     #[test]
     fn slots_beyond_the_busy_limit_wait_until_all_are_free() {
         let folder = tempfile::tempdir().unwrap();
+        // Eight slots, of which two are usable on a busy machine.
         let take = |count, is_idle: fn() -> bool| Slots::acquire_in(folder.path(), (8, 2), count, is_idle);
         let (first, second) = (take(2, || false).unwrap(), take(2, || true).unwrap());
         std::thread::scope(|scope| {

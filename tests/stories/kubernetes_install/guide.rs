@@ -17,13 +17,15 @@ use super::pods::{Program, object};
 use super::stage::{Addresses, deploy, node};
 use codeco_tests::{KUBERNETES, Story, program, story};
 
-pub(crate) const STORIES: &[Story] = &[story!(install_guide_commands_work_in_order, 8).needs(&KUBERNETES)];
+pub(crate) const STORIES: &[Story] =
+    &[story!(install_guide_commands_work_in_order, members: 8).needs(&KUBERNETES)];
 
 /// Name and node count of each cluster.
 const CLUSTERS: [(&str, u8); 3] = [("management", 1), ("edge-1", 2), ("edge-2", 2)];
 /// The address at which the guide reaches the hub through `kubectl port-forward`.
 const FORWARDED: &str = "127.0.0.1:7443";
-/// A kubectl wrapper that fakes `port-forward` and `exec`, because there are no containers.
+/// A kubectl wrapper that fakes `port-forward` and `exec`, because there are no containers. For `exec` it
+/// runs the script `in-hub`, which `Kubelets` writes once the hub has started.
 const KUBECTL: &str = r#"#!/bin/sh
 case " $* " in
 *" port-forward "*) exit 0 ;;
@@ -109,6 +111,7 @@ impl Kubelets<'_> {
                     &self.folder.join("in-hub"),
                     &format!("{script} {} hub \"$@\"\n", codeco_tests::program()),
                 );
+                // Act as the cloud: give the hub's load balancer its address.
                 let status = json!({ "status": { "loadBalancer": { "ingress": [{ "ip": address }] } } });
                 let patch = ["-n", "codeco", "patch", "service", "codeco-hub", "--subresource=status"];
                 cluster.kubectl(&[&patch[..], &["-p", &status.to_string()]].concat(), "").unwrap();
@@ -139,6 +142,7 @@ fn install_guide_commands_work_in_order() {
 
     let addresses = Addresses::default();
     let guide = std::fs::read_to_string(deploy("../docs/install.md")).unwrap();
+    // The hub's pod has address number 0.
     let guide = commands(&guide).replace(FORWARDED, &format!("{}:7443", addresses.for_pod(0)));
     let guide = guide.replace("--timeout=5m", "--timeout=90s");
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
@@ -165,6 +169,7 @@ fn install_guide_commands_work_in_order() {
             .kubectl(&["get", "clusterroles,pods,ds,sts", "-A", "-l", PART_OF_CODECO, "-o", "name"], "");
         assert_eq!(left.unwrap(), "", "in {}", cluster.name());
     }
+    // The CRD and the hub's volume outlast the uninstallation.
     clusters[0].kubectl(&["get", "crd", "codecoapps.codeco.he-codeco.eu"], "").unwrap();
     clusters[0].kubectl(&["-n", "codeco", "get", "pvc", "state-codeco-hub-0"], "").unwrap();
 }

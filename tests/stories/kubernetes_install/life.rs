@@ -13,8 +13,9 @@ use super::stage::{Stage, deploy};
 use codeco_tests::{KUBERNETES, Story, program, story};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods, 8).needs(&KUBERNETES),
-    story!(cluster_joins_with_one_command_which_can_be_repeated, 8).needs(&KUBERNETES),
+    story!(helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods, members: 8)
+        .needs(&KUBERNETES),
+    story!(cluster_joins_with_one_command_which_can_be_repeated, members: 8).needs(&KUBERNETES),
 ];
 
 const NODES: u32 = 3;
@@ -35,8 +36,8 @@ spec:
   placement: {replicas: 3}
 ";
 
-/// Foreign pods that name our scheduler: one with an existing volume, one whose volume is provisioned once
-/// its node is chosen, and one that is too big.
+/// Foreign pods that name our scheduler: `there` has an existing volume, `made` has one that is provisioned
+/// once its node is chosen, and `big` fits on no node.
 const FOREIGN_PODS: &str = "
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -151,6 +152,7 @@ fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
     let listed = object(&stage.cluster, &["-n", namespace, "pods", "-l", selector]);
     let all = listed["items"].as_array().unwrap();
     assert_eq!(all.len(), NODES as usize, "one on each node");
+    // The number in `node-N.edge.internal`, which also selects the pod's address.
     let number = |pod: &serde_json::Value| {
         let name = pod["spec"]["nodeName"].as_str().unwrap();
         name.split(['-', '.']).nth(1).unwrap().parse::<u8>().unwrap()
@@ -183,6 +185,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     let mut hub = start_hub(&stage);
 
     let nodes = NODES.to_string();
+    // With `--founds`, the token may found a new cluster.
     let token =
         stage.codeco(&["token", "create", "--cluster", "edge", "--nodes", &nodes, "--founds"]).unwrap();
     let secret =
@@ -191,6 +194,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     let hubs = format!("hubs={{{}:7300}}", hub.address);
     install(&stage, "node-agent", "agents", &["--set", &hubs]);
     let mut agents = start_agents(&stage, "agents");
+    // Wait until the agents' disruption budget allows two disruptions.
     let budget = [
         "-n",
         "agents",
@@ -231,6 +235,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
 
     ordinary_work(&stage);
     schedule_foreign_pods(&stage);
+    // Each chart's service account must be granted exactly the permissions that it has used.
     for (chart, namespace) in [("hub", "codeco"), ("node-agent", "agents")] {
         let account = format!("codeco-{chart}");
         let granted = granted(&stage.cluster, namespace, &account);
@@ -294,7 +299,8 @@ fn ordinary_work(stage: &Stage) {
     wait_ready(stage);
     stage.codeco(&["drain", "edge/node-1.edge.internal", "--timeout", "90"]).unwrap();
     stage.codeco(&["uncordon", "edge/node-1.edge.internal"]).unwrap();
-    // kwok has no containers and no logs, so check only that the request was authorised.
+    // The simulated kubelets (kwok) have no containers and no logs, so check only that the request was
+    // authorised.
     let refused = stage.codeco(&["logs", "web/front-0"]).unwrap_err();
     assert!(!refused.contains("forbidden"), "{refused}");
     // An application in a namespace that does not exist yet, applied directly at the hub.

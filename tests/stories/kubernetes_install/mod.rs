@@ -25,11 +25,11 @@ use serde_json::Value;
 use stage::{Stage, deploy};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(charts_pass_lint_and_render_valid_objects, 3).needs(&KUBERNETES),
-    story!(charts_reject_invalid_values_and_name_them, 3).needs(&KUBERNETES),
-    story!(manifests_of_codeco_install_match_the_rendered_charts, 3).needs(&KUBERNETES),
-    story!(kubectl_plugin_shows_its_plugin_name_in_help, 3).needs(&KUBERNETES),
-    story!(install_command_reports_progress_and_is_idempotent, 3).needs(&KUBERNETES),
+    story!(charts_pass_lint_and_render_valid_objects, members: 3).needs(&KUBERNETES),
+    story!(charts_reject_invalid_values_and_name_them, members: 3).needs(&KUBERNETES),
+    story!(manifests_of_codeco_install_match_the_rendered_charts, members: 3).needs(&KUBERNETES),
+    story!(kubectl_plugin_shows_its_plugin_name_in_help, members: 3).needs(&KUBERNETES),
+    story!(install_command_reports_progress_and_is_idempotent, members: 3).needs(&KUBERNETES),
 ];
 
 const CHARTS: [&str; 2] = ["hub", "node-agent"];
@@ -42,9 +42,11 @@ fn documents(text: &str) -> Vec<Value> {
 }
 
 fn charts_pass_lint_and_render_valid_objects() {
+    // A cluster of one node.
     let stage = Stage::start(1);
     for chart in CHARTS {
         let folder = deploy("helm").join(chart);
+        // Each chart has three sample value files in its folder `ci`.
         let mut sets: Vec<_> =
             std::fs::read_dir(folder.join("ci")).unwrap().map(|f| f.unwrap().path()).collect();
         sets.sort();
@@ -64,6 +66,7 @@ fn charts_pass_lint_and_render_valid_objects() {
 fn charts_reject_invalid_values_and_name_them() {
     let stage = Stage::start(0);
     let hub = "hubs={203.0.113.7:7300}";
+    // Each case: the chart, the values to set, and the expected error.
     for (chart, values, expected) in [
         ("node-agent", vec![], "hubs: no hub is named"),
         ("node-agent", vec!["hubs={hub.example:7300}"], "expected an IP address and a UDP port"),

@@ -71,6 +71,7 @@ impl Program {
             let value = if let Some(field) = source["fieldRef"]["fieldPath"].as_str() {
                 match field {
                     "status.podIP" => address.to_string(),
+                    // A field path such as `spec.nodeName` becomes the JSON pointer `/spec/nodeName`.
                     field => text(&format!("/{}", field.replace('.', "/"))),
                 }
             } else if let Some(key) = source["secretKeyRef"]["key"].as_str() {
@@ -126,6 +127,7 @@ impl Program {
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
             let http_get = &container[probe]["httpGet"];
             let ports = container["ports"].as_array().unwrap();
+            // A probe refers to its port by name.
             let port = ports.iter().find(|port| port["name"] == http_get["port"]).unwrap();
             let port = u16::try_from(port["containerPort"].as_u64().unwrap()).unwrap();
             let path = http_get["path"].as_str().unwrap();

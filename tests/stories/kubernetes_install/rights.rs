@@ -11,7 +11,7 @@ use super::pods::object;
 use codeco_tests::{Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(missing_and_superfluous_rules_are_both_reported, 1).in_first_tier()];
+    &[story!(missing_and_superfluous_rules_are_both_reported, members: 1).in_first_tier()];
 
 /// A permission as in RBAC rules: API group, resource with subresource, and verb.
 type Right = (String, String, String);
@@ -95,6 +95,7 @@ pub(crate) fn compare(chart: &str, granted: &BTreeSet<Right>, used: &BTreeSet<Ri
 }
 
 fn missing_and_superfluous_rules_are_both_reported() {
+    // A permission on pods, whose API group is the empty string.
     let right = |verb: &str| (String::new(), "pods".to_owned(), verb.to_owned());
     let granted_rights = BTreeSet::from([right("get"), right("list")]);
     let used_rights = BTreeSet::from([right("get"), right("watch")]);

@@ -1,4 +1,4 @@
-//! A real cluster with nodes simulated by kwok, and helpers that run the installation commands.
+//! A real cluster with nodes simulated by the tool kwok, and helpers that run the installation commands.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,8 @@ pub(crate) struct Stage {
     pub(crate) addresses: Addresses,
 }
 
-/// Gives each pod of each test its own loopback address, so that all can use the same ports.
+/// Gives each pod of each test its own loopback address, so that all can use the same ports. The field is the
+/// test's number in this process.
 pub(crate) struct Addresses(u8);
 
 /// Maximum running pods per test.

@@ -11,7 +11,7 @@ use super::{agents, all_but};
 use codeco_tests::{FAKETIME, Story, story};
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(storm_of_all_faults_duplicates_nothing_and_converges, 7).needs(&FAKETIME)];
+    &[story!(storm_of_all_faults_duplicates_nothing_and_converges, members: 7).needs(&FAKETIME)];
 
 /// Duration of the storm.
 const STORM_DURATION: Duration = Duration::from_secs(60);
@@ -26,14 +26,16 @@ const KINDS: u32 = 17;
 
 /// Builds a fault of the given kind, with a random target and parameters.
 fn random_fault(rng: &mut fastrand::Rng, kind: u32) -> Fault {
+    // One of the six agents.
     let target = rng.usize(0..6);
-    // A machine behind a router cannot have its link slowed.
+    // One of the first five agents. The sixth is behind a router, so its link cannot be slowed.
     let on_bridge = rng.usize(0..5);
     match kind {
         0 => Fault::Loss { of: agents(&[target]), with: all_but(&[]), percent: rng.u8(10..50) },
         1 => Fault::OneWayCut { from: agents(&[target]), to: all_but(&[target]) },
         2 => Fault::OneWayCut { from: all_but(&[target]), to: agents(&[target]) },
         3 => Fault::Cut { of: agents(&[target]), with: all_but(&[target]) },
+        // Agents 3 to 5 are the second cluster.
         4 => Fault::Cut { of: agents(&[3, 4, 5]), with: all_but(&[3, 4, 5]) },
         5 => Fault::NoUdp { of: agents(&[target]) },
         6 => Fault::Rate { of: agents(&[target]), kbit: rng.u32(16..128) },
@@ -93,6 +95,8 @@ fn storm_of_all_faults_duplicates_nothing_and_converges() {
     };
     println!("seed {}; another one: CODECO_TEST_SEED=N", plan.seed);
     let mut rng = fastrand::Rng::with_seed(plan.seed);
+    // A trial is a running lab fleet with its checks. An order is a user's request to apply or delete an
+    // application.
     let mut trial = Trial::start(&plan);
     let (began, mut active) = (Instant::now(), ActiveFaults::new());
     let mut kinds: Vec<u32> = Vec::new();

@@ -14,21 +14,21 @@ use codeco_tests::{FAKETIME, NETWORKS, Story, story};
 use trial::{Trial, plan};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(cluster_that_loses_a_quarter_of_its_packets_converges, 7).needs(&NETWORKS),
-    story!(node_that_can_only_receive_recovers, 7).needs(&NETWORKS),
-    story!(cut_off_lead_is_replaced_and_recovers, 7).needs(&NETWORKS),
-    story!(cut_off_cluster_keeps_its_replicas_and_catches_up, 7).needs(&NETWORKS),
-    story!(node_without_udp_is_waited_out_and_recovers, 7).needs(&NETWORKS),
-    story!(node_on_a_rate_limited_link_disturbs_no_other, 7).needs(&NETWORKS),
-    story!(node_whose_interface_is_down_recovers, 7).needs(&NETWORKS),
-    story!(cluster_with_delayed_reordered_and_duplicated_packets_converges, 7).needs(&NETWORKS),
-    story!(killed_lead_leaves_its_copies_running_and_recovers, 7).needs(&NETWORKS),
-    story!(killed_hub_disturbs_nothing_and_keeps_its_applications, 7).needs(&NETWORKS),
-    story!(copies_of_a_killed_guard_end_and_are_restarted, 7).needs(&NETWORKS),
-    story!(agent_paused_for_half_a_minute_is_fenced_and_recovers, 7).needs(&NETWORKS),
-    story!(node_with_a_full_disk_makes_no_promise_and_recovers, 7).needs(&NETWORKS),
-    story!(wall_clock_jump_stops_nothing_and_is_reported, 7).needs(&FAKETIME),
-    story!(members_behind_nat_are_relayed_and_survive_an_address_change, 7).needs(&NETWORKS),
+    story!(cluster_that_loses_a_quarter_of_its_packets_converges, members: 7).needs(&NETWORKS),
+    story!(node_that_can_only_receive_recovers, members: 7).needs(&NETWORKS),
+    story!(cut_off_lead_is_replaced_and_recovers, members: 7).needs(&NETWORKS),
+    story!(cut_off_cluster_keeps_its_replicas_and_catches_up, members: 7).needs(&NETWORKS),
+    story!(node_without_udp_is_waited_out_and_recovers, members: 7).needs(&NETWORKS),
+    story!(node_on_a_rate_limited_link_disturbs_no_other, members: 7).needs(&NETWORKS),
+    story!(node_whose_interface_is_down_recovers, members: 7).needs(&NETWORKS),
+    story!(cluster_with_delayed_reordered_and_duplicated_packets_converges, members: 7).needs(&NETWORKS),
+    story!(killed_lead_leaves_its_copies_running_and_recovers, members: 7).needs(&NETWORKS),
+    story!(killed_hub_disturbs_nothing_and_keeps_its_applications, members: 7).needs(&NETWORKS),
+    story!(copies_of_a_killed_guard_end_and_are_restarted, members: 7).needs(&NETWORKS),
+    story!(agent_paused_for_half_a_minute_is_fenced_and_recovers, members: 7).needs(&NETWORKS),
+    story!(node_with_a_full_disk_makes_no_promise_and_recovers, members: 7).needs(&NETWORKS),
+    story!(wall_clock_jump_stops_nothing_and_is_reported, members: 7).needs(&FAKETIME),
+    story!(members_behind_nat_are_relayed_and_survive_an_address_change, members: 7).needs(&NETWORKS),
 ];
 
 /// Agents of the first and second cluster. The first agent of each founds the electorate, and is usually the
@@ -48,7 +48,8 @@ fn all_but(numbers: &[usize]) -> Vec<Place> {
     std::iter::once(Place::Hub).chain(others).collect()
 }
 
-/// Runs a story with one fault on a fleet with the default setup.
+/// Runs a story with one fault on a fleet with the default setup. A `Trial` is a running lab fleet with its
+/// checks.
 fn run_fault(name: &str, fault: Fault) {
     let mut trial = Trial::start(&plan());
     trial.run_fault(name, fault, HOLD, |_| {});
@@ -130,6 +131,7 @@ fn node_with_a_full_disk_makes_no_promise_and_recovers() {
     trial.run_fault("disk full", Fault::FullDisk { of: 5 }, HOLD, |trial| {
         // Cordon the other nodes, which might otherwise get all new replicas.
         trial.run_on_all_nodes_but(5, "cordon");
+        // Apply and delete applications («orders») until the node has to write to its ledger.
         trial.order_until("its ledger finds the disk full", |trial| {
             let log = trial.lab_fleet.log_of(5);
             // Error 28 is `ENOSPC`.

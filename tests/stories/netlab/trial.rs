@@ -1,5 +1,6 @@
 //! The common steps of the network lab stories: start a settled fleet, inject a fault, and check the
-//! invariants.
+//! invariants. An order is a change that a user requests. The storm is the story with many random faults at
+//! once (`all_at_once.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,10 +15,10 @@ use codeco_tests::{
 };
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Short };
-/// Fenced and autonomous replicas, each, of the long-lived application.
+/// Fenced and autonomous replicas, each, of the long-lived application `alpha`.
 const REPLICAS_PER_KIND: u32 = 6;
-/// The same for the short-lived applications. An order is a change that a user requests; outside the storm,
-/// it replaces one of these applications with the next.
+/// The same for the short-lived applications. Outside the storm, an order replaces one of these with the
+/// next.
 const ORDERED_REPLICAS_PER_KIND: u32 = 2;
 /// Maximum orders given to provoke a fault's effect, and the pause between them.
 const ORDERS_MAX: u32 = 40;
@@ -256,6 +257,7 @@ impl Trial {
         let hold = hold.max(self.lab_fleet.fleet.lease() + Duration::from_secs(1));
         std::thread::sleep(hold.saturating_sub(began.elapsed()));
         self.check_processes();
+        // Check all machines if the fault spares autonomous copies, and otherwise none.
         self.assert_autonomous_alive(|_| spares_autonomous, &format!("by {name}"));
         self.check_journals();
         let lasted = began.elapsed();
@@ -273,6 +275,7 @@ impl Trial {
     /// an unknown outcome, which [`Self::settle_orders`] resolves.
     pub(crate) fn order_at_random(&mut self, rng: &mut fastrand::Rng) {
         let name = format!("storm-{}", rng.u32(0..3));
+        // One order in three is a deletion.
         let per_kind = if rng.u8(0..3) == 0 { None } else { Some(rng.u32(1..=3)) };
         let is_accepted = self.ask_hub(&name, per_kind);
         self.storm.insert(
@@ -305,6 +308,7 @@ impl Trial {
                 OrderOutcome::Accepted(per_kind) => per_kind,
                 OrderOutcome::Unknown => {
                     let again = until("the hub takes an order", || {
+                        // The new order asks for two replicas of each kind.
                         if self.ask_hub(&name, Some(2)) { Ok(()) } else { Err(name.clone()) }
                     });
                     again.unwrap();

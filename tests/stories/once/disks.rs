@@ -1,4 +1,6 @@
-//! Disks that are restored from a backup, cloned, or moved to another machine.
+//! Disks that are restored from a backup, cloned, or moved to another machine. A `Drill` is a fleet whose
+//! applications detect double runs themselves. It starts from the number of clusters and of nodes in each;
+//! `await_copy(name, n)` waits for an application's `n`th copy. A site is a cluster.
 
 use std::fs;
 
@@ -9,14 +11,14 @@ use codeco_tests::{Story, host, never, story};
 use super::drill::{Drill, FENCE, FENCE_AT_EDGE_1, clone_disk};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(hub_restored_from_a_backup_keeps_later_changes, 4),
-    story!(site_restored_from_a_snapshot_gives_up_outdated_replicas, 3),
-    story!(lost_site_without_the_hub_starts_only_cold_start_alone_replicas, 3),
-    story!(cloned_disk_starts_its_replica_after_the_original_with_a_greater_token, 5),
-    story!(cloned_single_machine_site_and_its_original_take_over_in_turn, 4),
-    story!(node_that_joins_another_cluster_takes_no_replica_along, 5),
-    story!(machine_replaced_under_its_name_takes_work_and_the_old_one_is_forgotten, 4),
-    story!(only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared, 2),
+    story!(hub_restored_from_a_backup_keeps_later_changes, members: 4),
+    story!(site_restored_from_a_snapshot_gives_up_outdated_replicas, members: 3),
+    story!(lost_site_without_the_hub_starts_only_cold_start_alone_replicas, members: 3),
+    story!(cloned_disk_starts_its_replica_after_the_original_with_a_greater_token, members: 5),
+    story!(cloned_single_machine_site_and_its_original_take_over_in_turn, members: 4),
+    story!(node_that_joins_another_cluster_takes_no_replica_along, members: 5),
+    story!(machine_replaced_under_its_name_takes_work_and_the_old_one_is_forgotten, members: 4),
+    story!(only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared, members: 2),
 ];
 
 fn hub_restored_from_a_backup_keeps_later_changes() {
@@ -24,7 +26,8 @@ fn hub_restored_from_a_backup_keeps_later_changes() {
     let cluster = drill.run_app("db", FENCE).cluster.unwrap();
     drill.run_app("gone", FENCE);
     // Kill the hub.
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
+    // The `0` selects the first code block under that heading of `docs/restore.md`.
     drill.run_documented_steps("Back up a hub", 0).unwrap();
     drill.start_hub();
     drill.await_copy("db", 1);
@@ -34,7 +37,7 @@ fn hub_restored_from_a_backup_keeps_later_changes() {
     // A second mandate for `db` would have to go to another cluster.
     drill.codeco(&format!("cordon {}", drill.agent_name(drill.agent_of(&before[0]))));
 
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
     drill.run_documented_steps("Restore a hub", 0).unwrap();
     drill.start_hub();
     drill.await_event("JournalBehind");
@@ -79,7 +82,7 @@ fn lost_site_without_the_hub_starts_only_cold_start_alone_replicas() {
     drill.codeco(&format!("cluster lost {lost}"));
     drill.await_copy("db", 2);
 
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
     drill.fleet.local.start_agent(site).unwrap();
     drill.until("the pump runs again", || (drill.tokens("pump").len() > 1).then_some(()));
     assert_eq!(drill.await_event("AwaitsHome").object.name, "db/main-0");
@@ -104,7 +107,7 @@ fn cloned_single_machine_site_and_its_original_take_over_in_turn() {
     let (status, reason) = get(drill.fleet.local.agents()[0].http(), "/readyz").unwrap();
     assert!(status == 503 && reason.contains("a later process has its identity"), "{status} {reason}");
 
-    drill.fleet.local.kill(Some(0));
+    drill.fleet.local.kill_agent(0);
     drill.fleet.local.start_agent(0).unwrap();
     drill.await_copy("db", 3);
 }
@@ -126,7 +129,7 @@ fn node_that_joins_another_cluster_takes_no_replica_along() {
     let mut drill = Drill::start(2, 2);
     let (lead, node) = drill.run_off_the_lead(FENCE_AT_EDGE_1);
     let (command, token) = (drill.command_of(node), drill.codeco("token create --cluster edge-2"));
-    drill.fleet.local.kill(Some(node));
+    drill.fleet.local.kill_agent(node);
     for file in ["member.key", "member.pem"] {
         fs::remove_file(drill.state_folder(node).join(file)).unwrap();
     }
@@ -175,8 +178,9 @@ fn only_machine_of_a_site_is_replaced_only_after_its_loss_is_declared() {
     drill.await_copy("db", 2);
 
     // A hub that restarts while the site is cut off knows of the site only from its own disk.
+    // Cut the site off for 600 s.
     drill.cut_off(600);
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
     drill.start_hub();
     assert!(drill.refusal(&founding.join(" ")).contains("codeco cluster lost edge-1"));
 }

@@ -1,5 +1,5 @@
-//! A fleet whose applications detect double runs themselves: each copy locks a file named after its
-//! application, and logs its token.
+//! A drill is a fleet whose applications detect double runs themselves: each copy locks a file named after
+//! its application, and logs its token. A copy that finds the lock taken writes to the file `twice`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,7 @@ pub(super) struct Drill {
 
 impl Drill {
     pub(super) fn start(clusters: u32, nodes: u32) -> Self {
+        // The `true` enables fault injection.
         let fleet = Fleet::start_with(FleetShape { clusters, nodes, lease: Lease::Short }, true).unwrap();
         Self { fleet, extra_agents: Vec::new(), expects_double_run: false }
     }
@@ -182,6 +183,7 @@ spec:
     pub(super) fn cut_off(&self, seconds: u64) {
         self.codeco(&format!("fault partition {} --for {seconds}s", self.agent_name(0)));
         self.until("the cut", || {
+            // `other-0` is the log of the first extra agent, the replacement.
             let logs = ["edge-1-node-1", "other-0"].map(|name| self.fleet.local.log_path(name));
             let mut logs = logs.iter().filter_map(|path| fs::read_to_string(path).ok());
             logs.any(|log| log.contains("the bad network is in force")).then_some(())
@@ -190,7 +192,7 @@ spec:
 
     /// Kills an agent and its guard, as a power cut would.
     pub(super) fn switch_off(&mut self, agent: usize) {
-        self.fleet.local.kill(Some(agent));
+        self.fleet.local.kill_agent(agent);
         self.signal_guard(agent, Signal::KILL);
     }
 

@@ -1,4 +1,6 @@
-//! A name denotes one application, even if it is applied at several members.
+//! A name denotes one application, even if it is applied at several members. A `Drill` is a fleet whose
+//! applications detect double runs themselves. It starts from the number of clusters and of nodes in each;
+//! `await_copy(name, n)` waits for an application's `n`th copy.
 
 use std::fs;
 
@@ -9,10 +11,10 @@ use rustix::process::Signal;
 use super::drill::{Drill, FENCE};
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(file_applied_at_two_members_at_once_is_one_application, 3),
-    story!(apply_is_not_retried_elsewhere_if_the_hub_dies_before_answering, 3),
-    story!(hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over, 3),
-    story!(name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed, 3),
+    story!(file_applied_at_two_members_at_once_is_one_application, members: 3),
+    story!(apply_is_not_retried_elsewhere_if_the_hub_dies_before_answering, members: 3),
+    story!(hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over, members: 3),
+    story!(name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed, members: 3),
 ];
 
 fn await_single_application(drill: &Drill) {
@@ -40,10 +42,11 @@ fn apply_is_not_retried_elsewhere_if_the_hub_dies_before_answering() {
     let journal = drill.fleet.local.hub_state().join("home.journal");
     let apply = drill.fleet.spawn_codeco(&["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();
     crate::stage::until("the hub has journalled the application", || {
+        // The manifest's script names the file `db.lock`.
         let written = String::from_utf8_lossy(&fs::read(&journal).unwrap()).contains("db.lock");
         written.then_some(()).ok_or_else(String::new)
     });
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
     drill.signal_agents(Signal::CONT);
     let printed = String::from_utf8(apply.wait_with_output().unwrap().stderr).unwrap();
     assert!(printed.contains("no other member was asked"), "{printed}");
@@ -56,7 +59,7 @@ fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
     let mut drill = Drill::start(1, 2);
     let before = drill.run_app("db", FENCE);
     // The hub restarts with only its CA.
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
     let (state, lost) = (drill.fleet.local.hub_state(), drill.path("lost"));
     fs::rename(&state, &lost).unwrap();
     fs::create_dir(&state).unwrap();
@@ -67,6 +70,7 @@ fn hub_with_an_empty_disk_refuses_a_name_until_it_has_taken_it_over() {
     assert!(drill.refusal(&apply).contains("codeco take-over app db"));
     assert!(drill.refusal("take-over app other").contains("keeps a copy of app default/other"));
 
+    // Runs the first code block under that heading of `docs/restore.md`.
     drill.until("the take-over is accepted", || drill.run_documented_steps("A home that will not return", 0));
     assert!(drill.codeco(&apply).contains("unchanged"));
     drill.await_event("Rehomed");
@@ -80,11 +84,11 @@ fn name_applied_on_both_sides_of_a_cut_is_reported_and_the_later_app_removed() {
     let mut drill = Drill::start(2, 1);
     drill.expects_double_run = true;
     drill.until("the agent answers", || drill.fleet.codeco_at(1, &["get", "apps"]).ok());
-    drill.fleet.local.kill(Some(1));
+    drill.fleet.local.kill_agent(1);
     let first = drill.run_app("db", FENCE).token.unwrap();
     // The guard alone keeps the first copy for only one lease, so cut its agent off instead of killing it.
     drill.cut_off(drill.fleet.lease().as_secs() * 4);
-    drill.fleet.local.kill(None);
+    drill.fleet.local.kill_hub();
     drill.fleet.local.start_agent(1).unwrap();
     drill.fleet.local.wait_agent(1).unwrap();
     drill.fleet.codeco_at(1, &["apply", "-f", &drill.manifest("db", FENCE)]).unwrap();

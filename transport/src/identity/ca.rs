@@ -1,4 +1,5 @@
-//! The certificate authority of a trust domain.
+//! The certificate authority of a trust domain, the SPIFFE name of one fleet. It certifies members, and
+//! cluster issuers: intermediate authorities that may certify the nodes of one cluster.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -75,8 +76,8 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Returns a period that ends `lifetime` from now. Its start is backdated by five minutes, or less if
-    /// `lifetime` is short.
+    /// Returns a period that ends `lifetime` from now. Its start is backdated by five minutes, but by at most
+    /// an eighth of `lifetime`.
     #[must_use]
     pub fn starting(now: WallTime, lifetime: Duration) -> Self {
         let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
@@ -368,8 +369,8 @@ fn key_of_request(request: &[u8]) -> Result<PublicKey, IssueError> {
     Ok(parsed.public_key)
 }
 
-/// Returns 126 random bits below a fixed `01`: unique without a stored counter, of constant length, and
-/// positive as RFC 5280 §4.1.2.2 requires.
+/// Returns a 128-bit serial: the bits `01`, then 126 random ones. It is unique without a stored counter, of
+/// constant length, and positive as RFC 5280 §4.1.2.2 requires.
 fn random_serial() -> Result<SerialNumber, getrandom::Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)?;
@@ -424,6 +425,7 @@ mod tests {
         assert_eq!(id.to_string(), format!("spiffe://fleet.example{}", node()));
         let (_, parsed) = X509Certificate::from_der(&issued.der).unwrap();
         assert_eq!(parsed.public_key().subject_public_key.data.as_ref(), key.public_key());
+        // The start is backdated by 300 s.
         assert_eq!(parsed.validity().not_before.timestamp(), 1_800_000_000 - 300);
         assert_eq!(parsed.validity().not_after.timestamp(), 1_800_000_000 + 24 * 3600);
         assert!(!parsed.is_ca());

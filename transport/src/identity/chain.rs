@@ -1,4 +1,5 @@
-//! Certificate chains: scope checks for intermediate issuers, and a summary of a chain's contents.
+//! Certificate chains: scope checks for intermediate issuers, and a summary of a chain's contents. A cluster
+//! issuer is an intermediate authority whose scope is the nodes of one cluster.
 
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::serial::Serial;
@@ -85,6 +86,7 @@ impl ChainSummary {
         let serial = serial_of_parsed(&parsed)?;
         let id = SpiffeId::of_certificate(leaf)?;
         let (mut validity, mut issuer) = (validity_of(leaf)?, None);
+        // Skip the authorities' own certificates; any other must be a cluster issuer's.
         for intermediate in issuers.iter().filter(|above| TrustDomain::of_authority(above).is_err()) {
             let issuer_id = IssuerId::of_certificate(intermediate)?;
             let issuer_validity = validity_of(intermediate)?;

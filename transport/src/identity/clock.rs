@@ -18,10 +18,11 @@ const PERSIST_EVERY: Duration = Duration::from_secs(300);
 /// A wall clock that never goes back before the last persisted time.
 ///
 /// An edge node without a clock battery may boot in 1970, when expired certificates would look valid. This
-/// clock therefore returns the later of the wall clock and a floor. The process raises the floor to the last
-/// persisted time, and the floor advances with the monotonic clock. While the wall clock is behind the floor,
-/// [`TrustClock::is_behind`] is true («clock unknown»); the real time is then later than this clock's, never
-/// earlier.
+/// clock therefore has a floor: a time that is known to have passed, such as the last persisted one.
+///
+/// While the wall clock is behind the floor, this clock returns the floor, advanced by the monotonic clock.
+/// [`TrustClock::is_behind`] is then true («clock unknown»), and the real time is later than this clock's,
+/// never earlier.
 #[derive(Clone)]
 pub struct TrustClock {
     wall: Arc<dyn Fn() -> WallTime + Send + Sync>,
@@ -43,7 +44,7 @@ impl TrustClock {
         Self::system_off_by(0)
     }
 
-    /// Like `system`, but with the wall clock offset by `seconds`. For drills and tests.
+    /// Like `system`, but with the wall clock offset by `seconds`. For fault injection and tests.
     #[must_use]
     pub fn system_off_by(seconds: i64) -> Self {
         let clock = Self::with_source(move || {
@@ -95,8 +96,9 @@ impl TrustClock {
         (self.wall)() < self.floor().at
     }
 
-    /// Returns the time at which to validate a certificate that is valid from `not_before`. While the local
-    /// clock is unknown, a date signed by a trusted authority is assumed to have passed.
+    /// Returns the time at which to validate a certificate that is valid from `not_before`. While the wall
+    /// clock is behind the floor, `not_before` is assumed to have passed, because a trusted authority signed
+    /// it.
     pub(super) fn validation_time(&self, not_before: WallTime) -> WallTime {
         let now = self.now();
         if self.is_behind() { now.max(not_before) } else { now }
@@ -141,6 +143,7 @@ impl ClockFile {
             Ok(content) => {
                 let text = String::from_utf8_lossy(&content);
                 match text.trim().parse::<u64>() {
+                    // One millisecond more, so that this life begins after the stored time.
                     Ok(millis) => clock.raise_floor(WallTime(millis.saturating_add(1))),
                     Err(_) => tracing::warn!(path = %path.display(), "holds no valid time; it is rewritten"),
                 }
@@ -194,6 +197,7 @@ mod tests {
 
     #[test]
     fn clock_in_1970_advances_from_its_floor_and_trusts_signed_dates() {
+        // An offset of 127 years puts the wall clock at its minimum, 1970.
         let clock = TrustClock::system_off_by(-4_000_000_000);
         assert!(clock.is_behind());
         let first = clock.now();

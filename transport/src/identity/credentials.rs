@@ -1,4 +1,5 @@
-//! A member's credentials: its key, its certificate and the issuing authority.
+//! A member's credentials: its key, its certificate and the issuing authority. A cluster's issuer, an
+//! intermediate authority for its nodes, may stand between the two certificates.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -93,7 +94,7 @@ impl Credentials {
         let issuer = issuer.map(|der| CertificateDer::from(der).into_owned());
         let mut validity = validity_of(&certificate)?;
         if let Some(issuer_certificate) = &issuer {
-            // A chain expires with its first certificate to expire.
+            // A chain expires as soon as one of its certificates does.
             validity.not_after = validity.not_after.min(validity_of(issuer_certificate)?.not_after);
         }
         check_issuers(&certificate, issuer.as_slice(), std::slice::from_ref(&ca))
@@ -269,6 +270,7 @@ mod tests {
         let loaded = Credentials::load(&key_file, &chain_file).unwrap();
         assert_eq!(loaded.id(), credentials.id());
         assert_eq!(loaded.ca_key_hash(), ca.key_hash());
+        // A certificate lasts a day and is backdated by five minutes.
         let lifetime = 24 * 3_600_000 + 300_000;
         assert_eq!(loaded.renew_at(), WallTime(NOW.0 - 300_000 + lifetime / 3 * 2));
     }

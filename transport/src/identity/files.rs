@@ -50,6 +50,7 @@ impl FileError {
 /// # Errors
 /// [`FileError::Io`]; the old file is still there, unless only the folder could not be synced.
 pub fn write_private(path: &Path, content: &[u8]) -> Result<(), FileError> {
+    // `failed(action)` converts an I/O error during that action.
     let failed = |action| move |source: io::Error| FileError::Io { action, path: path.to_owned(), source };
     let name = path.file_name().ok_or_else(|| failed("name")(io::ErrorKind::InvalidInput.into()))?;
     let folder = match path.parent() {
@@ -83,6 +84,7 @@ pub fn read_private(path: &Path, len_max: u64) -> Result<Vec<u8>, FileError> {
     let failed = |action| move |source: io::Error| FileError::Io { action, path: path.to_owned(), source };
     let file = File::open(path).map_err(failed("open"))?;
     let mode = file.metadata().map_err(failed("inspect"))?.mode() & 0o7777;
+    // 0o077 are the permissions of the group and of others.
     if mode & 0o077 != 0 {
         return Err(FileError::TooOpen { path: path.to_owned(), mode });
     }

@@ -60,7 +60,7 @@ impl ClusterIssuer {
     }
 
     /// Certifies node `member` of this cluster as the holder of the key in `request` (PKCS#10, DER). The
-    /// certificate expires no later than the issuer's own, because the chain would.
+    /// certificate expires no later than the issuer's own, because its chain would be invalid from then on.
     ///
     /// # Errors
     /// [`IssueError`]; [`IssueError::BadValidity`] also if the issuer expires before the requested start.

@@ -105,7 +105,7 @@ pub struct JoinToken {
     pub id: TokenId,
     /// Proves the invitation; works once.
     pub secret: TokenSecret,
-    /// The authority to trust.
+    /// Hash of the key of the authority to trust.
     pub ca: KeyHash,
     /// The role that the bearer gets.
     pub scope: Role,

@@ -1,5 +1,5 @@
-//! The cluster issuer held by this member: it renews certificates while no hub is reachable, and is stored in
-//! one file.
+//! The cluster issuer held by this member, and its file. A cluster issuer is an intermediate authority that
+//! renews the certificates of one cluster's nodes while no hub is reachable.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -47,8 +47,8 @@ pub struct LocalIssuer {
 }
 
 impl LocalIssuer {
-    /// Builds the issuer that a hub granted to the holder of `key`. Returns `None` if the grant contains no
-    /// issuer.
+    /// Builds the issuer from `grant`, a hub's answer to a renewal request by the holder of `key`. Returns
+    /// `None` if the grant contains no issuer.
     ///
     /// # Errors
     /// [`IssuerError`].
@@ -115,7 +115,8 @@ impl LocalIssuer {
         now.0 >= not_before.0 + not_after.0.saturating_sub(not_before.0) / 2
     }
 
-    /// Issues a new certificate for `member`.
+    /// Issues a new certificate for `member`. `trust` is the signed list of authorities and revocations to
+    /// pass on.
     ///
     /// # Errors
     /// Returns a human-readable reason if `member` is not a node of this cluster, or if the issuer has
@@ -161,6 +162,8 @@ mod tests {
         Identity { role: Role::Node(ClusterName::new(cluster).unwrap()), id: MemberId(7) }
     }
 
+    /// Returns an issuer of cluster `north`, held by member 1. It is valid for `issuer_life`, and its
+    /// certificates for `lifetime_ms`.
     fn granted(lifetime_ms: u64, issuer_life: Duration) -> LocalIssuer {
         let ca = Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap();
         let key = MemberKey::generate().unwrap();

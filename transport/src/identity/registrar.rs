@@ -1,4 +1,5 @@
-//! The issuer's side of joining: exchanges a token and a signing request for a certificate.
+//! The hub's side of joining: exchanges a join token and a signing request for a certificate. In this file
+//! the hub is called the issuer, and whoever presents a token its bearer.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -121,7 +122,8 @@ pub trait JoinHandler: Send + Sync + fmt::Debug + 'static {
     fn is_founder(&self, token: TokenId, member: MemberId) -> bool;
 }
 
-/// Admits members, using a local authority and a token book. Cheap to clone.
+/// Admits members, using a local authority and a token book, the persistent record of join tokens. Cheap to
+/// clone.
 #[derive(Debug, Clone)]
 pub struct Registrar {
     ca: Arc<RwLock<Arc<Ca>>>,
@@ -143,8 +145,8 @@ impl Registrar {
         Arc::clone(&self.ca.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Switches to another authority. Existing tokens pin the old one, so their bearers will reject this
-    /// issuer.
+    /// Switches to another authority. Existing tokens name the old one's key, so their bearers will reject
+    /// this issuer.
     pub fn set_ca(&self, ca: Arc<Ca>) {
         *self.ca.write().unwrap_or_else(PoisonError::into_inner) = ca;
     }
@@ -182,8 +184,8 @@ impl Registrar {
     /// the same key, because the answer was lost, gets the same identity. Writes to disk.
     ///
     /// # Errors
-    /// [`JoinRefusal`]. A bad signing request is detected before the token is used. After any later failure,
-    /// the redeemed use belongs to that key, or is lost if it could not be persisted.
+    /// [`JoinRefusal`]. A bad signing request is detected before the token is used. Any later failure costs
+    /// one use of the token: it stays reserved for that key, or is lost if it could not be persisted.
     pub fn admit(&self, request: &JoinRequest) -> Result<JoinGrant, JoinRefusal> {
         let now = self.clock.now();
         let validity = Validity::starting(now, self.lifetime);
@@ -238,14 +240,18 @@ mod tests {
             secret: TokenSecret([7; 32]),
             signing_request: vec![0xaa, 0xbb],
         };
+        // Each frame starts with eight bytes: kind (2), flags (2) and length (4). Here the token id, the
+        // secret and the signing request with its length follow.
         let golden = [&[3, 0, 0, 0, 38, 0, 0, 0, 0xfb, 2, 1][..], &[7; 32], &[2, 0xaa, 0xbb]].concat();
         assert_eq!(wire::encode(&request).unwrap(), golden);
 
         let refusal = JoinRefusal { code: JoinRefusalCode::Unavailable, detail: "no".to_owned() };
+        // After the eight bytes: variant 1 (`Refused`), code 5 (`Unavailable`), and the text with its length.
         let golden = [4, 0, 0, 0, 5, 0, 0, 0, 1, 5, 2, b'n', b'o'];
         assert_eq!(wire::encode(&JoinReply::Refused(refusal)).unwrap(), golden);
 
         let grant = JoinGrant { trust_domain: "d".to_owned(), certificate: vec![1, 2], ca: vec![3] };
+        // After the eight bytes: variant 0 (`Granted`), and the three fields, each with its length.
         let golden = [4, 0, 0, 0, 8, 0, 0, 0, 0, 1, b'd', 2, 1, 2, 1, 3];
         assert_eq!(wire::encode(&JoinReply::Granted(grant)).unwrap(), golden);
     }

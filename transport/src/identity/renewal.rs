@@ -1,4 +1,5 @@
-//! Certificate renewal, by a hub or by the cluster's issuer.
+//! Certificate renewal, by a hub or by the cluster's issuer: an intermediate authority for the nodes of one
+//! cluster.
 
 use std::fmt;
 
@@ -41,7 +42,7 @@ pub struct RenewGrant {
     pub granted_issuer: Option<Vec<u8>>,
     /// Lifetime of certificates in this fleet, in milliseconds.
     pub lifetime_ms: u64,
-    /// The signed trust list, if one has ever been published.
+    /// The signed list of authorities and revocations, if one has ever been published.
     pub trust: Option<SignedTrust>,
 }
 
@@ -103,6 +104,8 @@ mod tests {
     #[test]
     fn renewal_messages_have_golden_bytes() {
         let request = RenewRequest { signing_request: vec![0xaa], issuer_request: Some(vec![0xbb]) };
+        // Each frame starts with eight bytes: kind (2), flags (2) and length (4). In the rest, a list or text
+        // starts with its length, an `Option` with 0 or 1, and a reply with its variant's number.
         assert_eq!(wire::encode(&request).unwrap(), [6, 0, 0, 0, 5, 0, 0, 0, 1, 0xaa, 1, 1, 0xbb]);
         let refused = RenewReply::Refused("no".to_owned());
         assert_eq!(wire::encode(&refused).unwrap(), [7, 0, 0, 0, 4, 0, 0, 0, 1, 2, b'n', b'o']);

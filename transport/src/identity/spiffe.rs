@@ -123,9 +123,9 @@ impl FromStr for TrustDomain {
     }
 }
 
-/// The id of a cluster's issuer, `spiffe://<trust-domain>/cluster/<cluster>/issuer/<uuid>`. It may certify
-/// only that cluster's nodes. The uuid is the member that holds the key; revoking that member revokes
-/// everything it signed.
+/// The id of a cluster's issuer, `spiffe://<trust-domain>/cluster/<cluster>/issuer/<uuid>`. An issuer is an
+/// intermediate authority that may certify only that cluster's nodes. The uuid is the member that holds the
+/// key; revoking that member revokes everything it signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct IssuerId {
     pub(super) trust_domain: TrustDomain,
@@ -216,6 +216,7 @@ impl FromStr for SpiffeId {
     fn from_str(text: &str) -> Result<Self, SpiffeError> {
         let bad = || SpiffeError::Id { found: truncate(text, 200) };
         let (domain, path) = text.strip_prefix(SCHEME).and_then(|t| t.split_once('/')).ok_or_else(bad)?;
+        // Splitting into five lets a surplus segment fail the match below.
         let segments: Vec<&str> = path.splitn(5, '/').collect();
         let (role, id) = match segments[..] {
             ["hub", id] => (Role::Hub, id),
@@ -244,6 +245,7 @@ fn only_uri(certificate: &[u8]) -> Result<String, SpiffeError> {
         GeneralName::URI(uri) => Some(*uri),
         _ => None,
     });
+    // The first URI, and the number of further ones.
     match (uris.next(), uris.count()) {
         (Some(uri), 0) => Ok(uri.to_owned()),
         (first, more) => Err(SpiffeError::UriCount { count: usize::from(first.is_some()) + more }),

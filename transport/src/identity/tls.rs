@@ -1,9 +1,10 @@
 //! TLS configurations that authenticate members by SPIFFE id instead of host name.
 //!
 //! A peer is verified by its certificate chain and its SPIFFE id, which must match the expected peer. Host
-//! names are ignored. Only TLS 1.3 is used, always with the same explicit provider. Session resumption is
-//! disabled: a resumed session is not verified again, so it would outlive its certificate and its peer
-//! constraint.
+//! names are ignored. Only TLS 1.3 is used, always with the same explicit provider.
+//!
+//! Session resumption is disabled: a resumed session is not verified again, so it would outlive its
+//! certificate and its peer constraint.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
@@ -32,7 +33,7 @@ use super::trust::Trust;
 /// Application protocol between members.
 pub const ALPN_MEMBER: &[u8] = b"codeco/1";
 
-/// Application protocol for joining.
+/// Application protocol for joining: a new member presents a token and gets its first certificate.
 pub const ALPN_JOIN: &[u8] = b"codeco-join/1";
 
 /// Application protocol for certificate renewal. The client certificate may have expired.
@@ -159,7 +160,7 @@ pub fn join_client_config(
     pinned_client_config(vec![pin], clock, expected)
 }
 
-/// Like `join_client_config`, but accepts any of several authorities, as needed during a hand-over.
+/// Like `join_client_config`, but accepts any of several authorities, as needed while one replaces another.
 ///
 /// # Errors
 /// [`TlsError`].
@@ -206,9 +207,9 @@ fn unexpected_peer(detail: String) -> Error {
     CertificateError::Other(OtherError(Arc::new(UnexpectedPeer(detail)))).into()
 }
 
-/// Maps signature and chain errors to `UnknownIssuer`. A bad signature comes from another authority with the
-/// same name, and a malformed chain from a member posing as an authority. In both cases our authority did not
-/// issue it.
+/// Maps signature and chain errors to `UnknownIssuer`, because our authority did not issue such a
+/// certificate. A bad signature comes from another authority with the same name, and a malformed chain from a
+/// member posing as an authority.
 fn foreign_if_forged(error: Error) -> Error {
     match error {
         Error::InvalidCertificate(CertificateError::BadSignature | CertificateError::Other(_)) => {
@@ -298,7 +299,8 @@ fn summary(
     ChainSummary::of(&chain).map_err(|e| unexpected_peer(e.to_string()))
 }
 
-/// Returns the latest `not_before` in the chain, for validation while the local clock is unknown.
+/// Returns the latest `not_before` in the chain. A member whose wall clock is known to be wrong validates the
+/// chain as of that time at the earliest.
 fn chain_not_before(end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> WallTime {
     summary(end_entity, intermediates).map_or(WallTime(0), |chain| chain.validity.not_before)
 }
@@ -361,6 +363,7 @@ impl ClientCertVerifier for MemberVerifier {
         // caller allows them only for renewal.
         let mut now = self.clock.validation_time(chain_not_before(end_entity, intermediates));
         if let Ok(chain) = summary(end_entity, intermediates) {
+            // The `max` guards against a chain whose certificates were never all valid at once.
             now = now.min(chain.validity.not_after.max(chain.validity.not_before));
         }
         let verified = self
@@ -477,6 +480,7 @@ mod tests {
             )
         };
 
+        // Any credentials from this authority will do: they only supply its certificate to `Trust`.
         let ours = ca.issue(&request, &Identity { role: Role::Hub, id: MemberId(1) }, validity).unwrap();
         let ours = Credentials::new(&issuer_key, &ours.der, ca.certificate()).unwrap();
         let clock = TrustClock::with_source(|| NOW);

@@ -1,12 +1,14 @@
-//! The issuer's persistent record of join tokens.
+//! The token book: a hub's persistent record of the join tokens that it has issued.
 //!
 //! A token admits a set number of members, one by default. To keep that limit across crashes, each use is
 //! persisted with the key of the joining member (the *bearer*) before a certificate is issued. A bearer whose
-//! answer was lost can retry with the same key within `RETRY_WINDOW` and gets the same identity. Once the
-//! token is used up, only such retries succeed.
+//! answer was lost can retry with the same key within `RETRY_WINDOW` and gets the same identity.
 //!
-//! After any revocation, a token that has already admitted a member admits no more, because the revoked
-//! member may know it.
+//! A token is *open*, or live, until it is used up, revoked or expired; then it is *closed*. Once it is used
+//! up, only such retries succeed.
+//!
+//! After any member or certificate is revoked, every token that has already admitted a member is closed,
+//! because the revoked member may know it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -166,6 +168,7 @@ struct Bearer {
     founds: bool,
 }
 
+/// A bearer as format version 2 stored it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FormerBearer {
@@ -285,6 +288,7 @@ impl TokenBook {
         if !bool::from(entry.secret_sha256.ct_eq(&secret.hash())) {
             return Err(RedeemError::WrongSecret { id });
         }
+        // A known key is a retry, which is allowed even if the token is used up.
         let retrying_member =
             entry.bearers.iter().find(|bearer| bearer.key_sha256 == key.0).map(|bearer| bearer.member);
         if entry.used.is_some() && retrying_member.is_none() {
@@ -336,8 +340,8 @@ impl TokenBook {
         self.save().map(|()| true)
     }
 
-    /// Closes every token that has been used and forgets its bearers. Called after a revocation, so that the
-    /// revoked member cannot get a new certificate. On disk when this returns `Ok`.
+    /// Closes every token that has admitted a member, and forgets its bearers. Called after a revocation, so
+    /// that the revoked member cannot get a new certificate. On disk when this returns `Ok`.
     ///
     /// # Errors
     /// [`FileError`]. The tokens still stay closed until the next restart.
@@ -359,7 +363,8 @@ impl TokenBook {
             .map(|(id, entry)| (*id, &entry.scope, entry.expires))
     }
 
-    /// Drops closed tokens that are too old or over the limit. Persisted with the next change.
+    /// Drops bearers past `RETRY_WINDOW`, and closed tokens that are too old or over the limit. Persisted
+    /// with the next change.
     fn prune(&mut self, now: WallTime) {
         let retention = millis(self.limits.remember_for);
         for entry in self.entries.values_mut() {
@@ -462,6 +467,7 @@ mod tests {
         book.redeem(token.id, &token.secret, KEY, now).map(|identity| identity.role)
     }
 
+    /// Creates a token for one node, valid for an hour. The hash of the authority's key is arbitrary.
     fn create(book: &mut TokenBook) -> JoinToken {
         book.create(north(), Invitation::default(), KeyHash([1; 32]), (NOW, HOUR)).unwrap()
     }
@@ -508,6 +514,7 @@ mod tests {
         let first = join(&mut setup.book, 1, NOW).unwrap();
         let mut book = TokenBook::open(&setup.path, TokenBookLimits::default()).unwrap();
         let second = join(&mut book, 2, NOW).unwrap();
+        // Only the first member founds, and the two members differ.
         assert!(first.1 && !second.1 && first.0 != second.0);
         assert_eq!(join(&mut book, 1, NOW), Ok(first), "its answer was lost: it is no further member");
         let third = join(&mut book, 3, later(RETRY_WINDOW)).unwrap();

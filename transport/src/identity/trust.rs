@@ -4,6 +4,8 @@
 //! every member keeps and forwards the newest list it has seen. A list is accepted only if an *already
 //! trusted* authority has signed it. Without a list, a member trusts the authority it joined under, and
 //! nothing is revoked.
+//!
+//! A *root* is an authority's certificate. An *issuer* is an intermediate authority for one cluster's nodes.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -271,6 +273,7 @@ impl Trust {
     /// # Errors
     /// [`TrustStoreError`].
     pub fn load(&self, path: &Path) -> Result<(), TrustStoreError> {
+        // The 64 bytes leave room for the frame's envelope.
         match files::read_private(path, SignedTrust::MAX_LEN as u64 + 64) {
             Ok(content) => {
                 let signed: SignedTrust =
@@ -410,6 +413,7 @@ mod tests {
         Ca::create(&TrustDomain::new("fleet.example").unwrap(), NOW).unwrap()
     }
 
+    /// Returns a list that trusts `roots`, of which the last one issues.
     fn list(version: u64, roots: &[&Ca], revoked: &[RevocationTarget]) -> TrustList {
         TrustList {
             trust_domain: "fleet.example".to_owned(),
@@ -438,6 +442,7 @@ mod tests {
         let trust = trust(&old);
         let new_chain = chain(&new, MemberId(1));
         assert!(trust.key_of(&new_chain).is_err());
+        // The list names both authorities, and only the old one signs it.
         let both = SignedTrust::sign(&list(1, &[&old, &new], &[]), &[&old]).unwrap();
         assert_eq!(trust.adopt(&both), Ok(true));
         assert_eq!(trust.adopt(&both), Ok(false), "the same again is no news");

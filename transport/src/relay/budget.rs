@@ -78,6 +78,8 @@ mod tests {
     fn budget_limits_both_packets_and_bytes() {
         let second = |n: u64| BootTime(n * 1_000_000);
         let mut small = Budget::new(second(0));
+        // Small packets of 30 bytes hit the packet limit first; those of 1,200 bytes below hit the byte
+        // limit.
         let burst = (0..100_000).filter(|_| passes(&mut small, second(0), 30)).count();
         assert_eq!(burst as u64, PACKETS_PER_SECOND * BURST_SECONDS);
         let steady = (0..100_000).filter(|_| passes(&mut small, second(1), 30)).count();

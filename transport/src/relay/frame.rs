@@ -4,15 +4,17 @@
 //! 0        1              2          10                      26
 //! | marker | version·kind | tag (8)  | member (16)           | one QUIC packet datagram, untouched
 //! ```
-//! The marker has QUIC's fixed bit cleared, which distinguishes relayed packets from QUIC (RFC 9443); no
-//! protocol that shares ports in this way uses the values 4 to 15. With QUIC's minimum datagram of 1,200
-//! bytes, a relayed packet is 1,226 bytes long, and so fits the minimum IPv6 MTU (1,280) with its headers.
+//! The marker has QUIC's fixed bit cleared, which distinguishes relayed packets from QUIC. Its value lies in
+//! 4 to 15, which no protocol that shares a port with QUIC uses (RFC 9443).
+//!
+//! With QUIC's minimum datagram of 1,200 bytes, a relayed packet is 1,226 bytes long, and so fits the minimum
+//! IPv6 MTU (1,280) with its headers.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use codeco_protocol::ids::MemberId;
 
-/// First byte.
+/// First byte of every relayed packet.
 pub(in super::super) const MARKER: u8 = 0x07;
 /// Upper half of the second byte.
 const VERSION: u8 = 1;
@@ -24,10 +26,11 @@ pub(super) const INNER_MAX: usize = 1_472;
 /// neither, so relayed packets cannot be nested.
 const QUIC_BITS: u8 = 0xc0;
 
-/// Shows that a packet comes from the other end of an authenticated connection.
+/// A secret that both ends derive from their authenticated connection. It shows that a packet comes from the
+/// other end.
 pub(in super::super) type Tag = [u8; 8];
 
-/// Direction of a relayed packet.
+/// Direction of a relayed packet, which gives the header's `member` its meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// To the relay: the member is the destination.
@@ -83,6 +86,7 @@ pub(super) fn header(kind: Kind, tag: Tag, member: MemberId) -> [u8; HEADER_LEN]
 mod tests {
     use super::*;
 
+    /// A stand-in for a QUIC packet: 0x40 is the fixed bit.
     const INNER: [u8; 30] = [0x40; 30];
 
     #[test]

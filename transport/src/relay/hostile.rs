@@ -22,9 +22,11 @@ fn address(member: u8) -> SocketAddr {
 /// Panics if a frame does not round-trip, or if a replacement header has a different length.
 #[must_use]
 pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
+    // 7 is an arbitrary key for deriving virtual addresses, the local stand-ins for relayed peers.
     let mut table = Table::new(OWN, 7);
     table.set_serves(true);
     for member in 2..=4 {
+        // Each member's tag, which proves the origin of its packets, is its number repeated.
         let neighbour = Neighbour {
             connection: usize::from(member),
             address: address(member),

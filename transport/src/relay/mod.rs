@@ -1,17 +1,19 @@
 //! Relaying of opaque QUIC packets, for members that cannot dial each other.
 //!
 //! A relayed packet is a separate kind of datagram on the same UDP port ([`frame`](self)): a short header
-//! followed by a QUIC packet. The relay can neither read nor change that packet, because its connection runs
-//! end to end between the two members, with their own certificates.
+//! followed by a QUIC packet, the *inner* packet. The relay can neither read nor change that packet, because
+//! its connection runs end to end between the two members, with their own certificates. To quinn, a relayed
+//! peer appears at a *virtual address*, which exists only in this process.
 //!
 //! A relay accepts a packet only from the address of a live authenticated connection, and only with the tag
 //! that both ends derived from that connection's TLS secrets. It forwards only to another member with such a
 //! connection, which also keeps that member's NAT mapping open.
 //!
 //! Spoofing a source address therefore gains nothing. An attacker on the path between a member and its relay
-//! can replay a tag. Such packets use up that member's budget and are then dropped by QUIC at the far end,
-//! but that attacker could drop the member's packets anyway. A relay itself can drop, delay and count
-//! packets, and lie about their sender; TLS proves the real sender.
+//! can replay a tag. Such packets use up that member's rate limit, and QUIC drops them at the far end. That
+//! attacker could drop the member's packets anyway.
+//!
+//! A relay itself can drop, delay and count packets, and lie about their sender; TLS proves the real sender.
 
 mod budget;
 mod frame;
@@ -118,6 +120,7 @@ struct Shared {
 }
 
 impl Relaying {
+    /// Creates the state. `key` is the secret from which virtual addresses are derived.
     pub(super) fn new(own: MemberId, key: u128, v6: bool) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -249,8 +252,8 @@ impl Relaying {
         self.shared.counters.sent.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Queues an inner packet for quinn. The kernel coalesces all packets from the relay regardless of their
-    /// original senders, but quinn expects one sender per batch, so each is queued separately.
+    /// Queues an inner packet for quinn. Each is queued on its own: the kernel may batch packets of different
+    /// senders that came through one relay, but quinn expects one sender per batch.
     pub(super) fn deliver(&self, from: SocketAddr, ecn: Option<EcnCodepoint>, inner: &[u8]) {
         let mut inbox = self.inbox();
         if inbox.len() >= INBOX_MAX {

@@ -1,4 +1,6 @@
-//! The relay table: the members allowed to use the relay, and the virtual addresses of relayed peers.
+//! The relay table: the members allowed to use the relay, and the virtual addresses of relayed peers. A
+//! *neighbour* has a direct connection to us, and a *peer* is reached through a relay. A *tag* is a secret of
+//! one connection that proves a packet's origin; a *budget* is a neighbour's rate limit.
 //!
 //! A relayed peer has a *virtual address* in 240.0.0.0/5, which no network routes (RFC 1112 §4). It is
 //! derived from the member's id and a per-process key, so it is stable for the life of the process and cannot
@@ -158,7 +160,9 @@ pub enum RelayError {
 /// The relay table. See the module documentation.
 pub(super) struct Table {
     own: MemberId,
+    // The secret from which virtual addresses are derived.
     key: u128,
+    // True if this member relays for others.
     serves: bool,
     neighbours: BTreeMap<MemberId, NeighbourEntry>,
     /// Neighbours by canonical address.
@@ -331,6 +335,8 @@ impl Table {
         if !bool::from(sender_entry.neighbour.receive_tag.ct_eq(&frame.tag)) {
             return Err(RelayDrop::WrongTag);
         }
+        // `From`: a relay passes us a packet of `frame.member`. `To`: a neighbour asks us to forward one to
+        // it.
         match frame.kind {
             Kind::From if !sender_entry.neighbour.relays => Err(RelayDrop::NotARelay),
             Kind::From if frame.member == self.own || frame.member == sender => Err(RelayDrop::Malformed),
@@ -450,6 +456,7 @@ mod tests {
         assert_eq!(relay.incoming(NOW, address_of(A), &nowhere), Err(RelayDrop::UnknownDestination));
         let to_itself = packet(&header(Kind::To, tag(A, RELAY), A));
         assert_eq!(relay.incoming(NOW, address_of(A), &to_itself), Err(RelayDrop::UnknownDestination));
+        // All test connections have the id 7, so 6 is another one.
         relay.withdraw(A, 6);
         assert!(relay.incoming(NOW, address_of(A), &good).is_ok(), "another connection has ended");
         relay.withdraw(A, 7);
@@ -561,6 +568,7 @@ mod tests {
             let len = random.usize(..80);
             let mut bytes: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(len).collect();
             if let [first, version_and_kind, ..] = &mut bytes[..] {
+                // 0x11 and 0x12 are version 1 with the kinds `To` and `From`.
                 (*first, *version_and_kind) = (MARKER, [0x11, 0x12, random.u8(..)][random.usize(..3)]);
             }
             let from = address_of(MemberId(random.u128(1..6)));

@@ -63,7 +63,7 @@ impl ManualClock {
     }
 }
 
-/// A trust domain with its authority.
+/// A fleet's certificate authority and wall clock; it makes credentials and members.
 pub(crate) struct Fleet {
     pub(crate) ca: Arc<Ca>,
     pub(crate) clock: ManualClock,
@@ -110,7 +110,7 @@ impl Fleet {
         Member { transport, addr, refusals }
     }
 
-    /// A hub that admits members.
+    /// Returns a hub that admits members, and its registrar, which issues and checks join tokens.
     pub(crate) fn hub_with_registrar(&self, folder: &std::path::Path) -> (Member, Registrar) {
         let book = TokenBook::open(&folder.join("tokens.json"), TokenBookLimits::default()).unwrap();
         let registrar = Registrar::new(self.ca.clone(), book, self.clock.trust_clock(), CERTIFICATE_LIFETIME);
@@ -128,7 +128,8 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Waits for the next refusal and checks reason, counter and that it is the only one so far.
+    /// Waits for the next refusal. Checks that it has this reason, and that it is the only one counted and
+    /// reported so far.
     pub(crate) async fn must_have_refused(&mut self, reason: RefusalReason) -> Refusal {
         let refusal = soon("a refusal", self.refusals.recv()).await.unwrap();
         assert_eq!(refusal.reason, reason, "{refusal}");

@@ -1,4 +1,5 @@
-//! Tests of joining a fleet.
+//! Tests of joining a fleet. A registrar is the part of a hub that issues and checks join tokens; a token's
+//! scope is the role that it grants.
 
 use std::time::Duration;
 
@@ -61,6 +62,8 @@ async fn token_scope_decides_the_role_of_the_new_member() {
     }
 }
 
+/// Checks that joining with `token` is refused with `code`, that the hub reports this, and that it still
+/// serves others.
 async fn must_be_refused(fleet: &Fleet, hub: &mut Member, token: JoinToken, code: JoinRefusalCode) {
     let key = MemberKey::generate().unwrap();
     let id = token.id;
@@ -154,6 +157,7 @@ async fn secret_is_not_sent_to_a_foreign_or_false_hub() {
 async fn full_join_slots_do_not_keep_members_out() {
     let fleet = Fleet::new();
     let mut hub = fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits.joins_max = 1);
+    // A stranger is a raw QUIC client without a certificate.
     let (endpoint, config) = stranger(&fleet, ALPN_JOIN);
     let dial = || async { endpoint.connect_with(config.clone(), hub.addr, "codeco").unwrap().await };
     // Two clients connect and send nothing: the first occupies the only join slot, so the second is refused.
@@ -172,7 +176,8 @@ async fn full_join_slots_do_not_keep_members_out() {
 async fn oversized_or_garbled_join_request_is_refused() {
     let fleet = Fleet::new();
     let join = StreamKind::Join.byte();
-    // Stream kind; kind and flags of the message, in four bytes; its length; its body.
+    // The bytes are: the stream kind (1 byte); the message's kind, 3 for a join request, and its flags (4);
+    // the length of its body (4); the body.
     let oversized = [&[join, 3, 0, 0, 0][..], &(1_u32 << 30).to_le_bytes()].concat();
     let garbled = [&[join, 3, 0, 0, 0][..], &3_u32.to_le_bytes(), &[0xff; 3]].concat();
     let other_stream = vec![StreamKind::Gossip.byte()];

@@ -39,6 +39,7 @@ async fn binding_is_shared_by_both_ends_and_unique_per_connection() {
     let (hub, node) = (fleet.member(Role::Hub), fleet.member(node_of("north")));
     let (near, far) = connected(&node, &hub).await;
     let (near_again, far_again) = connected(&node, &hub).await;
+    // A binding is a value derived from the TLS secrets of one connection.
     assert_eq!(near.binding(), far.binding());
     assert_eq!(near_again.binding(), far_again.binding());
     assert_ne!(near.binding(), near_again.binding());
@@ -139,6 +140,7 @@ async fn connection_to_a_killed_member_ends_as_soon_as_it_restarts() {
         }
     })
     .await;
+    // `Forgotten`: the restarted hub does not know the connection, and answers with a stateless reset.
     assert_eq!(soon("the end", near.closed()).await, ConnectionEnd::Forgotten);
     let (again, _far) = soon("a connection", async {
         tokio::join!(node.transport.connect(addr, ExpectedPeer::Hub), restarted.accept())
@@ -165,8 +167,8 @@ async fn accepting_a_stream_is_cancel_safe() {
 
 #[tokio::test]
 async fn closing_everything_tells_each_peer_the_reason() {
-    // A peer that is paused until the closed connection is forgotten may get a stateless reset before the
-    // close reason. Not every attempt must succeed, but no other outcome is allowed.
+    // A peer that is paused until the closed connection is forgotten may get a stateless reset instead of the
+    // close reason. So one attempt in five must succeed; any outcome other than these two fails at once.
     for _ in 0..5 {
         if all_peers_receive_the_reason().await {
             return;
@@ -175,6 +177,8 @@ async fn closing_everything_tells_each_peer_the_reason() {
     panic!("in five tries the reason never reached all peers");
 }
 
+/// Closes a hub with two peers. Returns `true` if both learn the reason, and `false` if one gets a stateless
+/// reset.
 async fn all_peers_receive_the_reason() -> bool {
     let fleet = Fleet::new();
     let hub = fleet.member(Role::Hub);

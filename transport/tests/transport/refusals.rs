@@ -1,4 +1,8 @@
 //! Tests that unauthenticated clients, impostors and garbage datagrams are refused.
+//!
+//! On the wire, a stream begins with one byte for its kind: 1 is the control stream, and 2 is gossip. Each
+//! message then has its kind and flags (4 bytes), the length of its body (4 bytes, little-endian) and the
+//! body.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +41,10 @@ fn close_message_contains(end: &str, text: &str) -> bool {
 }
 
 /// Dials and returns the reason why the connection ended. The handshake itself may succeed.
-async fn end_of_stranger(to: &Member, (endpoint, config): (quinn::Endpoint, quinn::ClientConfig)) -> String {
+async fn dial_until_closed(
+    to: &Member,
+    (endpoint, config): (quinn::Endpoint, quinn::ClientConfig),
+) -> String {
     let connecting = endpoint.connect_with(config, to.addr, "codeco").unwrap();
     let end = soon("the end", async {
         match connecting.await {
@@ -53,7 +60,7 @@ async fn end_of_stranger(to: &Member, (endpoint, config): (quinn::Endpoint, quin
 async fn stranger_without_a_certificate_is_refused_as_a_member() {
     let fleet = Fleet::new();
     let mut hub = fleet.member(Role::Hub);
-    let end = end_of_stranger(&hub, stranger(&fleet, ALPN_MEMBER)).await;
+    let end = dial_until_closed(&hub, stranger(&fleet, ALPN_MEMBER)).await;
     assert!(close_message_contains(&end, "must show a certificate"), "{end}");
     hub.must_have_refused(RefusalReason::NoCertificate).await;
     must_still_serve(&fleet, &hub).await;
@@ -63,7 +70,7 @@ async fn stranger_without_a_certificate_is_refused_as_a_member() {
 async fn stranger_speaking_another_protocol_is_refused() {
     let fleet = Fleet::new();
     let mut hub = fleet.member(Role::Hub);
-    end_of_stranger(&hub, stranger(&fleet, b"h3")).await;
+    dial_until_closed(&hub, stranger(&fleet, b"h3")).await;
     hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
     must_still_serve(&fleet, &hub).await;
 }
@@ -84,8 +91,8 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
     // This client trusts our fleet, but presents a certificate from another authority.
     let mut hub = fleet.member(Role::Hub);
     let foreign_credentials = foreign.credentials(Role::Hub);
-    let (endpoint, config) = impostor(&fleet, &foreign_credentials);
-    let end = end_of_stranger(&hub, (endpoint, config)).await;
+    let (endpoint, config) = raw_client(&fleet, &foreign_credentials);
+    let end = dial_until_closed(&hub, (endpoint, config)).await;
     // 48 is the TLS alert `unknown_ca`.
     assert!(end.contains("unknown CA") || end.contains("48"), "{end}");
     hub.must_have_refused(RefusalReason::ForeignCa).await;
@@ -94,7 +101,7 @@ async fn member_of_a_foreign_authority_of_the_same_name_is_refused_by_both_sides
 
 /// Returns a raw QUIC client that trusts this fleet and presents `credentials`, which may be of another
 /// fleet.
-fn impostor(fleet: &Fleet, credentials: &Credentials) -> (quinn::Endpoint, quinn::ClientConfig) {
+fn raw_client(fleet: &Fleet, credentials: &Credentials) -> (quinn::Endpoint, quinn::ClientConfig) {
     let mut tls = stranger_tls(fleet, ALPN_MEMBER);
     tls.client_auth_cert_resolver = CredentialsSlot::new(credentials.clone());
     (quinn::Endpoint::client(loopback()).unwrap(), quic_config(tls))
@@ -136,7 +143,7 @@ async fn agent_that_issues_a_hub_certificate_with_its_own_key_is_refused() {
     let provider = codeco_transport::identity::provider();
     let certified = rustls::sign::CertifiedKey::from_der(chain, key.into(), &provider).unwrap();
     tls.client_auth_cert_resolver = Arc::new(rustls::sign::SingleCertAndKey::from(certified));
-    end_of_stranger(&hub, (quinn::Endpoint::client(loopback()).unwrap(), quic_config(tls))).await;
+    dial_until_closed(&hub, (quinn::Endpoint::client(loopback()).unwrap(), quic_config(tls))).await;
     hub.must_have_refused(RefusalReason::ForeignCa).await;
     must_still_serve(&fleet, &hub).await;
 }
@@ -174,8 +181,8 @@ async fn member_whose_certificate_has_expired_is_refused_by_both_sides() {
 async fn wall_clock_set_back_does_not_revive_an_expired_certificate() {
     let fleet = Fleet::new();
     let hour = Duration::from_secs(3600);
-    // The hub's clock floor is two hours ahead of its wall clock, so the node's one-hour certificate has
-    // expired.
+    // A clock's floor is the latest time that it knows to have passed; it never reads earlier. The hub's
+    // floor is two hours ahead of its wall clock, so the node's one-hour certificate has expired.
     let node = fleet.member_with(&fleet.credentials_for(node_of("north"), hour), |_| {});
     let clock = fleet.clock.trust_clock();
     clock.raise_floor(codeco_protocol::units::WallTime(fleet.clock.now().0 + 2 * 3_600_000));
@@ -220,8 +227,8 @@ async fn member_that_is_silent_after_the_handshake_is_refused_at_the_deadline() 
     let fleet = Fleet::new();
     let mut hub =
         fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits = short_deadline_limits());
-    let silent = impostor(&fleet, &fleet.credentials(node_of("north")));
-    let end = end_of_stranger(&hub, silent).await;
+    let silent = raw_client(&fleet, &fleet.credentials(node_of("north")));
+    let end = dial_until_closed(&hub, silent).await;
     assert!(close_message_contains(&end, "not over in time"), "{end}");
     hub.must_have_refused(RefusalReason::HandshakeTimeout).await;
     must_still_serve(&fleet, &hub).await;
@@ -232,20 +239,21 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
     let fleet = Fleet::new();
     let credentials = fleet.credentials(Role::Hub);
     let mut hub = fleet.member_with(&credentials, |config| config.life = 5);
-    let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
+    let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
     let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
     let (mut send, mut receive) = connection.open_bi().await.unwrap();
-    // Stream kind; kind, flags and length of the message; a hello for versions 1 to 9.
+    // The control stream (1), then a hello (kind 1) whose body of 2 bytes offers the versions 1 to 9.
     send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, 1, 9]).await.unwrap();
-    // A life announcement with start time 7.
+    // A life announcement (kind 10) whose body of 1 byte is the start time 7.
     send.write_all(&[10, 0, 0, 0, 1, 0, 0, 0, 7]).await.unwrap();
     let welcome = soon("the welcome", receive.read_to_end(100)).await.unwrap();
-    // The hub chooses version 2, and announces a life with start time 5.
+    // The hub's welcome (kind 2) chooses version 2, and its life announcement has the start time 5.
     assert_eq!(welcome, [2, 0, 0, 0, 1, 0, 0, 0, 2, 10, 0, 0, 0, 1, 0, 0, 0, 5], "version 2, life 5");
 
     let far = soon("the connection", hub.transport.accept()).await.unwrap();
     assert_eq!((far.protocol(), far.life()), (2, 7));
     let (mut unknown_stream, mut answer) = connection.open_bi().await.unwrap();
+    // 0xee (238) is no stream kind.
     unknown_stream.write_all(&[0xee]).await.unwrap();
     let (mut good, _) = connection.open_bi().await.unwrap();
     good.write_all(&[2]).await.unwrap();
@@ -262,9 +270,10 @@ async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
     let fleet = Fleet::new();
     let mut hub = fleet.member(Role::Hub);
     for (oldest, newest) in [(1, 1), (8, 9)] {
-        let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
+        let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
         let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
         let (mut send, _receive) = connection.open_bi().await.unwrap();
+        // The control stream, then a hello for the versions from `oldest` to `newest`.
         send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, oldest, newest]).await.unwrap();
         let end = soon("the end", connection.closed()).await.to_string();
         assert!(close_message_contains(&end, &format!("speaks protocol {oldest} to {newest}")), "{end}");
@@ -276,7 +285,8 @@ async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
 #[tokio::test]
 async fn member_whose_first_message_is_oversized_or_garbled_is_refused() {
     let fleet = Fleet::new();
-    // Stream kind; kind and flags of the message, in four bytes; its length; its body.
+    // The first two open the control stream with a hello that is too long or unreadable; the third opens a
+    // gossip stream instead.
     let oversized = [&[1, 1, 0, 0, 0][..], &u32::MAX.to_le_bytes()].concat();
     let garbled = [&[1, 1, 0, 0, 0][..], &2_u32.to_le_bytes(), &[0xff, 0xff]].concat();
     let not_control = vec![2, 0, 0];
@@ -286,7 +296,7 @@ async fn member_whose_first_message_is_oversized_or_garbled_is_refused() {
         (not_control, RefusalReason::Malformed),
     ] {
         let mut hub = fleet.member(Role::Hub);
-        let (endpoint, config) = impostor(&fleet, &fleet.credentials(node_of("north")));
+        let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
         let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
         let (mut send, _receive) = connection.open_bi().await.unwrap();
         send.write_all(&bytes).await.unwrap();

@@ -35,8 +35,8 @@ async fn partitioned_pair() -> RelayFixture {
     relay_fixture(true, loopback()).await
 }
 
-/// Builds the fixture. If `cut` is false, fault injection is off, so packets are sent and received in
-/// batches.
+/// Builds the fixture. With `cut`, direct packets between the two members are dropped. Without it, fault
+/// injection is off, so the sockets send and receive packets in batches.
 async fn relay_fixture(cut: bool, listen: SocketAddr) -> RelayFixture {
     let fleet = Fleet::new();
     let limits = Limits {
@@ -61,6 +61,8 @@ async fn relay_fixture(cut: bool, listen: SocketAddr) -> RelayFixture {
             end.transport.impair(Peers::Only(vec![other]), Impairment::CUT, FAULT_DURATION).unwrap();
         }
         let (dialled, accepted) = connect(end, &hub).await;
+        // The flag says whether the peer may relay for this side: the hub may for the member, but not the
+        // reverse.
         end.transport.relaying().admit(&dialled, true);
         hub.transport.relaying().admit(&accepted, false);
         kept.extend([dialled, accepted]);
@@ -73,6 +75,7 @@ fn id(member: &Member) -> MemberId {
 }
 
 async fn dial_relayed(from: &Transport, to: &Member, relay: &Member) -> Result<PeerConnection, ConnectError> {
+    // The address is virtual: packets to it go through the relay.
     let address = from.relaying().open(id(to), id(relay)).unwrap();
     soon("a relayed connection", from.connect(address, ExpectedPeer::Id(to.transport.identity()))).await
 }
@@ -117,6 +120,7 @@ async fn partitioned_members_connect_end_to_end_through_a_relay() {
     assert_eq!(soon("a datagram", dialled.read_datagram()).await.unwrap().as_ref(), b"ping");
 
     let stats = hub.transport.relaying().stats();
+    // The 1 MiB crossed the hub twice, there and back.
     assert!(stats.forwarded_bytes > 2 << 20 && stats.forwarded > 1_000, "{stats:?}");
     let sender_stats = a.transport.relaying().stats();
     assert!(
@@ -124,6 +128,7 @@ async fn partitioned_members_connect_end_to_end_through_a_relay() {
         "{sender_stats:?}"
     );
     assert_eq!(hub.transport.stats().accepted, 2, "the hub has no part in that connection");
+    // From QUIC's minimum to the UDP payload of an Ethernet frame.
     assert!(dialled.path().mtu >= 1_200 && dialled.path().mtu <= 1_472);
 
     dialled.close(CloseReason::Shutdown);
@@ -197,6 +202,7 @@ async fn relayed_connection_fails_over_and_ends_with_the_last_relay() {
     echo(&dialled, &accepted, 10_000).await;
     let before = second.transport.relaying().stats().forwarded;
 
+    // Both members stop using the first hub as a relay.
     for (end, connection) in [(&a, &kept[0]), (&b, &kept[2])] {
         end.transport.relaying().withdraw(id(&hub), connection.stable_id());
     }
@@ -216,8 +222,8 @@ async fn relayed_connection_fails_over_and_ends_with_the_last_relay() {
 async fn unauthorised_relay_packets_are_counted_and_dropped() {
     let RelayFixture { hub, ends: [a, b], kept: _kept, .. } = partitioned_pair().await;
     let stranger = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    // A well-formed relay packet for `b`: header, destination, payload. Its first 20 bytes alone are
-    // malformed.
+    // A well-formed relay packet for `b`: a header of 10 bytes, the destination's id, then a payload. Its
+    // first 20 bytes alone are malformed.
     let mut packet = vec![7, 0x11, 0, 0, 0, 0, 0, 0, 0, 0];
     packet.extend(id(&b).0.to_be_bytes());
     packet.extend([0x40; 60]);

@@ -1,5 +1,5 @@
-//! Tests of renewal (including expired certificates), revocation, two trusted authorities, and unknown
-//! clocks.
+//! Tests of certificate renewal (also after expiry), revocation, two trusted authorities, and wall clocks
+//! that are known to be wrong.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +65,7 @@ fn request(key: &MemberKey) -> RenewRequest {
     RenewRequest { signing_request: key.signing_request().unwrap(), issuer_request: None }
 }
 
+/// Returns a list of trusted authorities (`roots`, the last of which is active) and of revocations.
 fn trust_list(version: u64, roots: &[&Ca], revoked: &[RevocationTarget]) -> TrustList {
     let at = WallTime(1);
     TrustList {
@@ -110,6 +111,7 @@ async fn revoked_member_can_neither_connect_nor_renew() {
     let node = fleet.member_with(&credentials, |_| {});
     let (_near, far) = connected(&node, &hub).await;
     let target = RevocationTarget::Member(credentials.identity().id);
+    // The second argument of `sign` lists the authorities that sign.
     let signed = SignedTrust::sign(&trust_list(1, &[&fleet.ca], &[target]), &[&fleet.ca]).unwrap();
     assert!(hub.transport.trust().adopt(&signed).unwrap());
     assert_eq!(hub.transport.trust().revoked(far.chain()), Some(target));
@@ -171,7 +173,8 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
     let fleet = Fleet::new();
     let hub = fleet.member_with(&fleet.credentials(Role::Hub), |c| c.renew = Some(mock_renewer(&fleet)));
     let (key, credentials) = node_with_key(&fleet, HOUR);
-    // The member's last persisted time is long before any of these certificates.
+    // The wall clock reads 1970. Its floor, the last time that the member persisted, is later, so the clock
+    // is known to be behind. Even the floor is long before any of these certificates.
     let clock = TrustClock::with_source(|| WallTime(5_000));
     clock.raise_floor(WallTime(1_700_000_000_000));
     let node = fleet.member_with(&credentials, |config| config.clock = clock.clone());
@@ -181,7 +184,7 @@ async fn member_whose_clock_is_in_1970_connects_and_renews() {
     let grant = node.transport.renew_at(hub.addr, ExpectedPeer::Hub, &request(&key)).await.unwrap();
     let renewed = grant.credentials(&key).unwrap();
     assert!(renewed.validity().not_after > credentials.validity().not_after);
-    // A member with a known clock rejects certificates that are not valid yet.
+    // A member that has no reason to doubt its clock rejects certificates that are not valid yet.
     let early = TrustClock::with_source(|| WallTime(1_700_000_000_000));
     let strict = fleet.member_with(&credentials, |config| config.clock = early);
     let error = strict.transport.connect(hub.addr, ExpectedPeer::Hub).await.unwrap_err();

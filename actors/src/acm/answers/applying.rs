@@ -43,6 +43,7 @@ impl MemberFleet {
         let enforces_limits = shared_state.with_views(|views| {
             let process_nodes =
                 views.iter().chain([&own_view]).filter(|view| has_fact(view, "runtime", "process"));
+            // The minimum of booleans is `false` if any of them is.
             process_nodes.map(|view| has_fact(view, "limits", "cgroup")).min()
         });
         warnings.extend(
@@ -53,7 +54,7 @@ impl MemberFleet {
         warnings
     }
 
-    /// Returns the list of nodes if this application needs it: the home may not have tracked nodes so far.
+    /// Returns the list of nodes if a service runs on each node: the home may not have tracked nodes so far.
     pub(super) fn nodes_for(&self, spec: &AppSpec) -> Option<Vec<ReportedNode>> {
         let needs_nodes = spec.services.iter().any(|service| service.spec.each() == Some(Each::Node));
         needs_nodes.then(|| crate::acm::clusters::nodes(&self.member.shared_state))
@@ -83,6 +84,7 @@ impl MemberFleet {
                 next,
             )
         })?;
+        // The error above means that the home did not answer; this one is its refusal.
         let applied = applied.map_err(|why| apply_error(&name, &why))?;
         let action = match (applied.created, applied.changed) {
             (true, _) => "created",
@@ -107,6 +109,8 @@ impl MemberFleet {
     /// number of members that store it.
     pub(super) async fn wait_for_backup(&self, uid: AppUid) -> u32 {
         let began = std::time::Instant::now();
+        // The home yields the number of keepers that store this application, and whether it has any keeper to
+        // ask.
         loop {
             let found = ask(&self.home, move |home, _, _| {
                 let keepers =

@@ -16,9 +16,7 @@ impl MemberFleet {
     pub(super) async fn release_brakes(&self, cluster: ClusterName) -> Result<BrakeView, ApiError> {
         let object = Some(format!("cluster/{cluster}"));
         let name = cluster.clone();
-        let released =
-            ask(&self.home, move |home_released, now, out| home_released.release_brake(now, &name, out))
-                .await;
+        let released = ask(&self.home, move |home, now, out| home.release_brake(now, &name, out)).await;
         let home_released = released.map_err(|e| {
             let message = format!("it is not known whether the brake of this home was released: {e}");
             error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "it is safe to retry")

@@ -1,4 +1,7 @@
 //! API answers about certificates: listing, revocation and hand-over of the authority.
+//!
+//! A hand-over here replaces the fleet's certificate authority by a successor. The trust list is the
+//! versioned list of trusted authorities and of revocations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,10 +74,12 @@ pub trait CertAuthority: Send + Sync + 'static {
 
 /// Summarises the certificate chain that a member has published.
 fn chain_summary(fact: &CertificateFact) -> Option<ChainSummary> {
+    // The chain comes from another member, so at most four certificates are read.
     let chain: Vec<_> = fact.chain.iter().take(4).map(|der| der.as_slice().into()).collect();
     ChainSummary::of(&chain).ok()
 }
 
+/// Returns the key hash of the authority, whose certificate is the last of the chain.
 fn authority_of(fact: &CertificateFact) -> Option<KeyHash> {
     fact.chain.last().and_then(|der| KeyHash::of_certificate(der).ok())
 }
@@ -156,7 +161,9 @@ impl MemberFleet {
             () if is_due => CertState::Due,
             () => CertState::Valid,
         };
-        let holder = |holder: MemberId| {
+        // An issuer other than the authority is named as a member with the same role as the certificate's
+        // owner.
+        let issuer_name = |holder: MemberId| {
             let role = identity.role.clone();
             self.display_name(&Identity { role, id: holder })
         };
@@ -164,7 +171,7 @@ impl MemberFleet {
             member: self.display_name(identity),
             id: identity.id,
             serial: Some(chain.serial.to_string()),
-            issuer: chain.issuer.map_or("authority".to_owned(), |by| holder(by.holder)),
+            issuer: chain.issuer.map_or("authority".to_owned(), |by| issuer_name(by.holder)),
             authority: authority_of(fact).map(|hash| hash.to_string()),
             not_after,
             state,
@@ -232,7 +239,8 @@ impl MemberFleet {
         List::new("Cert", certs)
     }
 
-    /// Resolves the target of a revocation: a member by name or id, or a certificate by serial number.
+    /// Resolves the target of a revocation: a member by name or id, or a certificate by serial number. Also
+    /// returns a description of it for the user.
     fn resolve_target(&self, target: &str) -> Result<(RevocationTarget, String), ApiError> {
         let certs = self.certs_now(&Filter::default()).items;
         let own = self.member.shared_state.own.id;

@@ -1,4 +1,5 @@
-//! Diagnostics: network links, health checks of members, and fault injection for drills.
+//! Diagnostics: network links, health checks of members, and fault injection for drills (failures that an
+//! operator causes on purpose).
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,8 +19,8 @@ use crate::fabric::{InspectRequest, inspect};
 use crate::netma::{MemberLocation, estimates};
 use crate::process::{AffectedPeers, Fault, check_up};
 
-/// Clock skew that causes a warning, and skew that fails the check. Certificates tolerate ten times the
-/// latter.
+/// Clock skews in milliseconds: `.0` causes a warning, and `.1` fails the check. Certificates tolerate ten
+/// times the latter.
 const SKEW_MS: (i64, i64) = (1_000, 60_000);
 
 impl MemberFleet {
@@ -42,7 +43,8 @@ impl MemberFleet {
             && (filter.node.is_none() || self.member.shared_state.own.cluster().is_some())
     }
 
-    /// Returns the links as measured at their source, and estimates for pairs that were never measured.
+    /// Returns the links as measured at their source, and estimates for pairs that were never measured. The
+    /// second list holds warnings.
     pub(super) async fn links_now(&self, filter: &Filter) -> (Vec<LinkView>, Vec<String>) {
         let (mut links, mut warnings) = self.ask_nodes::<LinkView>(filter, InspectRequest::Links).await;
         // The queried member may know a newly joined peer only by its identity.
@@ -66,7 +68,8 @@ impl MemberFleet {
         (links, warnings)
     }
 
-    /// Returns the members that are alive, with their published network coordinates.
+    /// Returns the members that are alive, with their published network coordinates: points whose distances
+    /// estimate delays. Those that match the filter are marked `wanted`.
     fn member_locations(&self, filter: &Filter) -> Vec<MemberLocation> {
         let (shared_state, now) = (&self.member.shared_state, boot_now());
         let own = MemberLocation {
@@ -256,6 +259,7 @@ mod tests {
 
     #[test]
     fn clock_skew_excludes_the_round_trip() {
+        // The question is sent at 1,000,000 ms, and the answer takes 500 ms.
         let check = |theirs: u64| clock_check(WallTime(theirs), WallTime(1_000_000), 500);
         assert_eq!(check(1_000_400).found, "agrees");
         assert_eq!(check(1_000_000).verdict, Verdict::Ok);

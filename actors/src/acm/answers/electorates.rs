@@ -10,8 +10,8 @@ use crate::evidence::NewEvent;
 use crate::fabric::{InspectRequest, inspect};
 
 impl MemberFleet {
-    /// Fails if the cluster already has an electorate. A new one requires revoking the old lead and declaring
-    /// the cluster lost.
+    /// Fails unless a node with a join token for `scope` may found an electorate, that is, become its first
+    /// voter. A cluster that had one needs its old lead revoked and must be declared lost first.
     pub(super) async fn ensure_can_found(&self, scope: &Role) -> Result<(), ApiError> {
         let refused = |object: Option<String>, message: String, next: &str| {
             Err(error(409, codes::ELECTORATE_EXISTS, object, message, next))
@@ -21,6 +21,7 @@ impl MemberFleet {
             return refused(None, message, "leave it out; no token was made");
         };
         let has_lead = self.member.shared_state.with_views(|views| {
+            // Only a lead publishes the fact that `view.cluster()` returns.
             let mut leads = views
                 .iter()
                 .filter(|view| view.identity.cluster() == Some(cluster) && view.cluster().is_some());
@@ -38,7 +39,8 @@ impl MemberFleet {
         Ok(())
     }
 
-    /// Orders `node` to become the only voter, and passes it the highest version and term seen.
+    /// Orders `node` to become the only voter, and passes it the highest electorate version and term that any
+    /// node of the cluster has published.
     pub(super) async fn impose_electorate(
         &self,
         cluster: &ClusterName,

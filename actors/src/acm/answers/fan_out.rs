@@ -43,8 +43,10 @@ impl MemberFleet {
             (identity, name, facts, answer)
         });
         let mut warnings = Vec::new();
+        // The newest backup of each application, with the name of its keeper.
         let mut backups: BTreeMap<AppUid, (AppSnapshot, String)> = BTreeMap::new();
-        let mut missing = Vec::new();
+        // The members that did not answer: identity, name, published application facts and the reason.
+        let mut unanswered = Vec::new();
         let mut answered: BTreeSet<MemberId> = BTreeSet::from([shared_state.own.id]);
         let local_backups = ask(&self.home, |home, _, _| {
             home.backups().filter_map(|(uid, backup)| Some((uid, backup.app(uid)?))).collect::<Vec<_>>()
@@ -75,7 +77,7 @@ impl MemberFleet {
                         }
                     }
                 }
-                Err(why) => missing.push((identity, name, facts, why)),
+                Err(why) => unanswered.push((identity, name, facts, why)),
             }
         }
         // A home may not know yet that another one adopted its application: the higher epoch wins.
@@ -96,7 +98,7 @@ impl MemberFleet {
             snapshot.home = Some(format!("{owner} (copy at {keeper})"));
             apps.push(snapshot);
         }
-        for (identity, name, facts, why) in missing {
+        for (identity, name, facts, why) in unanswered {
             let not_included = owned_by(filter, identity.id, &facts)
                 .filter(|app| apps.iter().all(|other| other.uid != app.uid));
             let names: Vec<String> =
@@ -108,7 +110,8 @@ impl MemberFleet {
         Ok((apps, warnings))
     }
 
-    /// Queries all matching connected nodes concurrently. Warnings name the nodes that do not answer.
+    /// Queries all other matching nodes concurrently. Returns their items, and warnings that name the nodes
+    /// that are not connected or do not answer.
     pub(super) async fn ask_nodes<T: DeserializeOwned + QualifyNames>(
         &self,
         filter: &Filter,

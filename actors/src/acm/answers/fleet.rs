@@ -1,4 +1,6 @@
 //! The implementation of the API's `Fleet` trait for a member.
+//!
+//! Most listings return warnings beside their items, to name the members that could not be asked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,20 +87,21 @@ impl MemberFleet {
     /// Maps certificate identities to display names. Other members know a newly joined member only by its
     /// identity.
     pub(super) fn member_names(&self) -> BTreeMap<String, String> {
-        let identity_text =
-            |identity_text: &Identity| identity_text.to_string().trim_start_matches('/').to_owned();
-        let own = [(identity_text(&self.member.shared_state.own), self.member.name.clone())];
+        let text_of = |identity_text: &Identity| identity_text.to_string().trim_start_matches('/').to_owned();
+        let own = [(text_of(&self.member.shared_state.own), self.member.name.clone())];
         let names = self.member.shared_state.with_views(|views| {
             let named = views.iter().filter_map(|view| {
                 let name = &view.member()?.name;
                 let full = view.identity.cluster().map_or(name.clone(), |c| format!("{c}/{name}"));
-                Some((identity_text(&view.identity), full))
+                Some((text_of(&view.identity), full))
             });
             named.collect::<Vec<_>>()
         });
         own.into_iter().chain(names).collect()
     }
 
+    /// Finds a node by name, and returns its id and `CLUSTER/NODE`. Among namesakes in a cluster, the one
+    /// heard last wins.
     pub(super) fn find_node(&self, member: &str) -> Result<(MemberId, String), ApiError> {
         self.find_node_by(member, |node| node.age_ms)
     }
@@ -150,11 +153,11 @@ pub(super) fn matches(filter: &Filter, snapshot: &AppSnapshot) -> bool {
 fn decision_matches(filter: &Filter, decision: &DecisionView) -> bool {
     let namespace_matches =
         filter.namespace.as_ref().is_none_or(|namespace| decision.namespace == *namespace);
-    let replica_matches = filter.replica.as_ref().is_none_or(|replica_matches| {
+    let matches_replica = filter.replica.as_ref().is_none_or(|replica_matches| {
         let short = format!("{}-{}", decision.service, decision.index);
         *replica_matches == short || *replica_matches == format!("{}/{short}", decision.app)
     });
-    let cluster = filter.cluster.as_ref().is_none_or(|cluster| {
+    let cluster_matches = filter.cluster.as_ref().is_none_or(|cluster| {
         // A candidate is named `CLUSTER` or `CLUSTER/NODE`.
         let is_in_cluster = |name: &str| name.split('/').next() == Some(cluster.as_str());
         decision
@@ -162,7 +165,10 @@ fn decision_matches(filter: &Filter, decision: &DecisionView) -> bool {
             .as_deref()
             .map_or_else(|| decision.candidates.iter().any(|c| is_in_cluster(&c.name)), is_in_cluster)
     });
-    namespace_matches && replica_matches && cluster && filter.since.is_none_or(|since| decision.at.0 >= since)
+    namespace_matches
+        && matches_replica
+        && cluster_matches
+        && filter.since.is_none_or(|since| decision.at.0 >= since)
 }
 
 /// Keeps at most `limit` items: the last ones if `newest_last`, else the first ones.
@@ -306,6 +312,7 @@ impl Fleet for MemberFleet {
         }
         rows.retain(|row| filter.cluster.is_none() || row.cluster == filter.cluster);
         rows.retain(|row| filter.node.is_none() || row.node == filter.node);
+        // With `false`, the first rows are kept.
         keep_newest(&mut rows, filter.limit, false);
         Ok(list_with_warnings("Replica", rows, warnings))
     }
@@ -393,6 +400,7 @@ impl Fleet for MemberFleet {
     }
 
     async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError> {
+        // A shadow compares CODECO's placement decisions with those of the cluster's own scheduler.
         let (shadows, warnings) = self.ask_leads(&filter, &InspectRequest::Shadow).await;
         Ok(list_with_warnings("Shadow", shadows, warnings))
     }
@@ -400,6 +408,7 @@ impl Fleet for MemberFleet {
     async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError> {
         let LogQuery { namespace, app, service, index, container, tail_bytes } = query;
         let request = |replica| InspectRequest::Logs { replica, container, tail_bytes };
+        // The last argument is the HTTP status and error code to use if the node refuses.
         self.ask_replica((namespace, app, service, index), request, (404, codes::REPLICA_NOT_FOUND)).await
     }
 
@@ -450,6 +459,7 @@ impl Fleet for MemberFleet {
                 "choose a shorter lifetime; no token was made",
             ));
         }
+        // A founding token makes its node the first voter of a new electorate.
         if invitation.founds {
             self.ensure_can_found(&scope).await?;
         }

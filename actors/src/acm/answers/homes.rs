@@ -1,4 +1,7 @@
 //! Finds the home of an application name, and takes an application over from a home that will not return.
+//!
+//! A claim is a member's published statement that an application of that name exists, with the epoch that
+//! names its home.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +14,8 @@ use super::naming::display_name;
 use crate::acm::fleet::{ApiError, Filter};
 use crate::swm::actor::ask;
 
-/// Maximum wait for a home to settle the ownership of a name: slightly longer than its inquiry takes.
+/// Maximum wait for a home to settle the ownership of a name: 2 s longer than it may spend asking its
+/// keepers.
 const OWNERSHIP_WAIT: Duration = Duration::from_micros(INQUIRY_MAX.0 + 2_000_000);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -22,8 +26,8 @@ impl MemberFleet {
         let claims: Vec<_> = self.member.shared_state.with_views(|views| {
             let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
             let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
-            // A keeper's claim is used only if there is no view of the home: the backup may have outlived a
-            // deletion.
+            // A claim counts if the home itself makes it. A keeper's claim counts only if the application is
+            // not being deleted and there is no view of the home: the backup may have outlived a deletion.
             let has_view = |home| views.iter().any(|view| view.identity.id == home);
             let valid = named.filter(|(claimant, app)| {
                 *claimant == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner))
@@ -45,6 +49,8 @@ impl MemberFleet {
                 }
             };
             match self.read_home(check).await? {
+                // Another home claims the name; or this home is unsure and there is time left; or the name
+                // may be used.
                 (_, Some(epoch)) => return Err(self.other_home_error(namespace, name, epoch.owner)),
                 (true, None) if began.elapsed() < OWNERSHIP_WAIT => tokio::time::sleep(POLL_INTERVAL).await,
                 _ => return Ok(()),

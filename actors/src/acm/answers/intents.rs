@@ -1,4 +1,5 @@
-//! The intents of a manifest: conversion for placement, effective values for users, and warnings.
+//! The intents of a manifest, which are its fields that steer placement: their effective values for users,
+//! and warnings.
 //!
 //! An intent without effect produces a warning, because silently dropping an intent is worse than refusing
 //! it.
@@ -19,6 +20,7 @@ const FIELDS_NAMED_MAX: usize = 16;
 /// be parsed.
 pub(super) fn effective_intents(manifest_json: &str) -> Vec<IntentView> {
     let app: Option<CodecoApp> = serde_json::from_str(manifest_json).ok();
+    // The generation (1) does not affect the intents.
     let Some(resolved) = app.and_then(|app| app.resolve(1).ok()) else { return Vec::new() };
     let mut intents = app_intents(&resolved);
     for service in &resolved.services {
@@ -147,6 +149,7 @@ pub(super) fn process_runtime_warnings(resolved: &ResolvedApp, enforces_limits: 
             .filter(|(_, container)| container.command.is_empty());
         needs
             .extend(without_command.map(|(index, _)| format!("containers[{index}].image without a command")));
+        // Fields that prevent the start take precedence over fields that are merely ignored.
         let (fields, effect) = match needs.is_empty() {
             true => (ignored_by_processes(&pod, enforces_limits), "has no effect"),
             false => (needs, "needs Kubernetes: it does not start"),
@@ -168,9 +171,9 @@ mod tests {
 
     use super::*;
 
-    const MANIFEST: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {field_path: a}\nspec:\n  \
+    const MANIFEST: &str = "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {name: a}\nspec:\n  \
                             qosClass: Gold\n  appEnergyLimit: 50\n  codecoapp-msspec:\n  - serviceName: web\n    podspec:\n      \
-                            containers:\n      - {field_path: c, image: i}\n    serviceChannels:\n    - otherService: \
+                            containers:\n      - {name: c, image: i}\n    serviceChannels:\n    - otherService: \
                             {appName: other, serviceName: x}\n  placement: {lostAfter: 10s, replicas: 2, residency: \
                             [eu], spread: {maxPerNode: 1}}\n";
 

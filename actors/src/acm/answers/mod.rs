@@ -8,8 +8,8 @@
 //! | `homes` | the home of a name, and taking an application over |
 //! | `views` | conversion of the member's state to API views |
 //! | `planning` | dry runs, and taking nodes and clusters out of use |
-//! | `intents` | intents: conversion, effective values, warnings |
-//! | `diagnostics` | links, health checks, faults for drills |
+//! | `intents` | manifest fields that steer placement: effective values, warnings |
+//! | `diagnostics` | links, health checks, injected faults |
 //! | `removal` | removing nodes permanently |
 //! | `electorates` | operator changes to an electorate |
 //! | `brakes` | releasing brakes |

@@ -40,6 +40,7 @@ impl QualifyNames for EventView {
 
 impl QualifyNames for DecisionView {
     fn qualify_names(&mut self, cluster: &ClusterName, _: &str) {
+        // Only a decision among nodes contains node names.
         if self.level != DecisionLevel::Node {
             return;
         }
@@ -80,6 +81,7 @@ mod tests {
     #[test]
     fn events_qualify_only_short_node_names() {
         let cluster = ClusterName::new("edge-1").unwrap();
+        // The object's kind, its name as reported, and its name afterwards.
         for (kind, name, expected) in [
             ("Node", "node-2", "edge-1/node-2"),
             ("Node", "edge-1/node-2", "edge-1/node-2"),

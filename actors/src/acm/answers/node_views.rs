@@ -102,6 +102,7 @@ fn full_condition(facts: &NodeFacts, since: WallTime) -> Option<Condition> {
         [resources.cpu.0, resources.memory.0, resources.extended.get(PODS).copied().unwrap_or(0)]
     };
     let all = ["cpu", "memory", PODS].into_iter().zip(amounts(&facts.free)).zip(amounts(&facts.capacity));
+    // One fiftieth is 2 %.
     let scarce: Vec<&str> = all
         .filter(|((_, free), capacity)| *free < capacity.div_ceil(50))
         .map(|((name, _), _)| name)
@@ -139,12 +140,12 @@ pub(super) fn cluster_views(
     now: BootTime,
 ) -> Vec<ClusterView> {
     let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
-    let cluster_nodes = shared_state.own_view(now);
+    let own_view = shared_state.own_view(now);
     shared_state.with_views(|views| {
-        for view in views.iter().chain(std::iter::once(&cluster_nodes)) {
+        for view in views.iter().chain(std::iter::once(&own_view)) {
             let Some(fact) = view.cluster() else { continue };
-            // Ignore a fact about another cluster than the publisher's own. Among leads, the highest term
-            // wins.
+            // Only leads publish a cluster fact. Skip it if it is about another cluster than the publisher's
+            // own, or if a lead with the same or a higher term is already listed.
             if view.identity.cluster() != Some(&fact.cluster)
                 || rows.get(&fact.cluster).is_some_and(|row| row.term >= fact.term.number)
             {
@@ -223,6 +224,7 @@ fn electorate_view(fact: &ElectorateFact, nodes: &[NodeView]) -> ElectorateView 
     let voters = fact.voters.iter().map(|voter| VoterView {
         node: name(voter.member).unwrap_or_else(|| voter.member.to_string()),
         incarnation: voter.life,
+        // A witness votes but never leads.
         witness: voter.witness,
         answers: voter.answers,
     });

@@ -1,4 +1,4 @@
-//! Dry runs, and taking nodes and clusters out of use.
+//! Plans (dry runs that show what an apply would do), and taking nodes and clusters out of use.
 
 use std::time::Duration;
 
@@ -37,8 +37,8 @@ impl MemberFleet {
         self.ensure_owned(&namespace, &name).await?;
         let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
-        // `existing` is the generation and the `deleting` flag of the application, if the home has it
-        // already.
+        // If the home has the application already, `existing` is its generation and `deleting` flag. `begun`
+        // identifies the new plan; none is begun for an application that is being deleted.
         let (existing, old_manifest, begun) = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
             let existing = home.find(&spec.context.namespace, &spec.context.name);
@@ -67,7 +67,7 @@ impl MemberFleet {
         };
         let Plan { generation, replicas, silent } = plan;
         warnings.extend(silent.iter().map(|cluster| format!("cluster {cluster} did not bid in time")));
-        let has_changes = existing.map(|(before, _)| before) != Some(generation);
+        let has_changes = existing.map(|(old_generation, _)| old_generation) != Some(generation);
         let replicas = replicas.into_iter().map(planned_view).collect();
         let before = old_manifest.and_then(|text| serde_json::from_str(&text).ok());
         let differences = before.map(|before| differences(&before, &new_manifest)).unwrap_or_default();
@@ -118,6 +118,8 @@ impl MemberFleet {
         answer.map(|_| ()).map_err(|e| unreachable(e.to_string()))
     }
 
+    /// Records an operator's word that nothing runs in the cluster. Returns the number of replicas that may
+    /// now start elsewhere.
     pub(super) async fn declare_cluster_lost(&self, cluster: ClusterName) -> Result<u64, ApiError> {
         let (object, name) = (Some(format!("cluster/{cluster}")), cluster.clone());
         let lost =
@@ -171,6 +173,7 @@ impl MemberFleet {
 }
 
 fn planned_view(planned: PlanEntry) -> PlannedReplica {
+    // A place is a cluster and, if known, a node in it.
     let (cluster, node) = planned.to.map_or((None, None), |(cluster, node)| (Some(cluster), node));
     let (from_cluster, from_node) =
         planned.from.map_or((None, None), |(cluster, node)| (Some(cluster), node));

@@ -10,6 +10,7 @@ use crate::acm::fleet::ApiError;
 use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
+    /// Asks the lead for a plan of at most `moves` moves. With `apply`, the lead also begins them.
     pub(super) async fn rebalance_cluster(
         &self,
         cluster: ClusterName,
@@ -17,7 +18,7 @@ impl MemberFleet {
         apply: bool,
     ) -> Result<RebalanceView, ApiError> {
         let object = Some(format!("cluster/{cluster}"));
-        // `why` is a predicate that completes the sentence.
+        // `why` completes the sentence "the lead of cluster X …".
         let unreachable = |why: String| {
             let message = format!("the lead of cluster {cluster} {why}");
             let next =

@@ -33,7 +33,9 @@ impl MemberFleet {
         }
     }
 
-    /// Removes a node: first from the lead's journal, then from every reachable member.
+    /// Removes a node: first from the lead's journal ("unenrolling" it), then from every reachable member.
+    /// With `forced`, the operator asserts that none of its copies still runs. Returns a warning for each
+    /// member that was not told.
     pub(super) async fn forget(
         &self,
         cluster: &ClusterName,
@@ -91,7 +93,7 @@ impl MemberFleet {
     }
 
     /// Removes all nodes of a cluster. No lead is left to unenrol them, so the other members just forget
-    /// them.
+    /// them. Returns a warning for each member that was not told.
     pub(super) async fn forget_all_of(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
         let (shared_state, object) = (&self.member.shared_state, Some(format!("cluster/{cluster}")));
         let (gone, others): (Vec<_>, Vec<_>) =
@@ -121,6 +123,7 @@ impl MemberFleet {
             others.iter().filter(|node| node.lead && node.id != shared_state.own.id && is_alive(node.id));
         let leads = leads.map(|node| (node.id, format!("node {}/{}", node.cluster, node.name)));
         let (gone, cluster) = (&gone, &cluster);
+        // Tells one member to forget all of `gone`, and yields a warning at the first failure.
         let forget_at = |(member, member_name): (MemberId, String)| async move {
             for node in gone {
                 if let Err(why) = self.inspect_node(member, InspectRequest::Forget(node.id)).await {
@@ -155,7 +158,8 @@ impl MemberFleet {
         voters.into_iter().map(|member| (member, alive(member))).collect()
     }
 
-    /// Returns the lead of a cluster according to the views of its members.
+    /// Returns the lead of a cluster: this member if it leads, or else the publisher of the cluster fact with
+    /// the highest term.
     pub(super) fn lead_of(&self, cluster: &ClusterName) -> Option<MemberId> {
         let shared_state = &self.member.shared_state;
         let own = &shared_state.own;
@@ -190,6 +194,7 @@ mod tests {
 
     #[test]
     fn voter_may_leave_only_while_the_others_are_a_majority() {
+        // Voter `i` has the id `i`, and is alive if `alive[i]`.
         let voters = |alive: &[bool]| -> Vec<(MemberId, bool)> {
             alive.iter().enumerate().map(|(index, alive)| (MemberId(index as u128), *alive)).collect()
         };

@@ -10,8 +10,8 @@ use crate::clock::boot_now;
 use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
-    /// Sends a request to the replica's node. `refused` is the HTTP status and error code to use if the node
-    /// refuses.
+    /// Sends a request to the replica's node, and returns the raw answer. `refused` is the HTTP status and
+    /// error code to use if the node refuses.
     pub(super) async fn ask_replica(
         &self,
         (namespace, app, service, index): ReplicaName,

@@ -26,7 +26,8 @@ impl MemberFleet {
     }
 }
 
-/// Builds a finding about `object`; `next` is the suggested next step.
+/// Builds a finding, which is a check that did not pass, about `object`. `found` describes the problem, and
+/// `next` suggests a step.
 fn finding(object: String, check: &str, verdict: Verdict, found: String, next: String) -> CheckView {
     CheckView { member: object, ..CheckView::new(check, verdict, "checked its status", found).with_fix(next) }
 }
@@ -70,6 +71,7 @@ fn cluster_finding(cluster: &ClusterView) -> Option<CheckView> {
 
 fn app_finding(app: &AppView) -> Option<CheckView> {
     let (name, namespace) = (&app.name, &app.namespace);
+    // An application is unsettled if it is not `Ready`, or if it is `Progressing` (replacing copies).
     let is_unsettled = |condition: &&Condition| match condition.kind.as_str() {
         "Ready" => condition.status != ConditionStatus::True,
         _ => condition.kind == "Progressing",

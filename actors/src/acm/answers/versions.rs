@@ -21,6 +21,7 @@ fn not_found(name: &AppName, subject: &str) -> ApiError {
 }
 
 impl MemberFleet {
+    /// Lists the stored manifests of an application, each with its generation.
     pub(super) async fn versions(
         &self,
         namespace: Namespace,
@@ -38,6 +39,7 @@ impl MemberFleet {
         Ok(List::new("Revision", found.await?.ok_or(unknown)?.into_iter().filter_map(view).collect()))
     }
 
+    /// Restarts one service of an application, or all of them if `service` is `None`.
     pub(super) async fn restart_app(
         &self,
         namespace: Namespace,
@@ -60,9 +62,12 @@ impl MemberFleet {
                 Some(service) => vec![service],
                 None => all_services,
             };
+            // The same specification is applied again; "renewing" a service has its copies replaced all the
+            // same.
             home.apply_renewing(now, wall_now(), app.spec.clone(), &to_restart, out)
                 .map_err(|why| apply_error(&name, &why))
         });
+        // Of the two `?` below, the first is for a home that did not answer, the second for its refusal.
         let applied = applied.await.map_err(|e| {
             let message = format!("it is not known whether {name} is restarted: {e}");
             error(

@@ -1,4 +1,6 @@
 //! API views of applications and their replicas.
+//!
+//! A replica has a main row, and one more row for each further copy. A token is a fencing token.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +22,7 @@ use crate::fabric::SharedState;
 
 /// Status message of a replica for which no cluster has bid yet.
 pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";
+/// Start of the message in the row of a further copy; `is_extra_copy` recognises the row by it.
 const FURTHER_COPY: &str = "a further copy of this replica";
 /// A view older than this is stale: its owner's heartbeat is late.
 const STALE_MS: u64 = 3_500;
@@ -125,8 +128,8 @@ impl Copies {
     }
 }
 
-/// The rows of an application's replicas: one for each wanted or held replica, and one for every further
-/// copy.
+/// Returns the rows of an application's replicas: one for each replica that is wanted or still has a mandate,
+/// and one for every further copy.
 pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<ReplicaView> {
     let mut rows = Vec::new();
     for ((service, index), replica) in &snapshot.app.replicas {
@@ -136,6 +139,8 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
         let id = ReplicaId { app: snapshot.uid, service: service.clone(), index: *index };
         let no_copies = Vec::new();
         let replica_copies = copies.by_replica.get(&id).unwrap_or(&no_copies);
+        // A mandate is accepted once a node has promised to run it; the tuple is the generation, node and
+        // token.
         let accepted = replica.mandate.as_ref().and_then(|mandate| mandate.accepted.as_ref());
         // The main row shows the copy that the home has accepted, or else the newest one.
         let main = replica_copies
@@ -165,6 +170,7 @@ pub(super) fn replica_views(snapshot: &AppSnapshot, copies: &Copies) -> Vec<Repl
 /// Marks the row of a finished job, which stays finished whatever happens to its node. A scheduled job shows
 /// its next run.
 fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut ReplicaView) {
+    // `recalling` means that the home has asked the cluster to give the mandate back.
     let is_finished = replica
         .mandate
         .as_ref()
@@ -184,8 +190,9 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
     }
 }
 
-/// Returns the reason in `not_ready`, if any, that shows that the node has lost its ledger or workloads
-/// actor. The node's last report on its copies is then stale, however fresh its heartbeat.
+/// Returns the reason in `not_ready` (a list separated by "; "), if any, that shows that the node's
+/// supervisor no longer restarts its ledger or workloads actor. The node's last report on its copies is then
+/// stale, however fresh its heartbeat.
 pub(in crate::acm) fn tracking_failure(not_ready: &str) -> Option<String> {
     let suffixes = ["/ledger is given up on", "/workloads is given up on"];
     let is_tracking_failure = |reason: &&str| suffixes.iter().any(|end| reason.ends_with(end));
@@ -302,6 +309,7 @@ fn copy_row(snapshot: &AppSnapshot, service: &ServiceName, index: u32, copy: &Co
     }
     row.message = state.message.clone().unwrap_or_default();
     let silent = matches!(copy.liveness, Liveness::Dead | Liveness::Left) || copy.age_ms > STALE_MS;
+    // `held` is the state of the node's promise, and `run` is the state of the copy itself.
     row.phase = match (state.held, state.run) {
         _ if silent => ReplicaPhase::Lost,
         _ if copy.tracking_failure.is_some() => ReplicaPhase::Unknown,
@@ -356,6 +364,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
         name: app.spec.context.name.clone(),
         uid: snapshot.uid,
         generation: app.generation,
+        // The observed generation lags by one until every replica has settled.
         observed_generation: if all_settled { app.generation } else { app.generation - 1 },
         phase: phase(app, rows, wanted, ready + finished),
         profile: profile_of(app.spec.context.profile),

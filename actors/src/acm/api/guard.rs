@@ -1,4 +1,5 @@
-//! API roles and the authorisation of requests.
+//! API roles and the authorisation of requests. This guard is HTTP middleware, unrelated to the guard process
+//! on nodes.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -112,7 +113,8 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
     response
 }
 
-/// Checks the token and role of a request, and records a refusal if it fails.
+/// Checks the token and role of a request, and records a refusal if it fails. Returns the bearer: the name
+/// and role of the token.
 fn admit(shared: &Shared, request: &Request, route: &str) -> Result<Bearer, ApiError> {
     let record_refusal = |reason, bearer: Option<&Bearer>| {
         shared.refusals.record(RefusalReport {
@@ -153,7 +155,7 @@ pub(super) fn peer_of(request: &Request) -> IpAddr {
     request.extensions().get::<Peer>().map_or(IpAddr::from([0, 0, 0, 0]), |peer| peer.0)
 }
 
-/// The token of the only `authorization` header.
+/// Returns the bearer token, or `None` unless there is exactly one `authorization` header.
 fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let mut all = headers.get_all(header::AUTHORIZATION).iter();
     let (Some(only), None) = (all.next(), all.next()) else { return None };

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 /// Limits of the API server. Memory is at most about `connections_max × (buffer_bytes + body_bytes_max)`.
+/// Each field's description ends with its default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Timeout of the TLS handshake. 10 s, because it takes three round trips, which last seconds on a slow

@@ -1,7 +1,7 @@
 //! The HTTP API: JSON over HTTP/1.1 over TLS, for people and programs.
 //!
 //! Every request needs a bearer token with a role, even for an unknown path, so a client without a token
-//! learns nothing. [`needed_role`] lists the role for each route; any other route needs an admin, so a new
+//! learns nothing. [`needed_role`] lists the role for each route. Any other route needs an admin, so a new
 //! route is closed by default.
 //!
 //! Handshakes, headers, bodies, requests and connections all have limits ([`Limits`]), and each connection

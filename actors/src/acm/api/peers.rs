@@ -56,6 +56,7 @@ mod tests {
     fn permits_are_limited_per_peer_and_in_total() {
         let peers = Arc::new(Peers::default());
         let ip = |last| IpAddr::from([10, 0, 0, last]);
+        // The limits are 2 connections per peer and 3 in total.
         let first = peers.try_acquire(ip(1), 2, 3);
         let second = peers.try_acquire(ip(1), 2, 3);
         assert!(first.is_some() && second.is_some());

@@ -19,6 +19,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 /// Maximum number of tracked pairs of address and reason. Further refusals are counted but not reported.
 const REMEMBERED_MAX: usize = 4_096;
 
+// Defines `RefusalReason` with its list of variants and their stable names.
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $word:literal,)+) => {
         /// The reason why a request or connection was refused.
@@ -83,6 +84,7 @@ pub struct RefusalReport {
 /// Counts of refusals, and the queue of their reports.
 #[derive(Debug)]
 pub struct Refusals {
+    // One counter for each reason, in the order of `RefusalReason::ALL`.
     counts: Vec<AtomicU64>,
     reported: Mutex<HashMap<(IpAddr, RefusalReason), LastReport>>,
     queue: mpsc::Sender<RefusalReport>,
@@ -138,15 +140,15 @@ impl Refusals {
             }
         }
         let unreported = refused.unreported;
-        let first = RefusalReport { unreported: 0, ..refused.clone() };
+        let stored = RefusalReport { unreported: 0, ..refused.clone() };
         // If the queue is full, this refusal and the earlier unreported ones carry over to the next report.
-        let since = if self.queue.try_send(refused).is_ok() { 0 } else { unreported + 1 };
-        reported.insert(key, LastReport { report: first, at: now, repeats: since });
+        let carried_over = if self.queue.try_send(refused).is_ok() { 0 } else { unreported + 1 };
+        reported.insert(key, LastReport { report: stored, at: now, repeats: carried_over });
     }
 
-    /// Takes the refusals that were counted but not yet reported, each as its first report with the number of
-    /// repeats. This lets an event keep its text while its count grows. The next call returns only later
-    /// repeats.
+    /// Takes the refusals that were counted but not yet reported. Each is a copy of the last report for its
+    /// address and reason, with `unreported` set to the number of repeats. This lets an event keep its text
+    /// while its count grows. The next call returns only later repeats.
     #[must_use]
     pub fn take_repeats(&self) -> Vec<RefusalReport> {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
@@ -182,11 +184,14 @@ mod tests {
         let seen: Vec<_> = std::iter::from_fn(|| reports.try_recv().ok()).collect();
         assert_eq!(seen.len(), 3, "{seen:?}");
         let repeats: u64 = refusals.take_repeats().iter().map(|repeat| repeat.unreported).sum();
+        // Of 150 refusals, 3 were reported. A second call finds no repeats.
         assert_eq!((repeats, refusals.take_repeats().len()), (150 - 3, 0));
+        // The refusal at 59 s falls within the minute, so the report at 61 s carries it.
         refusals.record_at(refused(1, RefusalReason::NoToken), start + Duration::from_secs(59));
         refusals.record_at(refused(1, RefusalReason::NoToken), start + Duration::from_secs(61));
         assert_eq!(reports.try_recv().unwrap().unreported, 1);
         let counts = refusals.counts();
+        // 50 from each of two peers, and the last two.
         assert!(counts.contains(&(RefusalReason::NoToken, 102)), "{counts:?}");
         assert!(counts.contains(&(RefusalReason::BadToken, 50)), "{counts:?}");
     }

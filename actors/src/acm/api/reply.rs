@@ -21,11 +21,13 @@ impl ApiError {
         Self { status: status.as_u16(), body }
     }
 
+    /// Names the object that the error concerns.
     pub(super) fn about(mut self, object: impl Into<String>) -> Self {
         self.body.object = Some(object.into());
         self
     }
 
+    /// Sets the suggested next step.
     pub(super) fn next(mut self, next: impl Into<String>) -> Self {
         self.body.next = Some(next.into());
         self
@@ -35,6 +37,7 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, codes::INVALID_REQUEST, message)
     }
 
+    /// An error that lists all mistakes in the manifest `file`.
     pub(super) fn manifest(file: &str, details: Vec<ManifestError>) -> Self {
         let count = details.len();
         let plural = if count == 1 { "" } else { "s" };

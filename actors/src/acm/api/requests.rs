@@ -13,7 +13,7 @@ pub const MEMBER_HEADER: &str = "x-codeco-member";
 pub const TTL_SECONDS_MIN: u64 = 10;
 /// Maximum lifetime of a join token: 30 days.
 pub const TTL_SECONDS_MAX: u64 = 30 * 24 * 3600;
-/// Maximum number of panics in one request.
+/// Maximum of `times` in a request that makes an actor panic.
 pub const TIMES_MAX: u32 = 1_000;
 
 /// Default limit on the moves of a rebalancing plan.
@@ -79,8 +79,8 @@ pub struct TailQuery {
     pub container: Option<String>,
     /// Maximum number of bytes from the end of the log.
     pub tail_bytes: Option<u32>,
-    /// Follows the log: the mark from the previous response, or empty for the first request. The response
-    /// then begins with a line that holds the next mark.
+    /// Follows the log from a mark, which is a position in it: the one from the previous response, or empty
+    /// for the first request. The response then begins with a line that holds the next mark.
     pub after: Option<String>,
 }
 

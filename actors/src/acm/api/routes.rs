@@ -42,6 +42,8 @@ const COMMAND_BYTES_MAX: usize = 12 << 10;
 /// Maximum number of characters of a file name that messages repeat.
 const FILE_NAME_MAX: usize = 200;
 
+/// A query, or the reason why it could not be parsed. Handlers turn that reason into an `ApiError`
+/// themselves.
 type FilterQuery = Result<Query<Filter>, axum::extract::rejection::QueryRejection>;
 type PathParams<T> = Result<Path<T>, axum::extract::rejection::PathRejection>;
 type Reply<T> = Result<Json<T>, ApiError>;
@@ -56,7 +58,7 @@ macro_rules! lists {
     };
 }
 
-/// All routes, behind the guard.
+/// Returns all routes, behind `guard`, the middleware that checks each request's token and role.
 pub(super) fn router(shared: Arc<Shared>) -> Router {
     let lists = lists!(
         Router::new(),
@@ -140,6 +142,7 @@ async fn node_maintenance(
 ) -> Reply<serde_json::Value> {
     let (cluster, node) = path_params(path)?;
     let body: MaintenanceRequest = read_json(&shared, request).await?;
+    // `upkeep` is the API's word for the maintenance mode.
     let maintenance = match body.upkeep {
         MaintenanceMode::Open => Maintenance::Open,
         MaintenanceMode::Cordoned => Maintenance::Cordoned,
@@ -349,6 +352,7 @@ async fn logs(
     let query = LogQuery { namespace, app, service, index, container: tail.container, tail_bytes };
     let bytes = match tail.after {
         None => shared.fleet.logs(query).await?,
+        // A mark is a position in the log, taken from the previous response. An empty one begins following.
         Some(mark) => {
             let after = (!mark.is_empty()).then(|| mark.parse()).transpose();
             let after = after

@@ -31,8 +31,8 @@ use crate::acm::fleet::Fleet;
 /// released.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Returns the API's TLS configuration: the member's own certificate, TLS 1.3, HTTP/1.1, no client
-/// certificates.
+/// Returns the API's TLS configuration: TLS 1.3, HTTP/1.1, no client certificates. `slot` holds the member's
+/// own current certificate.
 ///
 /// # Errors
 /// If the provider cannot do TLS 1.3, which is a bug.
@@ -42,6 +42,7 @@ pub fn tls_config(slot: Arc<CredentialsSlot>) -> Result<Arc<ServerConfig>, rustl
         .with_no_client_auth()
         .with_cert_resolver(slot);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    // No session resumption, and so no early data.
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     Ok(Arc::new(config))
@@ -138,7 +139,8 @@ impl ApiServer {
 }
 
 impl Shared {
-    /// Records a refusal that happened before any token was checked.
+    /// Records a refusal that happened before any token was checked. There is no request yet, so `route`
+    /// holds the error's description, if any.
     fn refuse(&self, peer: IpAddr, reason: RefusalReason, route: String) {
         self.refusals.record(RefusalReport { peer, reason, role: None, name: None, route, unreported: 0 });
     }
@@ -174,6 +176,7 @@ impl Connection {
             .max_buf_size(limits.buffer_bytes)
             .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
         tokio::pin!(http);
+        // Serves until the connection ends. Once the server stops, only the request in flight is finished.
         let served = async {
             tokio::select! {
                 result = &mut http => return result,

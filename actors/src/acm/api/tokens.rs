@@ -96,6 +96,7 @@ struct Entry {
     /// The hub that issued the token. Set only on members that issue none themselves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     hub: Option<MemberId>,
+    // The same hash as bytes; `parse` fills it in.
     #[serde(skip)]
     hash: [u8; 32],
 }
@@ -107,7 +108,7 @@ struct Content {
     tokens: Vec<Entry>,
 }
 
-/// The API tokens of a hub.
+/// The API tokens that a member admits: a hub's own, or on a node those of all hubs.
 #[derive(Debug)]
 pub struct ApiTokens {
     path: PathBuf,
@@ -167,10 +168,11 @@ impl ApiTokens {
     pub fn set_hub_tokens(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.entries();
-        let (hub_entries, mut entries): (Vec<Entry>, Vec<Entry>) =
+        let (replaced, mut entries): (Vec<Entry>, Vec<Entry>) =
             before.iter().cloned().partition(|entry| entry.hub == Some(hub));
+        // From here on, `entries` holds the tokens of the other hubs; those from `facts` are then added.
         let hubs: std::collections::BTreeSet<_> = entries.iter().map(|entry| entry.hub).collect();
-        if hub_entries.is_empty() && hubs.len() >= HUBS_MAX {
+        if replaced.is_empty() && hubs.len() >= HUBS_MAX {
             return Ok(());
         }
         entries.extend(facts.iter().take(TOKENS_MAX).filter_map(|fact| {
@@ -359,6 +361,7 @@ mod tests {
         let tokens = ApiTokens::open(&folder.path().join("t")).unwrap();
         let text = tokens.create("a", ApiRole::Viewer).unwrap();
         let long = "x".repeat(100_000);
+        // Tried below: nothing, no secret, one character short, another role, far too long.
         let forged_role = text.replace("viewer", "admin");
         for wrong in ["", "codeco-api.viewer.", &text[..text.len() - 1], &forged_role, &long] {
             assert_eq!(tokens.check(wrong), None, "{wrong}");
@@ -397,10 +400,12 @@ mod tests {
         assert!(node.check(&viewer).is_some() && node.check(&forged_role).is_none());
         hub.revoke("bob").unwrap();
         node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
+        // Another hub's empty list must not remove the tokens of hub 1.
         node.set_hub_tokens(MemberId(2), &[]).unwrap();
         assert!(node.check(&viewer).is_none() && node.check(&admin).is_some());
         let unknown_role = ApiTokenFact { name: "x".into(), role: "root".into(), sha256: [1; 32] };
         node.set_hub_tokens(MemberId(3), &[unknown_role]).unwrap();
+        // Only Alice's token is left: the one with an unknown role was skipped.
         assert_eq!(node.list().len(), 1);
     }
 

@@ -9,7 +9,8 @@ use super::*;
 /// Maximum value of the fake register.
 const LARGEST: u64 = 5_000_000;
 
-/// A fake node with a Kepler of either generation. It tracks the true consumption.
+/// A fake node with the energy exporter Kepler, before version 0.10 if `legacy` is set. It tracks the true
+/// consumption.
 #[derive(Debug, Clone)]
 struct FakeKepler {
     legacy: bool,
@@ -104,9 +105,10 @@ fn used(meter: &Meter) -> (u64, [u64; 2]) {
 /// A step of a generated test schedule.
 #[derive(Debug, Clone)]
 enum Step {
+    // The pod with this index uses this many microjoules.
     Uses(usize, u64),
     Read,
-    /// An old response arrives late.
+    /// An old response, chosen by this index, arrives late.
     Late(usize),
     /// Kepler restarts just after a reading.
     Restart,
@@ -130,14 +132,15 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #[test]
     fn accounts_stay_exact_under_restarts_wraps_and_late_responses(
-        steps in steps(), before_tenth: bool,
+        steps in steps(), legacy: bool,
     ) {
-        let mut kepler = FakeKepler::new(before_tenth);
+        let mut kepler = FakeKepler::new(legacy);
         let mut meter = Meter::default().resume("boot");
         let mut answers = vec![reading(1, &kepler.text())];
         meter.record(&answers[0]);
         let mut saved = wire::encode(&meter).unwrap();
-        // A full wrap of a register between two readings cannot be detected.
+        // An upper bound on the node's energy since the last reading. It is kept below `LARGEST`, because a
+        // full wrap of a register between two readings cannot be detected.
         let mut unread = 0;
         for step in steps.into_iter().chain([Step::Read]) {
             match step {
@@ -165,7 +168,8 @@ proptest! {
                 }
                 Step::Save => saved = wire::encode(&meter).unwrap(),
                 Step::Kill => {
-                    // State saved before Kepler's restart does not reflect the restart.
+                    // State saved before Kepler's restart does not reflect the restart, so the kill is
+                    // skipped unless Kepler's counters were never reset or the saved state is current.
                     if kepler.before_restart.0 == 0 || saved == wire::encode(&meter).unwrap() {
                         meter = wire::decode::<Meter>(&saved).unwrap().resume("boot");
                     }
@@ -188,6 +192,7 @@ fn energy_just_before_a_kepler_restart_is_lost_not_overcounted() {
     kepler.consume(0, 9_000);
     meter.record(&reading(2, &kepler.text()));
     assert_eq!(used(&meter).1, [709_000, 0]);
+    // One and a half times the 59,000 that the pod used since the first reading.
     assert_eq!(used(&meter).0, 88_500, "a register outlives Kepler");
 }
 
@@ -223,6 +228,7 @@ fn energy_without_pod_counters_is_split_by_cpu_request() {
     assert_eq!(meter.record(&rapl_reading(1, 1_000)), None);
     assert_eq!(meter.apps().count(), 0, "unknown is not zero");
     assert_eq!(meter.record(&rapl_reading(3, 80_001_000)), Some(MilliWatts(40_000)));
+    // The replica requests 500 of 4,000 millicores, and so gets an eighth.
     assert_eq!(used(&meter), (80_000_000, [10_000_000, 0]));
     assert_eq!(meter.record(&rapl_reading(4, 0)), None, "the register wrapped at an unknown maximum");
     assert_eq!((used(&meter).0, meter.gaps()), (80_000_000, 1));
@@ -242,6 +248,7 @@ fn energy_of_a_declared_power_is_not_counted_while_the_machine_slept() {
     for seconds in [10, 40, 40_000, 40_030] {
         meter.record(&power_reading(seconds));
     }
+    // Two intervals of 30 s at 60 W count; the long one between them is a gap.
     assert_eq!((used(&meter).0, meter.gaps()), (2 * 30 * 60_000_000, 1));
 }
 

@@ -1,4 +1,7 @@
 //! Dialling: the targets that the `links` actor connects to, and the route to each.
+//!
+//! A hint is a member's address as reported by another member. A pinned target is dialled regardless of other
+//! connections; the rest are addresses saved from an earlier run. A foreign target is in another cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,8 +23,9 @@ const CONTACTS: usize = 4;
 /// An address to dial, with its back-off state.
 #[derive(Debug)]
 pub(super) struct Target {
+    // The kind of peer that must answer here: a hub, a node of some cluster, one identity, or any.
     pub(super) expected: ExpectedPeer,
-    /// The member that hints expect at this address; needed to ask a relay.
+    /// The member that a hint places at this address, if `expected` names none; needed to ask a relay.
     pub(super) hinted_member: Option<MemberId>,
     /// The member that last answered at this address.
     pub(super) last_member: Option<MemberId>,
@@ -47,13 +51,13 @@ impl LinksActor {
             // The hub's refusal arrived before its greeting.
             self.on_refused(&Role::Hub, *reason);
         }
-        if let Some(member) = target.member() {
+        if let Some(member) = target.expected_member() {
             state.routes.failed(member, way);
         }
         let wait = target.backoff.next_wait(&mut state.rng);
         target.next_dial = now + Micros::from(wait);
         if target.backoff.failures() == 1 {
-            let member = target.member();
+            let member = target.expected_member();
             tracing::warn!(%address, ?member, ?way, %error, "cannot connect; trying again");
         }
     }
@@ -74,7 +78,7 @@ impl LinksActor {
                 && state.routes.upgrade_due(now, member)
             {
                 let expected = ExpectedPeer::Id(identity.clone());
-                self.try_member(
+                self.dial_or_report_unreached(
                     member,
                     Some(DialAttempt { way: RouteKind::Direct, address, through: None, expected }),
                 );
@@ -93,11 +97,11 @@ impl LinksActor {
         let to_target = |(cluster, member, address)| (address, (ExpectedPeer::NodeOf(cluster), member));
         let wanted: BTreeMap<SocketAddr, (ExpectedPeer, MemberId)> =
             to_dial.into_iter().map(to_target).collect();
-        let dialling = |target: &Target| target.dialling;
-        // Drop foreign targets that are no longer wanted, unless a dial is in progress.
+        let is_being_dialled = |target: &Target| target.dialling;
+        // A target stays if it is not foreign, is being dialled, or is still wanted for the same cluster.
         state.targets.retain(|address, target| {
-            let wanted = wanted.get(address).map(|(expected, _)| expected);
-            !is_foreign(&target.expected) || dialling(target) || wanted == Some(&target.expected)
+            let wanted_peer = wanted.get(address).map(|(expected, _)| expected);
+            !is_foreign(&target.expected) || is_being_dialled(target) || wanted_peer == Some(&target.expected)
         });
         for (address, (expected, member)) in wanted {
             let target = state.targets.entry(address).or_insert_with(|| Target::new(expected, now));
@@ -139,20 +143,22 @@ impl LinksActor {
             // Saved addresses may be outdated, and are needed only until the membership core has enough
             // contacts.
             let is_unneeded = !target.is_pinned() && contacts >= CONTACTS;
+            // Besides `next_dial`, which follows failed dials, `routes` has a back-off for a member that
+            // answered here and then refused this one.
             let is_backing_off = target.last_member.is_some_and(|member| routes.is_backing_off(now, member));
             if connected || target.dialling || target.next_dial > now || is_unneeded || is_backing_off {
                 continue;
             }
-            let attempt = self.attempt(routes, target.member(), *address, target.expected.clone());
+            let attempt = self.attempt(routes, target.expected_member(), *address, target.expected.clone());
             let Some(attempt) = attempt else { continue };
             target.dialling = true;
             contacts += usize::from(!target.is_pinned());
             let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
-            let (target, way) = (*address, attempt.way);
+            let (target_address, way) = (*address, attempt.way);
             tokio::spawn(async move {
                 let message = match shared_state.dial(attempt).await {
-                    Ok(connection) => LinksMessage::Dialled(target, Box::new(connection)),
-                    Err(error) => LinksMessage::DialFailed { target, way, error },
+                    Ok(connection) => LinksMessage::Dialled(target_address, Box::new(connection)),
+                    Err(error) => LinksMessage::DialFailed { target: target_address, way, error },
                 };
                 if let Some(running) = myself.running().await {
                     // The send fails only if the process is stopping; dropping the connection closes it.
@@ -188,18 +194,19 @@ impl LinksActor {
     pub(super) fn dial(&self, now: BootTime, identity: &Identity, state: &LinksState) {
         let member = identity.id;
         if state.routes.is_backing_off(now, member) {
-            return self.try_member(member, None);
+            // No attempt during the back-off after a refusal: the member is reported as unreached.
+            return self.dial_or_report_unreached(member, None);
         }
         // Without a known address, the member can be reached only through a relay until a hint arrives.
         let address = state.addresses.get(&member).map(|(_, address)| *address);
         let address = address.unwrap_or_else(|| self.shared_state.transport.relaying().address_of(member));
         let expected = ExpectedPeer::Id(identity.clone());
-        self.try_member(member, self.attempt(&state.routes, Some(member), address, expected));
+        self.dial_or_report_unreached(member, self.attempt(&state.routes, Some(member), address, expected));
     }
 
     /// Runs the attempt in the background and reports its outcome to the actor. Without an attempt, the
     /// member is reported as unreached.
-    fn try_member(&self, member: MemberId, attempt: Option<DialAttempt>) {
+    fn dial_or_report_unreached(&self, member: MemberId, attempt: Option<DialAttempt>) {
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
         tokio::spawn(async move {
             let way = attempt.as_ref().map(|attempt| attempt.way);
@@ -238,8 +245,8 @@ impl Target {
         }
     }
 
-    /// Returns the member expected at this address.
-    pub(super) fn member(&self) -> Option<MemberId> {
+    /// Returns the member expected at this address: the one that `expected` names, or else the hinted one.
+    pub(super) fn expected_member(&self) -> Option<MemberId> {
         match &self.expected {
             ExpectedPeer::Id(identity) => Some(identity.id),
             _ => self.hinted_member,

@@ -12,6 +12,7 @@ struct Gated(Arc<Semaphore>);
 enum Request {
     Ignore,
     Double(u32, RpcReplyPort<u32>),
+    // The actor drops the reply port without answering.
     Drop(#[allow(dead_code)] RpcReplyPort<u32>),
 }
 
@@ -49,6 +50,7 @@ async fn gated(limit: u64, permits: usize) -> (TrackedRef<Request>, Arc<Semaphor
 
 #[tokio::test]
 async fn mailbox_at_its_limit_sheds_and_recovers() {
+    // A mailbox of 3, and no permits: nothing is handled yet.
     let (gated, gate, list) = gated(3, 0).await;
     for _ in 0..3 {
         gated.try_send(Request::Ignore).unwrap();
@@ -59,11 +61,12 @@ async fn mailbox_at_its_limit_sheds_and_recovers() {
     assert_eq!((report.counters.depth, report.counters.depth_max, report.counters.shed), (3, 3, 1));
 
     gate.add_permits(100);
+    // The actor has not run since it got the permits, so the mailbox is still full.
     assert_eq!(
         gated.call(|port| Request::Double(21, port), Duration::from_secs(60)).await,
         Err(full_error())
     );
-    // The call was shed like any message; `send` is not, and its answer shows that the queue moves again.
+    // Unlike the call, `send` ignores the limit. Its answer shows that the queue moves again.
     let (sender, answer) = ractor::concurrency::oneshot();
     gated.send(Request::Double(21, sender.into())).unwrap();
     assert_eq!(answer.await.unwrap(), 42);
@@ -78,6 +81,7 @@ fn full_error() -> CallError {
 
 #[tokio::test]
 async fn failed_call_reports_its_cause() {
+    // One permit: the first call is handled, and the second one waits.
     let (gated, _gate, _) = gated(10, 1).await;
     let timeout = Duration::from_millis(20);
     let dropped = gated.call(Request::Drop, Duration::from_secs(60)).await;

@@ -1,4 +1,6 @@
-//! Tests of the evaluation and gating of load forecasts.
+//! Tests of the evaluation of load forecasts, and of the gate that lets placement use a model only while it
+//! beats the simple baseline forecasts. A model "in shadow" is evaluated but not used. Loads are in
+//! thousandths of capacity, and a step is their time unit.
 
 use codeco_protocol::gossip::LoadSeries;
 use proptest::prelude::*;
@@ -10,7 +12,8 @@ use crate::pdlc::input::INPUTS;
 const STEP_MS: u32 = 1_000;
 const PERIOD: u64 = 12;
 
-/// A load with a period of twelve steps, equal to the horizon, so a model that repeats the lag is perfect.
+/// A load with a period of twelve steps, which is also the number of steps forecast. A model that repeats the
+/// value of twelve steps earlier is therefore perfect.
 fn wave(step: u64) -> u16 {
     if step % PERIOD < 6 { 200 } else { 700 }
 }
@@ -30,11 +33,14 @@ fn model_fact(version: u64, values: Vec<f32>) -> ModelFact {
     }
 }
 
-/// Weights whose P50 for step h is the value twelve steps earlier, with the P95 just above it.
+/// Returns weights whose median forecast (P50) for each step is the value twelve steps earlier, with the 95th
+/// percentile (P95) just above it.
 fn repeating_weights() -> Vec<f32> {
     let mut values = vec![0.0; WEIGHTS];
     for h in 0..HORIZON {
+        // The linear weight from the input twelve steps earlier to the P50 of step `h`.
         values[(WINDOW - HORIZON + h) * OUTPUTS + h] = 1.0;
+        // The bias of the P95's offset: a very negative value makes the offset small.
         values[INPUTS * OUTPUTS + HORIZON + h] = -4.0;
     }
     values
@@ -61,6 +67,7 @@ impl Fixture {
         LoadFact { step_ms: STEP_MS, newest, cpu, memory }
     }
 
+    /// Advances `steps` steps. In each, one node reports `load`, and the hub's latest model is `model`.
     fn run(&mut self, steps: u64, model: Option<&ModelFact>, load: impl Fn(u64) -> u16) {
         for _ in 0..steps {
             self.step += 1;
@@ -100,6 +107,7 @@ fn model_is_promoted_when_it_wins_and_rolled_back_when_the_load_changes() {
     fixture.run(30, None, wave);
     assert_eq!(fixture.state(), GateState::Active);
 
+    // A hash of the step: a load that no model can forecast.
     let noise = |step: u64| u16::try_from((step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40) % 1_000).unwrap();
     fixture.run(30, None, noise);
     assert_eq!(fixture.state(), GateState::Shadow, "{:?}", fixture.evaluator.fact());
@@ -122,6 +130,7 @@ fn invalid_summary_rolls_the_model_back_at_once() {
     );
     fixture.run(40, None, |_| 60_000);
     assert_eq!(fixture.state(), GateState::Shadow);
+    // One note for the summary and one for the rollback; neither is repeated.
     assert_eq!(
         fixture.notes.iter().filter(|note| note.contains("nonsense")).count(),
         2,
@@ -178,21 +187,23 @@ proptest! {
     fn evaluator_stays_bounded_and_finite_on_any_summaries(
         facts in proptest::collection::vec((0_u64..200, 0_u64..3, 0_u16..1_200, any::<bool>()), 1..120),
     ) {
-        let mut stage = Fixture::new(Learning::On);
+        let mut fixture = Fixture::new(Learning::On);
         let model = model_fact(1, repeating_weights());
+        // Each summary is dated from 100 steps behind to 100 ahead, may exceed the full load, and has a
+        // window that is too short unless `whole` is set.
         for (ahead, node, load, whole) in facts {
-            let mut fact = stage.fact(|step| (wave(step) + load) % 1_100);
+            let mut fact = fixture.fact(|step| (wave(step) + load) % 1_100);
             fact.newest = fact.newest.wrapping_add(ahead).wrapping_sub(100);
             if !whole {
                 fact.memory.window.pop();
             }
-            stage.step += 1;
+            fixture.step += 1;
             let seen = [NodeLoadSummary { node: MemberId(node.into()), name: "n", fact: &fact }];
-            stage.evaluator.observe(stage.now(), &seen, Some(&model));
-            let known = stage.evaluator.nodes.values().map(|node| node.pending.len()).max().unwrap_or(0);
+            fixture.evaluator.observe(fixture.now(), &seen, Some(&model));
+            let known = fixture.evaluator.nodes.values().map(|node| node.pending.len()).max().unwrap_or(0);
             prop_assert!(known <= HORIZON + 1);
-            prop_assert!(stage.evaluator.fact().check().is_ok());
-            for peak in stage.evaluator.peaks(stage.now()).into_iter().flatten() {
+            prop_assert!(fixture.evaluator.fact().check().is_ok());
+            for peak in fixture.evaluator.peaks(fixture.now()).into_iter().flatten() {
                 prop_assert!(peak.1.cpu.is_finite() && peak.1.memory.is_finite());
             }
         }

@@ -1,4 +1,5 @@
-//! Tests of restart decisions.
+//! Tests of restart decisions. A ticket numbers one planned restart, counting from 1. A child that fails too
+//! often is "given up", and only retried after a minute.
 
 use proptest::prelude::{Just, any};
 use proptest::{prop_assert, prop_oneof, proptest};
@@ -20,6 +21,7 @@ fn policy() -> Policy {
 
 /// A core with three children, all up.
 fn started(strategy: Strategy) -> RestartCore {
+    // 7 is the seed of the jitter.
     let mut core = RestartCore::new(strategy, &[policy(); 3], 7);
     assert_eq!(core.handle(BootTime(0), Input::Begin), [Action::Start(A)]);
     assert_eq!(core.handle(BootTime(0), Input::Started(A)), [Action::Start(B)]);
@@ -28,6 +30,7 @@ fn started(strategy: Strategy) -> RestartCore {
     core
 }
 
+/// Returns the expected action that restarts `children` under `ticket`, `after` microseconds from now.
 fn restart(ticket: u64, children: &[ChildIndex], after: u64) -> Action {
     Action::RestartAfter { ticket: Ticket(ticket), children: children.to_vec(), after: Micros(after) }
 }
@@ -87,6 +90,8 @@ fn policy_with_restarts(restarts_max: u32) -> Policy {
     Policy { intensity: Intensity { restarts_max, ..policy().intensity }, ..policy() }
 }
 
+/// Returns the expected action that gives `children` up under `ticket`, after `failures` failures within the
+/// window.
 fn give_up(ticket: u64, children: &[ChildIndex], failures: u32) -> Action {
     let (ticket, children, after) = (Ticket(ticket), children.to_vec(), Micros::from_secs(60));
     Action::GiveUp { ticket, children, failures, after }
@@ -281,12 +286,14 @@ proptest! {
     ) {
         let mut shell = Shell::new(strategy, children, seed);
         let mut now = BootTime(0);
+        // In each step, `later` microseconds pass and the due timers fire; then child `who` fails if it is
+        // up.
         for (who, later, starts_well) in steps {
             now = now + Micros(later);
             let due: Vec<Ticket> = shell.timers.extract_if(.., |(at, _)| *at <= now).map(|(_, t)| t).collect();
             for ticket in due {
                 let mut first = true;
-                // Only the first start after this timer may fail.
+                // Only the first start after this timer may fail, and it does unless `starts_well` is set.
                 shell.feed(now, Input::RestartDue(ticket), &mut |_| !std::mem::take(&mut first) || starts_well);
             }
             if who < children && shell.up[who] {

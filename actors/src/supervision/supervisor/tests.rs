@@ -15,14 +15,15 @@ enum Order {
     Fail,
     Quit,
     Hang,
+    // Asks for the number of this instance.
     Lives(RpcReplyPort<u32>),
 }
 
-/// A test actor that obeys orders and logs its starts and stops.
+/// A test actor that obeys orders. It logs `+name` when it starts, and `-name` when it stops cleanly.
 struct Worker {
     name: &'static str,
     // Number of this instance: 1 for the first start, 2 after one restart.
-    lives: u32,
+    instance_number: u32,
     panics_at_once: bool,
     log: UnboundedSender<String>,
 }
@@ -54,7 +55,7 @@ impl Actor for Worker {
             Order::Fail => return Err("told to fail".into()),
             Order::Quit => myself.stop(Some("told to quit".to_owned())),
             Order::Hang => std::future::pending().await,
-            Order::Lives(port) => port.send(self.lives)?,
+            Order::Lives(port) => port.send(self.instance_number)?,
         }
         Ok(())
     }
@@ -97,12 +98,13 @@ impl TreeBuilder {
         self.worker_with(name, fast_policy(), false)
     }
 
+    /// Adds a worker with this policy. With `panics_at_once`, it panics right after each start.
     fn worker_with(&mut self, name: &'static str, policy: Policy, panics_at_once: bool) -> ChildRef<Order> {
         let log_sender = self.log.0.clone();
         let lives = std::sync::atomic::AtomicU32::new(0);
         let (spec, child) = ChildSpec::tracked(name, policy, 100, move || {
             let lives = lives.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1;
-            (Worker { name, lives, panics_at_once, log: log_sender.clone() }, ())
+            (Worker { name, instance_number: lives, panics_at_once, log: log_sender.clone() }, ())
         });
         self.children.push(spec);
         child
@@ -179,6 +181,7 @@ async fn child_that_returns_an_error_or_ends_unasked_is_restarted_too() {
     ann.send(Order::Quit).unwrap();
     tree.event("root/ann", |kind| matches!(kind, EventKind::Restarting { .. })).await;
     assert_eq!(instance_number(&ann).await, 3);
+    // Only the error counts as a failure, not the clean end.
     assert_eq!(tree.list.get("root/ann").unwrap().counters().snapshot().failures, 1);
     supervisor.stop().await;
 }
@@ -206,6 +209,7 @@ async fn child_that_always_panics_is_given_up_and_reported() {
     assert!(format!("{given_up:?}").contains("ann is having a bad day"), "{given_up:?}");
     assert_eq!(tree.list.given_up(), ["root/ann"]);
     let report = tree.list.get("root/ann").unwrap().report();
+    // The policy allows three restarts, so the fourth failure gives the child up.
     assert_eq!((report.counters.failures, report.counters.restarts), (4, 3));
     assert!(report.last_error.unwrap().contains("4 times"));
     assert_eq!(instance_number(&bob).await, 1);
@@ -326,6 +330,7 @@ async fn supervisors_nest_and_stop_as_a_tree() {
     let names: Vec<String> = tree.list.list().into_iter().map(|actor| actor.name).collect();
     assert_eq!(names, ["root", "root/bob", "root/inner", "root/inner/ann"]);
     assert_eq!(tree.list.get("root/inner").unwrap().counters().snapshot().restarts, 0);
+    // Skips the three starts: ann's two and bob's.
     tree.log_lines(3).await;
     supervisor.stop().await;
     assert_eq!(tree.log_lines(2).await, ["-ann", "-bob"]);

@@ -75,6 +75,7 @@ fn run(arguments: &Arguments, began: Instant) -> Result<(), Box<dyn std::error::
     }
     let problem = Arc::new(read_model(&arguments.model)?);
     let before = read_assignment(&arguments.initial, &problem)?;
+    // The initial assignment is compared with itself, so no moves are charged.
     let initial_costs = check(&problem, &before, &before)
         .map_err(|violation| format!("{}: {violation}", arguments.initial.display()))?;
     // Write the initial assignment first, so that a solution exists even if the process is killed.
@@ -89,6 +90,8 @@ fn run(arguments: &Arguments, began: Instant) -> Result<(), Box<dyn std::error::
     let best_costs = check(&problem, &before, &answer.assignment)?;
     write_assignment(&arguments.new, &answer.assignment)?;
     let moves = before.iter().zip(&answer.assignment).filter(|(from, to)| from != to).count();
+    // The output uses the challenge's terms: its processes are our replicas, and its machine move cost is our
+    // `distance`.
     println!(
         "cost {} (load {}, balance {}, processes {}, services {}, machines {}), before {}, {moves} moves, {:.1} s",
         best_costs.total(),

@@ -1,4 +1,5 @@
-//! Writes the small mixed cases as integer programs, so that a solver can prove their optimal costs.
+//! Writes the small cases of the `mixed` benchmark as integer programs, so that a solver can prove their
+//! optimal costs.
 
 use std::path::PathBuf;
 

@@ -76,7 +76,7 @@ pub(super) enum Event {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Timeline {
     pub(super) machines: Vec<Machine>,
-    /// One-way delays between sites.
+    /// One-way delays between sites: a `SITES` × `SITES` matrix, row by row.
     delays: Vec<Micros>,
     pub(super) apps: Vec<App>,
     /// Events, sorted by minute.
@@ -104,6 +104,7 @@ impl Timeline {
         timeline.events.extend(evaluations);
         timeline.generate_applications(hours, &mut rng);
         for node in 0..NODES {
+            // A node is down for 60 to 240 minutes.
             timeline.generate_outages(
                 hours,
                 NODE_MTBF,
@@ -113,6 +114,7 @@ impl Timeline {
             );
         }
         for site in 0..SITES {
+            // A site is cut off for 10 to 60 minutes.
             timeline.generate_outages(
                 hours,
                 SITE_MTBF,

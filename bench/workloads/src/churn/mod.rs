@@ -1,5 +1,6 @@
 //! Churn benchmark: a cluster over several days, in which applications come and go, nodes fail and sites are
-//! temporarily unreachable. Every placer gets the same events and is scored on three metrics.
+//! temporarily unreachable. Every placer (placement policy under test) gets the same events and is scored on
+//! three metrics.
 //!
 //! - **Regret**: the percentage by which a placement's cost, under the objective of `codeco rebalance`,
 //!   exceeds the best known cost at that moment. The best comes from a clairvoyant replay: a long search that
@@ -63,15 +64,16 @@ pub fn outcomes(seed: u64, hours: u32, search_rounds: u32) -> Result<Vec<Outcome
     for moment in 0..runs[0].snapshots.len() {
         // If any placer left a replica without a node, objectives are not comparable. That case counts as a
         // miss instead.
+        // A survey is a snapshot of the cluster's nodes and replicas.
         let surveys: Option<Vec<&Survey>> = runs.iter().map(|runs| runs.snapshots[moment].as_ref()).collect();
         let Some(surveys) = surveys else { continue };
-        // `lowest` returns the cost before and after its search. With zero rounds it only evaluates the
-        // placement.
+        // `current_and_lowest_cost` returns the cost before and after a search, here with seed 1. With zero
+        // rounds it only evaluates the placement.
         let total =
             |survey: &&Survey| Ok(current_and_lowest_cost(survey, 1, placers::progress_by_calls(0))?.0);
         let totals = surveys.iter().map(total).collect::<Result<Vec<f64>, ChurnError>>()?;
-        // The replay starts from both CODECO's placement and the best baseline's, so that neither is
-        // favoured.
+        // The replay starts from both CODECO's placement (index 0) and the best baseline's, so that neither
+        // is favoured.
         let best_baseline =
             (CODECO_VARIANTS..surveys.len()).min_by(|one, other| totals[*one].total_cmp(&totals[*other]));
         let mut best = totals.iter().copied().fold(f64::INFINITY, f64::min);
@@ -106,7 +108,8 @@ mod tests {
     #[test]
     #[ignore = "full tier: .ci/run"]
     fn codeco_beats_the_baselines_and_runs_are_repeatable() {
-        // Without a search no replica moves, and the replay finds nothing better.
+        // Seed 1, 12 hours, no search rounds. Without a search no replica moves, and the replay finds nothing
+        // better.
         let all = outcomes(1, 12, 0).unwrap();
         let (ours, others) = all.split_at(CODECO_VARIANTS);
         // Skip the first baseline, which also knows which services communicate.

@@ -1,4 +1,5 @@
-//! The placers under comparison: CODECO, placing as a lead does, and the policies of other schedulers.
+//! The placers (placement policies) under comparison: CODECO, placing as a lead does, and the policies of
+//! other schedulers.
 
 use codeco_placement::ranking::advice::Outlook;
 use codeco_placement::ranking::delay::Delay;
@@ -42,7 +43,7 @@ pub(super) trait Placer {
 pub(super) struct Codeco {
     /// Maximum moves per hour.
     pub(super) moves: usize,
-    /// Length of the search for moves, in progress checks.
+    /// Length of the search for moves, in calls of its progress callback.
     pub(super) search_rounds: u32,
 }
 
@@ -60,6 +61,7 @@ impl Placer for Codeco {
             let is_sibling_here = |other: &&Replica| {
                 (other.app, other.service, other.node) == (replica.app, replica.service, Some(node))
             };
+            // A partner is a placed replica that this one communicates with.
             let partner = |(other, limit)| Partner {
                 delay: Some(Delay { one_way: state.timeline.delay(node, other), estimated: false }),
                 limit: Some(limit),
@@ -122,6 +124,7 @@ impl Placer for Codeco {
         if self.moves == 0 {
             return Ok(Vec::new());
         }
+        // The survey is the snapshot of the cluster that a lead plans on.
         let (survey, replica_indices) = state.survey()?;
         // The `1` is the seed of the search.
         let plan = plan(&survey, self.moves, 1, progress_by_calls(self.search_rounds))?;
@@ -147,6 +150,7 @@ fn policy_input(state: &State<'_>, replica: &Replica) -> Result<(Cluster, Pod), 
     let amount = |value: u64| u32::try_from(value).unwrap_or(u32::MAX);
     let pod = |replica: &Replica| {
         let size = state.size(replica);
+        // Policies count memory in MiB.
         Pod { cpu: amount(size.cpu.0), memory: amount(size.memory.0 >> 20), ..Pod::default() }
     };
     let machines = state.timeline.machines.iter().map(|machine| Node {
@@ -216,8 +220,8 @@ impl Placer for Affinity {
     }
 }
 
-/// Returns all baselines that are meaningful without GPUs. The power models for Peaks are nearly straight
-/// lines through each node's idle and full-load power.
+/// Returns all baselines that are meaningful without GPUs. The energy-saving scheduler Peaks gets power
+/// models that are nearly straight lines through each node's idle and full-load power.
 pub(super) fn baselines(state: &State<'_>, seed: u64) -> Vec<Box<dyn Placer>> {
     /// The exponent's factor in Peaks' model `k0 + k1 * exp(k2 * percent)`; so small that the curve is almost
     /// a line.

@@ -1,4 +1,4 @@
-//! Runs the generated events against one placer.
+//! Runs the generated events against one placer (placement policy under test).
 
 use codeco_placement::rebalance::Survey;
 
@@ -13,7 +13,8 @@ pub(super) struct PlacerRun {
     pub(super) name: &'static str,
     /// The placement at each evaluation; `None` if a replica had no node.
     pub(super) snapshots: Vec<Option<Survey>>,
-    /// Misses, in per cent.
+    /// Misses: the share of time in which replicas had no node, an overloaded one, or too long a delay to a
+    /// replica they communicate with, in per cent.
     pub(super) misses: f64,
     /// Moves per hour.
     pub(super) moves: f64,
@@ -41,7 +42,9 @@ pub(super) fn run_placer(timeline: &Timeline, placer: &mut dyn Placer) -> Result
         }
         if *event == Event::Evaluate {
             let all_placed = state.replicas.iter().all(|replica| replica.node.is_some());
-            snapshots.push(if all_placed { Some(state.clairvoyant_survey()?) } else { None });
+            // The snapshot treats sites that are cut off as reachable, for the search for the best possible
+            // placement.
+            snapshots.push(if all_placed { Some(state.survey_ignoring_cuts()?) } else { None });
         }
         if let Event::AppCreated(app) = event {
             let belongs_to_app = |replica: &usize| state.replicas[*replica].app == *app;

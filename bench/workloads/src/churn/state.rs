@@ -1,4 +1,5 @@
-//! The placement of replicas in the cluster, and its quality.
+//! The placement of replicas in the cluster, and its quality. A survey is a snapshot of nodes and replicas,
+//! in the form that a lead reports. The partners of a replica are the replicas that it communicates with.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,6 +95,7 @@ impl<'a> State<'a> {
     pub(super) fn partners(&self, of: &Replica) -> impl Iterator<Item = (usize, Micros)> {
         let services = &self.timeline.apps[of.app].services;
         // Partners are the replicas of the previous and the next service in the application's chain.
+        // The pair is the replica's application and service.
         let of = (of.app, of.service);
         let is_partner = move |other: &&Replica| other.app == of.0 && other.service.abs_diff(of.1) == 1;
         let others = self.replicas.iter().filter(is_partner);
@@ -135,12 +137,12 @@ impl<'a> State<'a> {
         // The scale does not depend on the placement, but a survey lists only placed replicas, so put all on
         // node 0.
         state.replicas.iter_mut().for_each(|replica| replica.node = Some(0));
-        Ok(ClusterTotals::from(&state.clairvoyant_survey()?).score_scale())
+        Ok(ClusterTotals::from(&state.survey_ignoring_cuts()?).score_scale())
     }
 
-    /// Returns the survey for the clairvoyant replay. It knew which sites would be cut off, so only failed
-    /// nodes are unavailable.
-    pub(super) fn clairvoyant_survey(&self) -> Result<Survey, ChurnError> {
+    /// Returns a survey in which only failed nodes are unavailable, but not sites that are cut off. The
+    /// search for the best possible placement uses it.
+    pub(super) fn survey_ignoring_cuts(&self) -> Result<Survey, ChurnError> {
         Ok(self.survey_of(|node| !self.failed_nodes.contains(&node))?.0)
     }
 
@@ -165,7 +167,7 @@ impl<'a> State<'a> {
         let mut service_indices = BTreeMap::new();
         let mut replica_indices = Vec::new();
         for (number, replica) in self.replicas.iter().enumerate() {
-            let Some(cell) = replica.node else { continue };
+            let Some(node) = replica.node else { continue };
             let service_index = match service_indices.entry((replica.app, replica.service)) {
                 Entry::Occupied(service_index) => *service_index.get(),
                 Entry::Vacant(entry) => {
@@ -183,9 +185,9 @@ impl<'a> State<'a> {
                 replica: replica_id(replica)?,
                 token: TOKEN,
                 service: service_index,
-                node: cell,
+                node,
                 resources: self.size(replica).clone(),
-                may_move: is_available(cell),
+                may_move: is_available(node),
             });
             replica_indices.push(number);
         }
@@ -195,6 +197,7 @@ impl<'a> State<'a> {
                 survey.channels.push(SurveyChannel { one: *one, other: *other, limit, assured: false });
             }
         }
+        // The delays form a matrix of all node pairs, row by row.
         let delay = |cell: usize| Some(self.timeline.delay(cell / nodes, cell % nodes));
         survey.delays = (0..nodes * nodes).map(delay).collect();
         Ok((survey, replica_indices))

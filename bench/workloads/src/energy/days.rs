@@ -87,8 +87,10 @@ pub fn days(fleet: &Fleet, days: u32, seed: u64) -> PodSchedule {
     for from in 0..steps {
         // A Poisson process whose rate follows the daily cycle: each step adds its expected arrivals to
         // `due`, and each pod subtracts an exponentially distributed amount.
+        // The rate swings by 60 % over the day.
         due += rate * (1.0 + 0.6 * daily_cycle(from));
         while due > 0.0 {
+            // The logarithm is negative; the limit keeps it finite.
             due += random.f64().ln().max(-20.0);
             let is_service = random.f64() < SERVICE_SHARE;
             let mean = if is_service { MEAN_LIFETIME_HOURS.1 } else { MEAN_LIFETIME_HOURS.0 };
@@ -145,8 +147,10 @@ pub fn run_policy(fleet: &Fleet, schedule: &PodSchedule, policy: &mut dyn Policy
         }
         let mut loads = vec![0.0; fleet.servers.len()];
         let mut awake = vec![false; fleet.servers.len()];
+        // Pods use between half of their peak at night and all of it in the afternoon.
         let activity = 0.75 + 0.25 * daily_cycle(step);
         let load = |timed: &TimedPod| f64::from(timed.pod.cpu) * timed.peak_usage * activity;
+        // Once per hour, the policy may move pods. `number` is an index into `running`.
         if step % STEPS_PER_HOUR == 0 {
             let places: Vec<(Pod, Place)> =
                 running.iter().map(|(timed, place)| (timed.pod, *place)).collect();

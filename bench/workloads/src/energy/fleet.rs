@@ -1,4 +1,5 @@
-//! Nodes and their power curves.
+//! Nodes and their power curves, modelled on SPECpower, a published benchmark of servers' power at several
+//! loads.
 
 use crate::policies::{Cluster, Curve, Node};
 

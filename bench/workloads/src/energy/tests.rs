@@ -11,6 +11,7 @@ const HEADER: &str = "Date Submitted,Nodes,Total Memory (GB),ssj_ops @ 100%,avg.
 fn curve_matches_the_published_mean_power() {
     // The mean throughput is half of 1,000,000 operations; at 5,000 per watt that takes 100 W. The second
     // result is too old and is skipped.
+    // The columns are those of `HEADER`.
     let text =
         format!("{HEADER}\n\"May 1, 2019\",1,64,\"1,000,000\",200,40,5000\n\"May 1, 2009\",1,64,1,2,1,1\n");
     let servers = parse(&text).unwrap();
@@ -26,8 +27,11 @@ fn curve_matches_the_published_mean_power() {
 #[test]
 fn packed_pods_use_less_energy_than_spread_pods() {
     let text = format!("{HEADER}\n\"May 1, 2019\",1,64,\"2,000,000\",200,40,10000\n");
+    // Six servers and ten single-board computers, with seed 1.
     let mut fleet = fleet(&parse(&text).unwrap(), 6, 10, 1);
+    // One day, with seed 1.
     let days = days(&fleet, 1, 1);
+    // Each policy may move ten pods per hour.
     let spread = run_policy(&fleet, &days, &mut KubeScheduler::new(Scorer::LeastAllocated, 1), 10);
     let packed = run_policy(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
     assert!(packed.energy < 0.8 * spread.energy, "{packed:?} {spread:?}");

@@ -36,6 +36,7 @@ pub fn case(seed: u64) -> Case {
 /// Draws a problem and, if every replica finds a node, an initial placement.
 fn draw(rng: &mut Rng) -> (Problem, Option<Vec<u32>>) {
     let mut problem = Problem {
+        // CPU and memory. A transient resource stays in use on the old node of a replica that moves.
         resources: vec![Resource { transient: false, weight: 20 }, Resource { transient: true, weight: 10 }],
         balances: vec![Balance { resource: 0, other: 1, target: 1, weight: 1 }],
         replica_weight: 1,
@@ -54,6 +55,7 @@ fn draw(rng: &mut Rng) -> (Problem, Option<Vec<u32>>) {
             cluster,
             zone: cluster * 2 + u32::from(rng.bool()),
             capacity: vec![cpu, memory],
+            // The safe capacity is the amount that can be used without a load cost.
             safe: vec![cpu * 4 / 5, memory * 4 / 5],
             idle,
             draw,
@@ -94,6 +96,7 @@ fn draw_services(problem: &mut Problem, rng: &mut Rng) {
     let capacity: u32 = problem.nodes.iter().map(|node| node.capacity[0]).sum();
     let (load, nodes) = (rng.u32(30..75), problem.nodes.len());
     let mut used = 0;
+    // A service adds at most four replicas, so the total stays below 60.
     while problem.replicas.len() < 54 && used * 100 < capacity * load {
         let service = problem.services.len() as u32;
         let replicas = rng.u32(1..=4.min(nodes as u32 - 1));
@@ -114,8 +117,8 @@ fn draw_services(problem: &mut Problem, rng: &mut Rng) {
         problem.services.push(Service {
             zones_min: if replicas > 1 && rng.u8(..) < 80 { 2 } else { 0 },
             needs: vec![],
-            // The loop below resets this to 0 for communicating services, once all channels are known. They
-            // then have at most one replica per node (see `case`).
+            // `siblings_max` limits the other replicas of the service on a replica's node. The loop below
+            // resets it to 0 for communicating services, once all channels are known (see `case`).
             siblings_max: rng.u32(0..3),
             sharing_cost: rng.u32(0..60),
             per_zone: (rng.u8(..) < 40).then_some(2),
@@ -157,6 +160,7 @@ fn place_at_random(problem: &Problem, rng: &mut Rng) -> Option<Vec<u32>> {
         let allowed = &problem.services[replica.service as usize].nodes;
         let fits = |node: &u32| {
             let placed: Vec<u32> = before.iter().copied().chain([*node]).collect();
+            // An empty list `allowed` permits every node.
             allowed.get(*node as usize) != Some(&false) && check(&partial, &placed, &placed).is_ok()
         };
         before.push(nodes.into_iter().find(fits)?);

@@ -1,4 +1,5 @@
-//! Problems of any size that are built around a planted placement of zero cost, which is therefore optimal.
+//! Problems of any size that are built around a chosen («planted») placement of zero cost, which is therefore
+//! optimal.
 // All numbers are far below 2^32.
 #![allow(clippy::cast_possible_truncation)]
 
@@ -21,7 +22,7 @@ pub enum PlantedSolution {
 
 /// Nodes per cluster.
 const NODES_PER_CLUSTER: usize = 4;
-/// The safe capacity of a node, for each resource.
+/// The safe capacity of a node: the amount of each resource that can be used without cost.
 const SAFE_CAPACITY: u32 = 1_000;
 
 /// Returns a problem on `nodes` nodes that has a zero-cost solution, with the replicas scattered at random.
@@ -70,6 +71,7 @@ pub fn planted(kind: PlantedSolution, nodes: usize, load: u32, seed: u64) -> Cas
 
 /// Adds channels from each service to up to two earlier services in its cluster.
 fn add_channels(problem: &mut Problem, solution: &[u32], rng: &mut Rng) {
+    // Each service has one replica, so `solution` is also indexed by service.
     let cluster = |service: usize| solution[service] as usize / NODES_PER_CLUSTER;
     for service in 0..solution.len() {
         let first = (0..service).find(|other| cluster(*other) == cluster(service)).unwrap_or(service);

@@ -7,7 +7,7 @@
 //! - `moved`: the largest number of moved replicas of any service.
 //! - `p`: the pairs of replicas of a service that share a node.
 //! - `z`: 1 if a service uses a zone.
-//! - `o`: a node's usage above its safe capacity.
+//! - `o`: a node's usage above its safe capacity, the amount that is free of cost.
 //! - `b`: a node's violation of a balance between two resources.
 //! - `a`: 1 if a node is awake.
 //! - `y`: a channel's flow between two nodes.
@@ -108,6 +108,7 @@ impl Program<'_> {
                 let mut outflow = Vec::new();
                 let mut inflow = Vec::new();
                 for other in 0..nodes {
+                    // `to` is the flow from this node to the other, `from` the opposite one.
                     let (to, from) =
                         (format!("f_{service}_{node}_{other}"), format!("f_{service}_{other}_{node}"));
                     if self.before[service][node] > 0 {
@@ -145,6 +146,7 @@ impl Program<'_> {
                     }
                 }
             }
+            // The variable `moved` is at least this service's number of moved replicas.
             moved.push((-1, "moved".into()));
             self.add_rule(&moved, "<=", 0);
             self.add_location_rules(service, replica_count);
@@ -175,6 +177,7 @@ impl Program<'_> {
             if rules.zones_min > 1 {
                 let is_used = format!("z_{service}_{zone}");
                 self.add_integer(is_used.clone(), 1);
+                // A zone counts as used only if the service has a replica there.
                 in_zone.push((-1, is_used.clone()));
                 self.add_rule(&in_zone, ">=", 0);
                 used.push((1, is_used));
@@ -215,6 +218,7 @@ impl Program<'_> {
             let (mut rules, mut costs) = (Vec::new(), Vec::new());
             for (kind, resource) in problem.resources.iter().enumerate() {
                 let mut usage = usage_terms(kind, 1);
+                // Usage minus the excess `o` is at most the safe capacity.
                 rules.push((
                     [usage.clone(), vec![(-1, format!("o_{index}_{kind}"))]].concat(),
                     node.safe[kind],
@@ -282,6 +286,8 @@ impl Program<'_> {
         let nodes = self.problem.nodes.len();
         let flow = |a: usize, b: usize| format!("y_{index}_{a}_{b}");
         for here in 0..nodes {
+            // The flows out of `here` sum to the count of `one` there, times all replicas of `other`;
+            // likewise for the flows into it.
             let mut from: Vec<_> = (0..nodes).map(|there| (1, flow(here, there))).collect();
             from.push((-other_count, format!("x_{one}_{here}")));
             self.add_rule(&from, "=", 0);

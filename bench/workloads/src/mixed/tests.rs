@@ -24,6 +24,7 @@ fn cases_are_small_and_search_never_beats_their_proven_optimum() {
         assert!(problem.replicas.len() <= 60 && problem.nodes.len() <= 10, "{seed}");
         let clusters: BTreeSet<u32> = problem.nodes.iter().map(|node| node.cluster).collect();
         assert!(clusters.len() <= 4, "{seed}");
+        // Seed 1, eight search steps.
         let found = best_cost_found(&case, 1, 8);
         assert!(found >= optimum, "{seed}: found {found}, below the proven optimum {optimum}");
     }
@@ -32,8 +33,11 @@ fn cases_are_small_and_search_never_beats_their_proven_optimum() {
 #[test]
 fn search_finds_the_zero_cost_solution_of_planted_problems() {
     for kind in [PlantedSolution::Packing, PlantedSolution::Communities] {
+        // Eight nodes at 70 % load, seed 1. A planted problem is built around a placement of zero cost.
         let case = planted(kind, 8, 70, 1);
+        // The initial placement is checked against itself, so no moves are charged.
         assert!(check(&case.problem, &case.before, &case.before).unwrap().total() > 0, "{kind:?}");
+        // Seed 1, 160 search steps.
         assert_eq!(best_cost_found(&case, 1, 160), 0, "{kind:?}");
     }
 }

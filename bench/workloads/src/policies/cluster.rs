@@ -124,7 +124,7 @@ impl State {
         Some(mask)
     }
 
-    /// Returns the node with a pod added. The pod must fit.
+    /// Returns the node with a pod added on the GPUs in the bit mask `gpus`. The pod must fit.
     #[must_use]
     pub fn with(mut self, pod: &Pod, gpus: u16) -> Self {
         self.cpu = self.cpu.saturating_sub(pod.cpu);

@@ -1,5 +1,5 @@
-//! Fragmentation gradient descent: places pods where they make the least GPU capacity unusable for other
-//! pods.
+//! Fragmentation gradient descent (FGD): places pods where they make the least GPU capacity unusable for
+//! other pods. That unusable capacity is the fragmentation.
 
 use std::collections::BTreeMap;
 
@@ -87,6 +87,7 @@ struct Gain {
 #[derive(Debug, Clone)]
 pub struct Fgd {
     mix: Mix,
+    // True for the variant that the authors released, which rounds gains to integer scores.
     is_rounded: bool,
     // Cached gains, by kind of pod and by node.
     gains: BTreeMap<Pod, Vec<Option<Gain>>>,
@@ -110,6 +111,7 @@ impl Fgd {
 /// Returns the candidate GPU masks for a pod: one per distinct free share if the pod shares a GPU, otherwise
 /// one mask of whole GPUs.
 pub(super) fn gpu_choices(state: &State, pod: &Pod) -> impl Iterator<Item = u16> {
+    // Only one of the two lists below has entries: `single` for a shared GPU, `whole` otherwise.
     let shares_one = pod.gpus == 1 && pod.gpu_share < super::WHOLE_GPU;
     let whole = if shares_one { None } else { state.tightest_gpus(pod) };
     let gpus = if shares_one { state.gpus() } else { &[] };

@@ -11,7 +11,7 @@ const SEQUENCES: usize = 16;
 const SEQUENCE_LENGTH: usize = 100;
 /// Size of the sample of past pods.
 const SAMPLE_SIZE: usize = 4096;
-/// Prices are recomputed after this many pods.
+/// Prices (the cost of using up room for a kind of pod) are recomputed after this many pods.
 const PRICED_EVERY: u64 = 100;
 /// The saving required to open an empty node, in thousandths of a GPU. At zero, empty nodes are opened for
 /// differences that are only noise. At a whole GPU, packing is as bad as without foresight.
@@ -244,6 +244,7 @@ impl Policy for Foresight {
     }
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
+        // Pods that differ only in memory are of one kind.
         let kind = Pod { memory: 0, ..*pod };
         self.add_to_sample(kind);
         let must_redraw = self.seen >= self.redraw_at;
@@ -290,7 +291,9 @@ mod tests {
         let pod = Pod { cpu: 1000, memory: 0, gpus: 1, gpu_share: 400 };
         let state = State::new(Node { cpu: 3000, memory: 1, gpus: 2 });
         // Two pods fit on one GPU and one on the other; then the CPU is used up.
+        // Of the 2,000 thousandths, three pods take 1,200.
         assert!((leftover(&state, &[vec![pod; 9]]) - 800.0).abs() < 1e-9);
+        // The node has room for three such pods (limited by CPU), or for one that takes both GPUs.
         assert_eq!((room(&state, &pod), room(&state, &Pod { gpus: 2, gpu_share: WHOLE_GPU, ..pod })), (3, 1));
     }
 

@@ -5,8 +5,8 @@ use super::{Cluster, NodeId, Place, Pod, Policy, State, WHOLE_GPU, tightest_plac
 /// Highest score of a node.
 const SCORE_MAX: u64 = 100;
 
-/// A kube-scheduler scoring strategy, applied to a node with the pod on it
-/// (`pkg/scheduler/framework/plugins/noderesources`).
+/// A kube-scheduler scoring strategy, applied to a node with the pod on it. Each variant names its source
+/// file in `pkg/scheduler/framework/plugins/noderesources`, and the revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scorer {
     /// The mean free share (`least_allocated.go`, 046d201). This is the default, and it spreads pods.

@@ -1,4 +1,6 @@
-//! Packing policies based on a node's remaining resources: best fit and dot product.
+//! Packing policies based on a node's remaining resources: best fit and dot product. Each also has a
+//! «released» variant, as in the simulator that Weng et al. released with «Beware of Fragmentation» (USENIX
+//! ATC 2023).
 
 use super::{Cluster, Place, Pod, Policy, State, WHOLE_GPU, highest_scoring};
 

@@ -56,6 +56,7 @@ impl Policy for Peaks {
 
     fn choose(&mut self, cluster: &Cluster, pod: &Pod) -> Option<Place> {
         let rises = cluster.feasible(pod).map(|(node, state)| {
+            // Without a measurement, the load is the requested share of CPU (entry 0).
             let load = self.loads.get(node.index()).copied().unwrap_or_else(|| state.in_use()[0]);
             let added_load = f64::from(pod.cpu) / f64::from(state.node.cpu.max(1));
             let model = self.models.get(node.index()).copied().unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Policies that consider only a small random sample of nodes.
+//! Policies that consider only a small random sample of nodes. To probe a node means here to look at its
+//! load.
 
 use super::{Cluster, NodeId, Place, Pod, Policy, State, tightest_place};
 

@@ -7,12 +7,13 @@ fn node(cores: u32, gpus: u8) -> Node {
     Node { cpu: cores * 1000, memory: cores * 4096, gpus }
 }
 
-/// A pod with 1 GiB per core. `gpu_share` is in thousandths of each GPU.
+/// A pod with 1 GiB per core, and `gpus` GPUs. `gpu_share` is in thousandths of each GPU.
 fn pod(cores: u32, gpus: u8, gpu_share: u16) -> Pod {
     Pod { cpu: cores * 1000, memory: cores * 1024, gpus, gpu_share }
 }
 
-/// Returns one of each policy. `pods` is the mix that `Fgd` knows in advance.
+/// Returns one of each policy, with seed 1 where one is needed. `pods` is the mix that `Fgd` knows in
+/// advance.
 fn all_policies(pods: &[Pod]) -> Vec<Box<dyn Policy>> {
     let model = PowerModel { k0: 50.0, k1: 100.0, k2: 0.01 };
     vec![
@@ -31,6 +32,7 @@ fn all_policies(pods: &[Pod]) -> Vec<Box<dyn Policy>> {
         Box::new(Fgd::new(Mix::of(pods))),
         Box::new(Fgd::released(Mix::of(pods))),
         Box::new(Foresight::new(1)),
+        // The test cluster has 30 nodes, and one more joins later.
         Box::new(Watts::new(vec![Curve { idle: 50.0, full: 150.0, bend: 1.0 }; 31])),
     ]
 }
@@ -46,6 +48,7 @@ fn pods(count: usize, seed: u64) -> Vec<Pod> {
 fn every_policy_places_a_pod_exactly_when_there_is_room() {
     let pods = pods(600, 3);
     for mut policy in all_policies(&pods) {
+        // Thirty nodes of 64 cores, with 0, 2 and 8 GPUs in turn.
         let mut cluster = Cluster::new((0..30).map(|index| node(64, [0, 2, 8][index % 3])));
         let mut running = Vec::new();
         let mut refused = 0;
@@ -80,6 +83,7 @@ fn removing_a_pod_restores_its_node_except_the_revision() {
     cluster.place(&pod(8, 2, 1000), place).unwrap();
     assert_eq!(cluster.nodes()[0].gpus(), [1000, 0, 0, 1000]);
     cluster.remove(&pod(8, 2, 1000), place);
+    // Placing and removing have each raised the node's change counter.
     before.revision = 2;
     assert_eq!(cluster.nodes()[0], before);
 }
@@ -162,6 +166,7 @@ fn sparrow_gives_each_probed_node_at_most_one_task_per_job() {
     for index in 2..10 {
         cluster.place(&pod(60, 0, 0), Place { node: NodeId(index), gpus: 0 }).unwrap();
     }
+    // Jobs of five tasks, which probe all ten nodes; seed 1.
     let mut policy = Sparrow::new(5, 1);
     let mut nodes = std::collections::BTreeSet::new();
     for _ in 0..5 {
@@ -203,6 +208,7 @@ fn peaks_takes_the_node_whose_power_rises_least() {
 
 #[test]
 fn fragment_is_the_capacity_that_expected_pods_cannot_use() {
+    // Two equally frequent kinds of pods: half a GPU, and a whole one.
     let mix = Mix::of(&[pod(8, 1, 500), pod(8, 1, 1000)]);
     let state = State::new(node(16, 2)).with(&pod(4, 1, 600), 0b01);
     // 400 and 1000 are free. Both kinds can use only the second GPU.
@@ -251,6 +257,7 @@ fn watts_empties_a_node_if_its_budget_is_enough() {
         cluster.place(pod, *place).unwrap();
     }
     let mut policy = Watts::moving(vec![curve; 2]);
+    // The last argument is the budget of moves. The result moves pod 0 to node 1.
     assert_eq!(policy.rearrange(&cluster, &running, 10), [(0, on(1))], "one move empties a node");
     assert_eq!(policy.rearrange(&cluster, &running, 0), []);
     assert_eq!(Watts::new(vec![curve; 2]).rearrange(&cluster, &running, 10), []);

@@ -32,7 +32,8 @@ impl Curve {
         self.idle + (self.full - self.idle) * load.clamp(0.0, 1.0).powf(self.bend)
     }
 
-    /// Fits a Peaks model to the curve. It is exact at idle, half load and full load.
+    /// Fits the exponential model of Peaks, a rival scheduler plugin, to the curve. It is exact at idle, half
+    /// load and full load.
     #[must_use]
     pub fn model(&self) -> PowerModel {
         let half = self.power(0.5);
@@ -183,6 +184,7 @@ impl Watts {
 /// The sort key of a node, compared field by field. Lower is better.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 struct Rank {
+    // The power that the pod is charged there, in watts.
     charge: f64,
     sleeps: bool,
 }
@@ -214,6 +216,7 @@ impl Policy for Watts {
             let mut best: Option<(f64, NodeId, Moves)> = None;
             for (node, state) in (0..).map(NodeId).zip(cluster.nodes()) {
                 let count = state.pods as usize;
+                // Skip nodes that are empty, need more moves than are left, or took part in an earlier round.
                 if count == 0 || count > budget - planned.len() || touched.contains(&node.0) {
                     continue;
                 }

@@ -1,4 +1,5 @@
-//! Reads and writes the challenge's files, which are integers separated by white space.
+//! Reads and writes the files of the ROADEF/EURO challenge 2012, which are integers separated by white space.
+//! A model file describes a problem; its machines are our nodes, and its processes our replicas.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

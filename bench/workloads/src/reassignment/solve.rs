@@ -51,6 +51,7 @@ pub fn solve(
     let time_limit = limits.deadline.saturating_duration_since(began).max(Duration::from_millis(1));
     let table = BestPlacements::default();
     let search = |thread: usize| {
+        // Each thread gets a different seed.
         let seed = limits.seed.wrapping_mul(limits.threads as u64).wrapping_add(thread as u64);
         let mut search = Search::new(problem, before, seed)?;
         let mut participant = SyncParticipant { table: &table, next: 0, published_cost: None };
@@ -92,8 +93,8 @@ struct SyncParticipant<'a> {
 }
 
 impl SyncParticipant<'_> {
-    /// Handles a synchronisation point in two calls: the first publishes this search's placement; the first
-    /// after `SYNC_WINDOW` adopts the best published one, if it is cheaper.
+    /// Handles a synchronisation point in two stages. The first call at the point publishes this search's
+    /// placement. The first call after `SYNC_WINDOW` adopts the best published one, if it is cheaper.
     fn synchronise(&mut self, search: &mut Search, progress: f64) {
         let Some(begin) = SYNC_POINTS.get(self.next).filter(|begin| progress >= **begin) else { return };
         let Some(cost) = self.published_cost else {

@@ -48,7 +48,9 @@ pub fn drifted(replicas: usize, nodes: usize, seed: u64) -> Fleet {
             Resource { transient: false, weight: 10 },
             Resource { transient: true, weight: 0 },
         ],
+        // A node should have `MEMORY_PER_CPU` of free memory for each free millicore.
         balances: vec![Balance { resource: CPU, other: MEMORY, target: MEMORY_PER_CPU, weight: 1 }],
+        // The three weights price moves: per replica, for the service with the most moves, and by distance.
         replica_weight: 100,
         service_weight: 1_000,
         distance_weight: 100,
@@ -67,6 +69,7 @@ mod tests {
     #[test]
     fn drifted_fleet_is_valid_and_deterministic() {
         for seed in 0..5 {
+            // 1,000 replicas on 50 nodes.
             let fleet = drifted(1_000, 50, seed);
             assert_eq!(fleet.problem.replicas.len(), 1_000);
             let costs = check(&fleet.problem, &fleet.placement, &fleet.placement).unwrap();

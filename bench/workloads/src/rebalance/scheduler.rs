@@ -18,6 +18,7 @@ const HOT_FACTOR_MAX: f64 = 4.0;
 
 /// The properties shared by all replicas of a service.
 pub(super) struct ServiceTemplate {
+    // The requests of each replica: CPU, memory and disk.
     pub(super) demand: [u32; 3],
     // The service that must run in the same cluster, if any.
     pub(super) needs: Option<usize>,

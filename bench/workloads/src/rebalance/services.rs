@@ -23,6 +23,7 @@ const HOT_ONE_IN: usize = 8;
 
 /// A service, with its replica counts before and after scaling.
 struct ServicePlan {
+    // CPU, memory and disk, in relative units.
     demand: [f64; 3],
     before: usize,
     after: usize,

@@ -9,7 +9,7 @@ use super::SAFE_SHARE;
 
 /// CPU, memory and disk of edge boxes, servers and large servers.
 const KINDS: [[u32; 3]; 3] = [[8_000, 16_384, 250], [32_000, 131_072, 2_000], [96_000, 393_216, 4_000]];
-/// The index into `KINDS` of ten typical clusters; each new cluster draws one entry.
+/// Indices into `KINDS`, repeated by frequency; each new cluster draws one entry.
 const CLUSTER_KINDS: [usize; 10] = [0, 0, 0, 0, 1, 1, 1, 1, 2, 2];
 /// Nodes per cluster.
 const NODES_PER_CLUSTER: std::ops::RangeInclusive<usize> = 5..=40;
@@ -30,6 +30,7 @@ pub(super) fn nodes(count: usize, rng: &mut Rng) -> Vec<Node> {
                 cluster,
                 zone: first_zone + rng.u32(..zones),
                 capacity: KINDS[kind].to_vec(),
+                // The safe capacity is the amount that can be used without cost.
                 safe: KINDS[kind].iter().map(|capacity| (f64::from(*capacity) * SAFE_SHARE) as u32).collect(),
                 ..Node::default()
             });

@@ -120,6 +120,7 @@ fn parse_lines<T>(text: &str, read: impl Fn(&Line<'_>) -> Result<T, Fault>) -> R
     let mut lines = text.lines();
     let header: Vec<&str> = lines.next().unwrap_or_default().split(',').collect();
     let cells = lines.map(|line| line.split(',').collect());
+    // Line numbers start at 2, after the header.
     let lines = (2..).zip(cells).map(|(number, cells)| Line { header: &header, number, cells });
     let items = lines.map(|line| read(&line)).collect::<Result<Vec<T>, Fault>>()?;
     if items.is_empty() { Err(Fault::Empty) } else { Ok(items) }

@@ -40,7 +40,9 @@ fn small_trace() -> Trace {
 fn arrivals_reach_the_load_and_are_deterministic() {
     let asked = |pods: &[Pod]| pods.iter().map(Pod::gpu_total).sum::<u32>();
     // Of 8,000 thousandths of a GPU in all; the last pod may overshoot by less than a whole GPU.
+    // Each case: the load in per cent, and the least and most that the pods may request.
     for (load, least, most) in [(200, 16_000, 16_999), (12, 960, 1_959)] {
+        // The `7` is the seed.
         let pods = arrivals(&small_trace(), load, 7);
         assert!((least..=most).contains(&asked(&pods)), "{load} %: {}", asked(&pods));
         assert_eq!(pods, arrivals(&small_trace(), load, 7));
@@ -52,6 +54,7 @@ fn arrivals_reach_the_load_and_are_deterministic() {
 fn requests_beyond_the_gpu_capacity_stay_unplaced() {
     let trace = small_trace();
     let pods = arrivals(&trace, 200, 1);
+    // One snapshot each at 25 % and at 200 % load.
     let snapshots = run_trace(&trace, &pods, &mut BestFit::default(), &[25, 200]);
     // At 25 % load the pods fill one node, or spill onto a second if the last one overshoots.
     assert_eq!((snapshots[0].unplaced, snapshots[0].nodes), (0, 1 + u32::from(snapshots[0].asked > 2000)));

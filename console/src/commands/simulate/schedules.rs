@@ -1,5 +1,5 @@
-//! `codeco simulate schedules`: simulates only the placement protocol, under random schedules of steps and
-//! faults.
+//! `codeco simulate schedules`: simulates only the placement protocol. A schedule is a random order of
+//! protocol steps and faults, determined by a seed.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -16,14 +16,17 @@ pub(super) const NAME: &str = "schedules";
 pub(super) const ABOUT: &str =
     "Placement alone: crashes between any two steps; lost, repeated and late messages; restored disks";
 
-/// Number of seeds from which every kind of fault must occur. A shorter search may miss one by chance.
+/// Minimum number of seeds for which every kind of fault is required to occur. With fewer, one may be absent
+/// by chance.
 const SEEDS_FOR_ALL_FAULTS: u64 = 1_000;
 
 /// The result as `-o json` and `-o yaml` print it.
 #[derive(Serialize)]
 struct Summary {
     scenario: &'static str,
+    // The first seed and the exclusive end.
     seeds: (u64, u64),
+    // Hash that identifies the course of the runs.
     digest: String,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -59,6 +62,7 @@ pub(super) fn run(arguments: &SimulateArgs, session: &mut Session<'_>) -> Result
     } else {
         writeln!(session.stdout, "{counts}{total} seeds, no promise broken; digest {digest}")?;
     }
+    // The kinds of event that never occurred.
     let missing = counts.missing();
     if missing.is_empty() || total < SEEDS_FOR_ALL_FAULTS {
         return Ok(());

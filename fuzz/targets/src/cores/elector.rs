@@ -12,6 +12,7 @@ use crate::samples;
 
 fn config() -> ElectorConfig {
     let lead = LeadConfig::new(samples::OWN, samples::cluster("c"), LeaseConfig::default());
+    // The `7` seeds the elector's random numbers.
     ElectorConfig::new(lead, 0, 7)
 }
 
@@ -48,6 +49,7 @@ pub(crate) mod recover_elector {
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let all = samples::elector_records();
         let seed = |records: &[ElectionRecord]| records.iter().fold(Seed::default(), Seed::message).0;
+        // All records, two prefixes of them, and a journal that lacks its first three.
         vec![seed(&all), seed(&all[..3]), seed(&all[..5]), seed(&all[3..])]
     }
 
@@ -106,6 +108,7 @@ pub(crate) mod play_elector {
                     let voter = |id| {
                         (Voter { member: member(id), incarnation: samples::INCARNATION }, VoterRole::Member)
                     };
+                    // The electorate has up to three voters.
                     let electorate =
                         Electorate::from_unchecked(u64::from(version), (1..=version % 4).map(voter));
                     let term = samples::term(u64::from(number), samples::OTHER);
@@ -135,6 +138,7 @@ pub(crate) mod play_elector {
         let lead_messages =
             || samples::control().into_iter().filter(|message| message.addressee() == Addressee::Lead);
         let elections = || samples::election().into_iter().map(ControlMessage::Election);
+        // The first byte of each seed selects the journal: 0 sole voter, 1 one of several, 2 not yet a voter.
         let lead = lead_messages().fold(Seed::default().byte(0), send);
         let twice = lead_messages().chain(lead_messages()).fold(Seed::default().byte(0), send);
         let voter = elections().fold(Seed::default().byte(1), send);
@@ -149,9 +153,11 @@ pub(crate) mod play_elector {
             .into_iter()
             .filter(|message| message.addressee() == Addressee::Lead)
             .partition(|message| !matches!(message, ControlMessage::Election(_)));
+        // Step 4 advances the clock, here by milliseconds.
         let short_wait = |seed: Seed| seed.byte(4).push_u16(50);
         let long_wait = |seed: Seed| seed.byte(4).push_u16(1_200);
         [
+            // The prefix selects the journal: 0 sole voter, 1 one of several.
             extreme_sequences(&Seed::default().byte(0), &lead, &short_wait),
             extreme_sequences(&Seed::default().byte(1), &elections, &short_wait),
             extreme_sequences(&Seed::default().byte(1), &elections, &long_wait),

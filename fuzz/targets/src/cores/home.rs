@@ -7,6 +7,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use crate::samples;
 
 fn config() -> HomeConfig {
+    // The `7` seeds the home's random numbers.
     HomeConfig::new(samples::OWN, 7)
 }
 
@@ -57,6 +58,8 @@ pub(crate) mod recover_home {
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let all = samples::home_records();
         let seed = |records: &[HomeRecord]| records.iter().fold(Seed::default(), Seed::message).0;
+        // All records; those up to the loss of the first mandate; only the application; and the last three (a
+        // backup, a deletion, a retirement) without the application.
         vec![seed(&all), seed(&all[..6]), seed(&all[..1]), seed(&all[14..])]
     }
 
@@ -134,17 +137,21 @@ pub(crate) mod play_home {
     /// Wraps a message as the input that the home expects. Messages from a lead also need the sender's
     /// cluster.
     fn home_input(from: codeco_protocol::ids::MemberId, message: ControlMessage) -> HomeInput {
+        // `Backup` needs no cluster, so it also carries the messages that are not meant for a home.
         if message.is_backup_message() || message.addressee() != Addressee::Home {
             return HomeInput::Backup { from, message };
         }
+        // Member 2 (`OTHER`) speaks for `c`, which it leads. Other senders get a cluster by id, not always
+        // one that they lead.
         let name = ["c", "d", "e"][usize::try_from(from.0 % 3).unwrap_or(0)];
         let cluster = samples::cluster(if from == samples::OTHER { "c" } else { name });
         HomeInput::Message { from, cluster, message }
     }
 
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
-        // The bytes are steps of `run`: `0, 1` delivers a message from member 2, `3` waits, `4, 1` reports
-        // only this member as alive, and `5, n` scales to `n` replicas.
+        // The bytes are steps of `run`. Step 0 with argument 1 delivers a message from member 2. Step 3
+        // waits. Step 4 with mask 1 reports only this member as alive. Step 5 with argument `n` scales to `n`
+        // replicas.
         let send = |seed: Seed, message: &ControlMessage| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message.clone()]))
         };
@@ -154,7 +161,8 @@ pub(crate) mod play_home {
         let wait = |seed: Seed| seed.byte(3).push_u16(400);
         let all_messages =
             home_messages.iter().fold(wait(Seed::default()), |seed, message| wait(send(seed, message)));
-        // Store a backup, then let its home stay silent for longer than `adoptAfter`.
+        // Store a backup, then let its home stay silent for longer than `adoptAfter`. Waits above 60,000 are
+        // in seconds.
         let adopted =
             home_messages.iter().filter(|message| matches!(message, ControlMessage::StoreBackup { .. }));
         let adopted = adopted
@@ -167,8 +175,10 @@ pub(crate) mod play_home {
             .byte(1)
             .byte(3)
             .push_u16(65_000);
+        // After all messages, scale to one replica and then to three.
         let scaled = wait(wait(all_messages.clone()).byte(5).byte(1)).byte(5).byte(3);
-        let nested = send(Seed::default(), &samples::keep(samples::nested_backups(400)));
+        // A backup that nests 400 others.
+        let nested = send(Seed::default(), &samples::store_backup(samples::nested_backups(400)));
         [all_messages, adopted, scaled, nested].map(|seed| seed.0).to_vec()
     }
 

@@ -66,6 +66,7 @@ pub(crate) mod recover_ledger {
     pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let all = samples::ledger_records();
         let seed = |records: &[LedgerRecord]| records.iter().fold(Seed::default(), Seed::message).0;
+        // All records; those up to the first commit; and all but the opening, the term and the admission.
         vec![seed(&all), seed(&all[..5]), seed(&all[3..])]
     }
 
@@ -167,11 +168,15 @@ pub(crate) mod play_ledger {
         // `Close`.
         let send = |seed: Seed, index: usize| {
             let message = samples::control().swap_remove(index);
+            // Step 0 with argument 1 delivers a message from member 2.
             seed.byte(0).byte(1).message(&samples::batch(vec![message]))
         };
         let committed = send(send(send(send(Seed::default(), 0), 1), 2), 3);
+        // The copy is reported as `Ready`.
         let ready = committed.clone().byte(5).byte(1);
+        // Close the copy, complete its stop, and wait many hours.
         let ended = send(ready.clone(), 4).byte(6).byte(4).push_u16(61_000);
+        // Set `Draining`, then wait 400 ms and 5 s.
         let drained = ready.clone().byte(7).byte(2).byte(4).push_u16(400).byte(4).push_u16(5_000);
         let all = samples::control().into_iter().fold(Seed::default(), |seed, message| {
             seed.byte(0).byte(1).message(&samples::batch(vec![message]))
@@ -183,6 +188,7 @@ pub(crate) mod play_ledger {
         let all = samples::control();
         let orders: Vec<_> =
             all.into_iter().filter(|message| message.addressee() == Addressee::Ledger).collect();
+        // After each message, 30 ms pass.
         extreme_sequences(&Seed::default(), &orders, &|seed| seed.byte(4).push_u16(30))
     }
 }

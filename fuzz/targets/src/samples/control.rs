@@ -126,7 +126,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
         M::Recall { epoch: epoch(1, OTHER), mandate, replica: replica(0) },
         M::Returned { term: peer_term, epoch: epoch(1, OWN), mandate, replica: replica(0) },
         M::LeadIs { term: term(2, OTHER), cluster: cluster("c") },
-        keep(app_records()),
+        store_backup(app_records()),
         M::BackupStored { app: APP, epoch: epoch(1, OWN), revision: 3 },
         M::Watch { nonce: 5, term: peer_term, allowance: Micros::from_secs(3) },
         M::Watched { nonce: 0, term: own_term, lost: vec![(replica(0), mandate)] },
@@ -154,8 +154,8 @@ pub(crate) fn control() -> Vec<ControlMessage> {
     messages
 }
 
-/// A backup of an application whose home is member 2.
-pub(crate) fn keep(records: Vec<HomeRecord>) -> ControlMessage {
+/// A `StoreBackup` message for an application whose home is member 2.
+pub(crate) fn store_backup(records: Vec<HomeRecord>) -> ControlMessage {
     let records = wire::encode(&AppRecords(records)).unwrap_or_default().into();
     ControlMessage::StoreBackup { app: APP, epoch: epoch(1, OTHER), revision: 3, records }
 }
@@ -204,6 +204,7 @@ pub(crate) fn election() -> Vec<ElectionMessage> {
     let entry =
         wire::encode(&codeco_placement::election::elector::Entry::Lead(lead_records().swap_remove(0)));
     vec![
+        // In these messages, `life` holds the incarnation of a voter's journal.
         E::Ask { life: INCARNATION, nonce: 1, term: peer_term, last: position, pre_vote: true },
         E::Ask { life: INCARNATION, nonce: 2, term: peer_term, last: position, pre_vote: false },
         E::Granted { life: INCARNATION, nonce: 1, term: term(1, OWN), pre_vote: false, last: position },

@@ -76,6 +76,7 @@ pub(crate) fn join_request() -> JoinRequest {
 }
 
 pub(crate) fn join_replies() -> Vec<JoinReply> {
+    // The chain is: member, cluster issuer, CA.
     let chain = chain();
     let grant =
         || JoinGrant { trust_domain: DOMAIN.to_owned(), certificate: chain[0].clone(), ca: chain[2].clone() };

@@ -38,6 +38,7 @@ pub(crate) fn app_spec() -> AppSpec {
 }
 
 pub(crate) fn ledger_records() -> Vec<LedgerRecord> {
+    // Mandate 1, attempt 1.
     let token = token(1, term(1, OTHER), 1);
     vec![
         LedgerRecord::Opened { node: OWN, incarnation: INCARNATION },

@@ -1,4 +1,5 @@
-//! Translates runtime events into ledger inputs and user-visible events.
+//! Translates runtime events into ledger inputs and user-visible events. A copy is reported as ready only
+//! after its probation, a time for which it must stay ready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,7 @@ impl Workloads {
                     Some(event) => self.handle_event(event).await,
                     None => return,
                 },
+                // A new probation only makes the loop compute `wait` again.
                 () = self.probation_started.notified() => {}
                 () = tokio::time::sleep(wait), if next_probation_end.is_some() => self.finish_probations().await,
             }
@@ -114,8 +116,8 @@ impl Workloads {
             }
             // The task that requested the stop reports it, together with the checkpoint.
             RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => return,
-            // An earlier agent requested the stop. As after lease expiry, the copy restarts if it is still
-            // wanted.
+            // An earlier life of the agent requested the stop. Without a checkpoint, the copy is reported as
+            // `Fenced`, as after lease expiry, and restarts if it is still wanted.
             RuntimeEventKind::Stopped => self
                 .orphan_checkpoint(&replica, token)
                 .await

@@ -15,7 +15,8 @@ use codeco_protocol::messages::{HeldPhase, RunPhase};
 
 use super::Workloads;
 
-/// Refresh interval while a replica with peers is running.
+/// Refresh interval while a replica with peers is running. Its peers are the services to which it has
+/// channels.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The most recently written lines, by application.
@@ -80,6 +81,7 @@ impl Workloads {
         });
         let services_with_ready_copy: BTreeSet<_> =
             copies.iter().filter(|(_, unready, ..)| !unready).map(|(service, ..)| service).collect();
+        // A copy is listed if it is ready, or if no copy of its service is.
         let listed = copies
             .iter()
             .filter(|(service, unready, ..)| !unready || !services_with_ready_copy.contains(service));
@@ -91,7 +93,8 @@ impl Workloads {
     }
 }
 
-/// Writes the files whose lines have changed, each after this machine's own hosts, and removes obsolete ones.
+/// Writes the files whose lines have changed, and removes obsolete ones. Each file begins with this machine's
+/// /etc/hosts.
 fn write_all(folder: &Path, before: &HostsByApp, after: &HostsByApp) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let machine_hosts = fs::read_to_string("/etc/hosts").unwrap_or_default();

@@ -1,4 +1,5 @@
 //! The ledger's startup inputs: the running copies, and those that ended while no agent was running.
+//! Probation is the time (`span`) for which a copy must stay ready before it is reported as ready.
 
 use codeco_actors::clock::boot_now;
 use codeco_placement::ledger::{Entry, Ledger, LedgerInput, RuntimeFact};
@@ -44,6 +45,7 @@ impl Workloads {
             inputs.push(LedgerInput::Runtime { replica: id, token, fact });
         }
         self.probation_started.notify_one();
+        // `Fenced` reports a copy that was stopped because the lease had expired.
         for ended in running.iter().filter(|r| r.phase == ReplicaPhase::LeaseExpired) {
             let (replica, token) = (ended.workload.replica.clone(), ended.workload.token);
             inputs.push(LedgerInput::Runtime { replica, token, fact: RuntimeFact::Fenced });
@@ -64,10 +66,11 @@ impl Workloads {
         Ok(inputs)
     }
 
-    /// Returns the checkpoint of a copy that stopped gracefully and was not started by this agent. A plain
-    /// restart would not receive that checkpoint. Returns `None` for a copy that this agent starts, because
-    /// it may be running again.
+    /// Returns the checkpoint of an orphan: a copy that stopped gracefully and was started by an earlier life
+    /// of the agent. A plain restart would not receive that checkpoint. Returns `None` for a copy that this
+    /// life starts, because it may be running again.
     pub(super) async fn orphan_checkpoint(&self, replica: &ReplicaId, token: Token) -> Option<Reference> {
+        // A copy has a gate, its start lock, only if this life was ordered to start it.
         if self.wanted.gate_of(replica, token).is_some() {
             None
         } else {
@@ -76,9 +79,9 @@ impl Workloads {
     }
 }
 
-/// Returns the end of probation for a copy that an earlier agent started. A copy with restarts may be between
-/// two crashes, so it gets a short new probation. Any other copy finishes its original probation, except for
-/// a pod (it has no `pid`), whose age is unknown.
+/// Returns the end of probation for a copy that an earlier agent started, or `None` if it has none left. A
+/// copy with restarts may be between two crashes, so it gets a short new probation. Any other process
+/// finishes its original probation. A pod has no `pid` and an unknown age, so it gets none.
 fn probation_end(replica: &RunningReplica, span: Micros, default_span: Micros) -> Option<BootTime> {
     let now = boot_now();
     let until = if replica.restarts > 0 {
@@ -89,7 +92,7 @@ fn probation_end(replica: &RunningReplica, span: Micros, default_span: Micros) -
     until.filter(|until| *until > now)
 }
 
-/// Returns the fenced copies that would start with the next lease.
+/// Returns the committed `fence` copies that would start with the next lease.
 fn waiting_fenced_copies(ledger: &Ledger) -> Vec<(ReplicaId, Token)> {
     let is_waiting = |entry: &Entry| {
         let spec = entry.spec.as_ref().filter(|_| entry.run == RunPhase::Waiting);

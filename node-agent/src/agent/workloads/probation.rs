@@ -5,7 +5,8 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use crate::replica::{Exit, RuntimeEventKind};
 
-/// After a run shorter than this, the next probation is extended by that run's length.
+/// A run that fails sooner than this counts as short. The next probation is then extended by that run's
+/// length.
 const SHORT_RUN: Micros = Micros::from_secs(10);
 
 /// The probation of one copy.
@@ -39,6 +40,7 @@ impl Probation {
     /// Starts the probation: the copy is running and its probes pass.
     fn begin(&mut self, now: BootTime) {
         let since = *self.running_since.get_or_insert(now);
+        // A `span` of zero turns probation off, including the penalty.
         self.until = Some(if self.span == Micros::ZERO { now } else { since + self.span + self.penalty });
     }
 
@@ -79,8 +81,11 @@ mod tests {
             };
             run_lengths.iter().map(run_once).collect::<Vec<_>>()
         };
+        // The probation is 1,000 ms plus the previous run, if that was short. The third run needs 1,400 ms.
         assert_eq!(ready_in(&[400, 400, 1_500]), [false, false, true]);
+        // The first run adds 3,000 ms to the next probation, and so on.
         assert_eq!(ready_in(&[3_000, 3_100, 3_000]), [true, false, false]);
+        // A run of 60 s is not short, so it adds nothing.
         assert_eq!(ready_in(&[60_000, 1_000]), [true, true]);
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 
-/// Lock held while starting a copy. All starts of one copy share it.
+/// The gate of a copy: a lock that is held while the copy is being started. All its starts share it.
 pub(super) type StartGate = Arc<tokio::sync::Mutex<()>>;
 
 /// The wanted copies, each with its token and start gate.

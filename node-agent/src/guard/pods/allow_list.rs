@@ -1,4 +1,6 @@
-//! Tracks the pods that may run. Any other labelled pod that a kubelet starts is killed.
+//! Tracks the pods that may run. Any other pod with the guard's label is condemned, which means that it is to
+//! be killed. A scan is one listing of the container runtime's sandboxes, the environments of its pods. A
+//! `Slot` identifies a replica's pod.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -38,9 +40,10 @@ type ScanNumber = u64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PodPermission {
     Allowed,
-    /// Asked to terminate gracefully. Holds the number of the last scan at that time.
+    /// Asked to terminate gracefully. Holds the number of the last scan that began before the order.
     Terminating(ScanNumber),
-    /// Must be killed whenever a scan finds it. Holds the same number as `Terminating`.
+    /// Must be killed whenever a scan finds it. Holds the number of the last scan that began before the
+    /// order.
     Condemned(ScanNumber),
     /// Confirmed as stopped. It is still killed on sight until forgotten, because the kubelet may have been
     /// about to start it.
@@ -71,7 +74,8 @@ impl PodAllowList {
         self.pods.insert(slot, (pod, PodPermission::Allowed));
     }
 
-    /// Records that a pod was asked to terminate, or must be killed.
+    /// Records that a pod must be killed (`kill`), or was asked to terminate. Returns its name, if it is
+    /// known.
     pub(super) fn mark_stopping(&mut self, slot: &Slot, kill: bool) -> Option<&PodName> {
         let (pod, permission) = self.pods.get_mut(slot)?;
         *permission = if kill {
@@ -159,6 +163,8 @@ mod tests {
         PodName { namespace: "default".into(), name: name.into() }
     }
 
+    /// Builds the entry of a scan for the pod `name`. `alive` is `true` if something runs or can start in its
+    /// sandbox.
     fn listed(sandbox: &str, name: &str, alive: bool) -> ListedSandbox {
         ListedSandbox { sandbox: sandbox.into(), pod: pod(name), alive }
     }
@@ -182,6 +188,7 @@ mod tests {
         let mut allow_list = PodAllowList::default();
         allow_list.allow(slot(0), pod("web-0"));
         let early = allow_list.begin_scan();
+        // `true` orders a kill.
         assert_eq!(allow_list.mark_stopping(&slot(0), true), Some(&pod("web-0")));
         assert_eq!(
             allow_list.evaluate_scan(early, &[]),
@@ -207,6 +214,7 @@ mod tests {
     fn terminating_pod_is_spared_until_it_is_killed() {
         let mut allow_list = PodAllowList::default();
         allow_list.allow(slot(0), pod("web-0"));
+        // `false` asks for a graceful end, and `true` below orders a kill.
         allow_list.mark_stopping(&slot(0), false);
         let scan = allow_list.begin_scan();
         assert_eq!(allow_list.evaluate_scan(scan, &[listed("a", "web-0", true)]), ScanOutcome::default());

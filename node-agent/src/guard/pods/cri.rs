@@ -132,6 +132,7 @@ impl Cri {
         endpoint.map(|endpoint| Self(endpoint.connect_lazy())).map_err(|error| error.to_string())
     }
 
+    /// Sends the gRPC request `Q` to `method`, and waits at most `time_max` for the answer `A`.
     async fn call<Q, A>(&self, method: &'static str, request: Q, time_max: Duration) -> Result<A, String>
     where
         Q: Message + 'static,
@@ -149,7 +150,7 @@ impl Cri {
         answer.unwrap_or_else(|_| Err(format!("no answer within {} s", time_max.as_secs())))
     }
 
-    /// Lists the sandboxes with this label, including those of finished pods.
+    /// Lists the sandboxes with this label (key and value), including those of finished pods.
     pub(super) async fn sandboxes(&self, label: (&str, &str)) -> Result<Vec<Sandbox>, String> {
         let label_selector = HashMap::from([(label.0.to_owned(), label.1.to_owned())]);
         let request = ListPodSandboxRequest { filter: Some(SandboxFilter { label_selector }) };

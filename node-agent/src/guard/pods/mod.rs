@@ -2,17 +2,19 @@
 //! state of the agent, the kubelet or the connection to the cluster.
 //!
 //! A kubelet starts and stops containers on its own, and keeps going without the agent, so it is not trusted.
-//! Any pod that the container runtime lists with this node's [`LABEL`], and that the agent does not currently
-//! allow, is killed, even if the kubelet has only just started it. The kubelet never restarts such pods
-//! (`restartPolicy: Never`), but a slow kubelet may start one for the first time after it was stopped. The
-//! next scan detects that within 200 ms.
+//! The guard regularly lists the container runtime's pods, which is called a scan. Any pod with this node's
+//! [`LABEL`] that the agent does not currently allow is killed, even if the kubelet has only just started it.
+//! The kubelet never restarts such pods (`restartPolicy: Never`), but a slow kubelet may start one for the
+//! first time after it was stopped. The next scan detects that within 200 ms.
 //!
 //! A pod is stopped in two ways at once. Its processes are killed directly, which depends on no other
-//! component. The container runtime is also asked to stop the sandbox, which confirms the stop and prevents
-//! further starts in it. The guard opens a pidfd for each process it sees, and finds processes started since
-//! the last scan by the marks in their environment.
+//! component. The container runtime is also asked to stop the pod's sandbox, which confirms the stop and
+//! prevents further starts in it. The guard opens a pidfd for each process it sees. It finds processes
+//! started since the last scan by their marks: the environment variables that name the replica and its
+//! fencing token.
 //!
-//! The supervisor sees a pod as a single container that has the pod's name and is never restarted.
+//! The guard's supervisor, which decides on starts and stops, sees a pod as a single container (a `Slot`)
+//! that has the pod's name and is never restarted.
 //!
 //! | file | concept |
 //! |---|---|
@@ -65,10 +67,11 @@ fn marks_of(workload: &Workload) -> [String; 2] {
 #[derive(Debug)]
 pub(crate) struct Pods {
     watch: Watch,
+    // The channel to the thread that saves the lease and the allowed workloads.
     persister: Sender<StateUpdate>,
     allow_list: PodAllowList,
     allowed: BTreeMap<Slot, Workload>,
-    /// Known processes of each live sandbox.
+    /// The pod and the known processes of each live sandbox, by sandbox id.
     processes: BTreeMap<String, (PodName, Vec<Process>)>,
     /// Number of the scan in progress.
     current_scan: Option<u64>,
@@ -85,7 +88,8 @@ impl Engine for Pods {
         let socket = options.cri.clone().unwrap_or_default();
         let (persister, recovered) =
             persist::open(&options.state_folder).map_err(failed("read what it had kept"))?;
-        // A guard with workloads must not exit because the container runtime is down; it may come back.
+        // Only a guard that has no workloads and is no standby fails if the container runtime is down. Any
+        // other waits for it to come back.
         if recovered.workloads.is_empty() && !options.standby {
             std::os::unix::net::UnixStream::connect(&socket)
                 .map_err(failed("reach the container runtime at its socket"))?;
@@ -157,6 +161,7 @@ impl Engine for Pods {
     }
 
     fn register_sources<'a>(&'a self, sources: &mut Sources<'a>) {
+        // `false`: wait only for input.
         sources.add(Source::Pods, self.watch.wakeup.as_fd(), false);
     }
 
@@ -237,6 +242,7 @@ impl Pods {
                     kill_sandbox(sandbox, processes, &self.watch);
                 }
                 let interval = self.allow_list.scan_interval();
+                // Scans stay frequent for a while after a process has started.
                 self.next_scan_at = now
                     + if now < self.fast_scan_until { interval.min(SCAN_INTERVAL_FAST) } else { interval };
                 // The real exit status is not known here, so a pod that is gone is reported as killed.

@@ -39,7 +39,8 @@ pub(super) fn open(folder: &Path) -> io::Result<(Sender<StateUpdate>, RecoveredS
     Ok((sender, recovered))
 }
 
-/// Reads the state that an earlier guard has saved since the machine booted.
+/// Reads the state that an earlier guard has saved since the machine booted. Each file begins with the boot
+/// id, and is ignored if that differs from `boot`.
 fn read(folder: &Path, boot: &str) -> RecoveredState {
     let mut bytes = fs::read(folder.join(LEASE_FILE)).unwrap_or_default();
     let lease_until = match decode::<(String, BootTime)>(&mut bytes) {
@@ -70,6 +71,7 @@ fn write_all(folder: &Path, boot: &str, receiver: &Receiver<StateUpdate>) {
                 StateUpdate::Allowed(workloads) => allowed = Some(workloads),
             }
         }
+        // The workloads are written first, and the lease only if that has succeeded.
         let result = allowed.map_or(Ok(()), |list| write_allowed(folder, boot, &list)).and_then(|()| {
             let frame = lease.and_then(|until| encode(&(boot.to_owned(), until)).ok());
             frame.map_or(Ok(()), |frame| replace(&folder.join(LEASE_FILE), &frame))

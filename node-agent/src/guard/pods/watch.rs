@@ -1,4 +1,5 @@
-//! The thread that talks to the container runtime, so that the guard's main thread never blocks on it.
+//! The thread that talks to the container runtime, so that the guard's main thread never blocks on it. A
+//! sandbox is the runtime's environment for one pod, and a scan is one listing of the sandboxes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, PipeReader, PipeWriter, Write as _};
@@ -74,6 +75,7 @@ impl Watch {
         let (orders, order_queue) = unbounded_channel();
         let (update_sender, updates) = mpsc::channel();
         let (wakeup_reader, wakeup_writer) = io::pipe()?;
+        // Makes both ends of the pipe non-blocking.
         ioctl_fionbio(&wakeup_reader, true)?;
         ioctl_fionbio(&wakeup_writer, true)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -175,6 +177,7 @@ impl PodScanner {
         let reported = self.reported.entry(sandbox.id.clone()).or_default();
         let is_ready = sandbox.state != SandboxState::NotReady as i32;
         if is_ready && reported.insert(sandbox.id.clone()) {
+            // `false`: the sandbox's own process, not a container's.
             let process = open_process(cri.pid_of_sandbox(&sandbox.id).await, &sandbox.id, false);
             new_processes.extend(process.map(|process| (sandbox.id.clone(), process)));
         }
@@ -194,8 +197,9 @@ impl PodScanner {
     }
 }
 
-/// Opens a pidfd for `pid` if it names the same process here as in the container runtime, verified by the id
-/// in its control group. Returns `None` in a pod that cannot see the node's processes.
+/// Opens a pidfd for `pid`, the main process of the container or sandbox `id`. Returns `None` unless the
+/// process's control group contains `id`: if the guard cannot see the node's processes, the same pid names
+/// another one.
 fn open_process(pid: Option<i32>, id: &str, is_container: bool) -> Option<Process> {
     let pid = pid?;
     let handle = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;

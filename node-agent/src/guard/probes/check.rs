@@ -1,4 +1,4 @@
-//! Runs one check of a probe, with a timeout.
+//! Runs one check of a Kubernetes probe (startup, readiness or liveness), with a timeout.
 
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::process::Stdio;
@@ -23,6 +23,7 @@ pub(super) fn run(probe: &Probe, environment: &ProcessEnvironment) -> Result<(),
         ProbeAction::Exec(words) => exec(words, environment, timeout),
         ProbeAction::Http { tls, host, port, path, headers } => {
             let (scheme, host) = (if *tls { "https" } else { "http" }, host.as_deref().unwrap_or(OWN_HOST));
+            // An IPv6 address needs brackets in a URL.
             let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
             let url = format!("{scheme}://{host}:{port}/{}", path.trim_start_matches('/'));
             http(&url, headers, timeout).map_err(|why| format!("{url}: {why}"))
@@ -46,6 +47,7 @@ fn exec(words: &[String], environment: &ProcessEnvironment, timeout: Duration) -
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|error| format!("{program} cannot be run: {error}"))?;
     let pid = Pid::from_child(&child);
+    // Waits for the exit, at most for `timeout`. The result is the number of ready descriptors.
     let ready_count = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| {
         let time_max = Timespec::try_from(timeout).ok();
         rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], time_max.as_ref()))

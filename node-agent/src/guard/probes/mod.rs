@@ -1,4 +1,5 @@
-//! Runs the probes of one container, inside its init.
+//! Runs the Kubernetes probes of one container. They run inside its init, the helper process that is the
+//! parent of the container's program.
 
 mod check;
 mod rules;
@@ -16,7 +17,7 @@ use super::setup::ProcessEnvironment;
 pub(super) use rules::ProbeVerdict;
 use rules::Rules;
 
-/// The number of a probe and the result of its check.
+/// The index of a probe and the result of its check.
 type Outcome = (u8, Result<(), String>);
 
 /// The probes of one container. Each check runs on its own thread, so that a blocked check cannot keep the
@@ -24,6 +25,7 @@ type Outcome = (u8, Result<(), String>);
 pub(super) struct Probes {
     rules: Rules,
     environment: ProcessEnvironment,
+    // The two ends of a socket pair: the checks' threads write to `sender`, and their results are read here.
     outcomes: InitSocket,
     sender: UnixStream,
     /// Threads of `exec` checks, which may start a process.

@@ -46,6 +46,7 @@ fn micros(span: Duration) -> Micros {
 impl Rules {
     pub(super) fn new(now: BootTime, probes: Vec<(ProbeKind, Probe)>) -> Self {
         let has = |wanted| probes.iter().any(|(kind, _)| *kind == wanted);
+        // Without a startup probe the container has started. Without a readiness probe too, it is also ready.
         let (started, ready) =
             (!has(ProbeKind::Startup), !has(ProbeKind::Startup) && !has(ProbeKind::Readiness));
         let schedule = |(kind, probe): (_, Probe)| ScheduledProbe {
@@ -75,7 +76,8 @@ impl Rules {
             .min()
     }
 
-    /// Returns the probes that are due, with their numbers. Each is rescheduled by its outcome or by a skip.
+    /// Returns the probes that are due, each with its number: its index in the list. Each is rescheduled by
+    /// its outcome or by a skip.
     pub(super) fn take_due(&mut self, now: BootTime) -> Vec<(u8, Probe)> {
         let started = self.started;
         let enabled = (0..)
@@ -132,6 +134,7 @@ impl Rules {
             (ProbeKind::Startup | ProbeKind::Liveness, None) => {}
         }
         scheduled.due = Some(now + micros(period));
+        // The verdict is `Unready` on a failure, `Ready` on becoming ready, and otherwise none.
         failure.map(ProbeVerdict::Unready).or((self.ready && !was_ready).then_some(ProbeVerdict::Ready))
     }
 }
@@ -142,6 +145,8 @@ mod tests {
 
     use super::*;
 
+    /// Builds a probe that starts after `delay` seconds and runs every 10 s. It needs `successes` passes in a
+    /// row to pass, and two failures to fail.
     fn probe(delay: u64, successes: u64) -> Probe {
         let (initial_delay, period) = (Duration::from_secs(delay), Duration::from_secs(10));
         Probe {
@@ -155,8 +160,8 @@ mod tests {
         }
     }
 
-    /// Feeds `outcomes` to the checks as they become due (`+` passes). Returns the second, probe number and
-    /// verdict of each check.
+    /// Feeds `outcomes` to the checks as they become due (`+` passes, `-` fails). Returns one
+    /// `SECOND#PROBE[:VERDICT]` per check.
     fn run_script(probes: Vec<(ProbeKind, Probe)>, outcomes: &str) -> String {
         let (mut rules, mut now) = (Rules::new(BootTime(0), probes), BootTime(0));
         let (mut outcomes, mut trace) = (outcomes.chars(), Vec::new());

@@ -25,13 +25,16 @@ const PAGE_LEN: usize = FRAME_LEN_MAX;
 
 #[derive(Debug)]
 pub(super) struct Agents {
+    // Random id of this guard process.
     instance: u128,
     /// The connection of the current agent.
     agent: Option<Connection>,
+    // True if the current agent understands `Unready` events.
     knows_unready: bool,
     /// A connection that has not sent a hello yet. A newer one replaces it.
     newcomer: Option<Connection>,
-    /// The current agent's pending stop requests: maps the number given to the supervisor to the request id.
+    /// The current agent's pending stop requests. Maps each waiter, the number by which the supervisor knows
+    /// the request, to the request id.
     waiters: BTreeMap<u64, u64>,
     waiter_count: u64,
     /// Id of the shutdown request, to be answered just before exiting.
@@ -83,6 +86,7 @@ impl Agents {
                 let body = Answer::Welcome { version: VERSION, instance: self.instance, pid };
                 if newcomer.send(&FromGuard::Answer { id, body }).is_ok() {
                     self.take_over(newcomer);
+                    // The id of the hello doubles as a flag for this ability.
                     self.knows_unready = id >= HELLO_KNOWS_UNREADY;
                 }
             }
@@ -224,7 +228,8 @@ impl<E: Engine> Server<E> {
             Ok(())
         };
         if result.is_ok() {
-            // Send the answer before the events of the start, so that the caller sees them in this order.
+            // The actions of the start are held back until the answer is sent, so that the agent sees the
+            // answer before the start's events.
             let mut actions = Vec::new();
             self.feed(|supervisor, now, _| result = supervisor.handle_start(now, workload, &mut actions));
             self.agents.answer(id, Answer::Started(result));

@@ -1,4 +1,5 @@
-//! Name resolution for a container's peers: its /etc/hosts is a file that the agent keeps up to date.
+//! Name resolution for a container's peers, the services to which it has channels. Its /etc/hosts is a file
+//! that the agent keeps up to date.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,8 +14,9 @@ use crate::guard::spawn::ENV_REPLICA;
 /// The folder in the agent's state with one hosts file per application, named by its uid.
 pub(crate) const HOSTS_FOLDER: &str = "hosts";
 
-/// Mounts the hosts file. If mounting is not permitted, the returned container spec has the current addresses
-/// instead of names in its `…_SERVICE_HOST` variables. `base_env` holds the variables set by the guard.
+/// Mounts the hosts file, and returns the container spec. If mounting is not permitted, the names in its
+/// `…_SERVICE_HOST` variables are replaced by their current addresses. `base_env` holds the variables set by
+/// the guard.
 pub(super) fn set_up_peer_names(
     container: &Value,
     base_env: &BTreeMap<String, String>,
@@ -33,6 +35,7 @@ pub(super) fn set_up_peer_names(
     }
     for variable in container.get_mut("env").and_then(Value::as_array_mut).into_iter().flatten() {
         let is_host = variable["name"].as_str().is_some_and(|name| name.ends_with("_SERVICE_HOST"));
+        // Each line is an address, a tab and a name. This finds the line for the name in a host variable.
         let line = hosts
             .lines()
             .filter_map(|line| line.split_once('\t'))

@@ -1,6 +1,7 @@
 //! Applies the parts of a pod spec other than the command: variables, volumes and user.
 //!
-//! The container's init does this, because file operations may block and the guard must not.
+//! The container's init, the helper process that starts its program, does this. File operations may block,
+//! and the guard must not.
 
 mod hosts;
 mod user;
@@ -26,8 +27,8 @@ use super::{checkpoint_files, shim};
 pub(crate) use hosts::HOSTS_FOLDER;
 use user::User;
 
-/// The setup data. It is sent after the [`Launch`], so that older inits ignore it. Older guards do not send
-/// it.
+/// The pod spec and paths that the guard sends to an init. They follow the [`Launch`], which holds the
+/// command, so that older inits ignore them. Older guards do not send them.
 #[derive(Default, Encode, Decode)]
 pub(super) struct Setup {
     pub(super) pod_spec_json: String,
@@ -67,6 +68,7 @@ pub(super) struct PreparedContainer {
     /// Path of the checkpoint file, as seen from inside the container.
     pub(super) checkpoint: Option<PathBuf>,
     pub(super) probes: Vec<(ProbeKind, Probe)>,
+    // The control groups that enforce the container's limits.
     pub(super) groups: Groups,
 }
 
@@ -161,6 +163,7 @@ fn prepare_checkpoint_file(file: &Path, user: Option<User>) -> PathBuf {
 /// it and ran the replica without it.
 fn probes_of(container: &Value) -> Vec<(ProbeKind, Probe)> {
     let read = |kind| match Probe::from_container(container, kind) {
+        // `probe` is `None` if the container has no probe of this kind.
         Ok(probe) => Some((kind, probe?)),
         Err(error) => {
             shim::log_error(format!("this probe is skipped: {error}"));

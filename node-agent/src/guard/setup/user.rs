@@ -40,6 +40,8 @@ fn choose(
             "securityContext.runAsNonRoot: it would run as root; name a user with runAsUser".to_owned()
         );
     }
+    // The default group is the agent's for its own user. For another user it is the one in /etc/passwd, or
+    // else the user id.
     let default_group =
         || if uid == agent_user.uid { agent_user.gid } else { group_in(&passwd(), uid).unwrap_or(uid) };
     let user = User { uid, gid: id("runAsGroup")?.unwrap_or_else(default_group) };
@@ -56,6 +58,7 @@ fn choose(
 fn group_in(passwd: &str, uid: u32) -> Option<u32> {
     passwd.lines().find_map(|line| {
         let mut ids = line.split(':').skip(2).map(|id| id.parse::<u32>().ok());
+        // The first id is the user's. If it matches, the second is the group.
         (ids.next()?? == uid).then(|| ids.next()?)?
     })
 }
@@ -69,6 +72,7 @@ mod tests {
     #[test]
     fn container_user_overrides_pod_user_and_impossible_users_are_refused() {
         let (root, other) = (User { uid: 0, gid: 0 }, User { uid: 7, gid: 7 });
+        // The arguments are the `securityContext` of the pod and of the container, and the agent's user.
         let chosen = |pod: Value, container: Value, own| {
             let passwd = || "root:x:0:0::/:\nweb:x:33:34::/:\n".to_owned();
             choose(&json!({"securityContext": pod}), &json!({"securityContext": container}), own, passwd)

@@ -20,7 +20,7 @@ const CONFIG_MAPS: &str = "configmaps";
 
 type Variables = BTreeMap<String, String>;
 
-/// Returns `base_env` extended with the resolved variables of `container`.
+/// Returns `base_env`, the variables set by the guard, extended with the resolved variables of `container`.
 pub(super) fn resolve(
     container: &Value,
     base_env: &Variables,
@@ -35,8 +35,10 @@ pub(super) fn resolve(
             Value::Null => expand(variable["value"].as_str().unwrap_or_default(), &declared).map(Some),
             from => value_from(from, base_env, files).map_err(|why| format!("env[{index}].valueFrom: {why}")),
         };
+        // The value is `None` if an optional source is missing. The variable then stays unset.
         declared.extend(variable["name"].as_str().map(str::to_owned).zip(value?));
     }
+    // A manifest cannot override the variables that CODECO sets.
     declared.retain(|name, _| {
         !RESERVED_ENV.contains(&name.as_str()) && !GUARD_VARIABLES.contains(&name.as_str())
     });
@@ -115,7 +117,9 @@ fn expand(text: &str, variables: &Variables) -> Result<String, String> {
         // Count the extra `$` before `$(`. Each pair collapses to one; an odd one escapes the reference.
         let dollars = before.len() - before.trim_end_matches('$').len();
         expanded.push_str(&before[..before.len() - dollars.div_ceil(2)]);
+        // The name ends at the next parenthesis, and is empty if there is none.
         let name = &after[..after.find([')', '(']).unwrap_or(0)];
+        // A reference is replaced if its name is known, it is not escaped, and `)` closes it.
         match (
             variables.get(name).filter(|_| dollars.is_multiple_of(2)),
             after[name.len()..].strip_prefix(')'),
@@ -157,6 +161,7 @@ mod tests {
 
     #[test]
     fn exponential_expansion_is_refused() {
+        // Each of the 64 entries doubles the value of `A`.
         let doubled = (0..64).map(|_| json!({"name": "A", "value": "$(A)$(A)"}));
         let container = json!({"env": doubled.collect::<Vec<_>>()});
         let files = NodeFiles { folder: Path::new(""), namespace: "default" };

@@ -25,7 +25,8 @@ pub(super) struct Mount {
     read_only: bool,
 }
 
-/// Returns the mounts of `container`, creating any folders that the pod spec requires.
+/// Returns the mounts of `container`, creating any folders that the pod spec requires. `scratch` is the
+/// folder for `emptyDir` volumes.
 pub(super) fn resolve(
     pod: &Value,
     container: &Value,

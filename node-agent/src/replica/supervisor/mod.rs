@@ -34,7 +34,8 @@ pub(crate) const CONTAINER_COUNT_MAX: usize = 32;
 /// Maximum number of callers waiting for the stop of one replica.
 const WAITER_COUNT_MAX: usize = 64;
 
-/// Identifies one container of one replica. It needs no token, because a replica has one run at a time.
+/// Identifies one container of one replica. It needs no fencing token, because a node runs one copy of a
+/// replica at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot {
     /// The replica.
@@ -148,7 +149,8 @@ impl Supervisor {
         self.replicas.insert(workload.replica.clone(), Replica::start(now, workload, out));
     }
 
-    /// See [`crate::runtime::Runtime::stop`]. `waiter` comes back in [`Action::StopProven`].
+    /// See [`crate::runtime::Runtime::stop`]. `waiter` is a number that identifies the caller, and comes back
+    /// in [`Action::StopProven`].
     pub(crate) fn handle_stop(
         &mut self,
         now: BootTime,
@@ -197,8 +199,8 @@ impl Supervisor {
 
     /// Returns the time at which [`Supervisor::handle_time`] must be called next.
     pub(crate) fn deadline(&self) -> Option<BootTime> {
-        let lease = |replica: &Replica| replica.must_die_at_lease_end().then_some(self.lease_until);
-        self.replicas.values().flat_map(|replica| [replica.deadline(), lease(replica)]).flatten().min()
+        let lease_end = |replica: &Replica| replica.must_die_at_lease_end().then_some(self.lease_until);
+        self.replicas.values().flat_map(|replica| [replica.deadline(), lease_end(replica)]).flatten().min()
     }
 
     /// Handles expired leases, grace periods and back-offs.

@@ -24,11 +24,13 @@ pub(super) enum EndCause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
     Alive,
-    /// Terminating. It is killed at `kill_at`, which is `None` once the kill was sent.
+    /// Terminating. It is killed at `kill_at`, the end of its grace period, which is `None` once the kill was
+    /// sent.
     Ending {
         cause: EndCause,
         kill_at: Option<BootTime>,
     },
+    // Ended: nothing runs, and nothing will be started.
     Over(EndCause),
 }
 
@@ -43,6 +45,7 @@ enum ContainerState {
     Draining(Exit),
     /// Waiting for a restart at this time.
     Waiting(BootTime),
+    // No process is left, and no restart is planned.
     Over(Exit),
 }
 
@@ -50,6 +53,7 @@ enum ContainerState {
 struct Container {
     state: ContainerState,
     pid: Option<u32>,
+    // Time at which the latest process was created.
     since: BootTime,
     back_off: BackOff,
     /// The reason why the current start could not run the program.
@@ -185,8 +189,8 @@ impl Replica {
         container.state = ContainerState::Starting;
         container.pid = pid;
         container.since = now;
-        let container = self.name(index);
-        out.push(self.event(RuntimeEventKind::Started { container, pid }));
+        let container_name = self.name(index);
+        out.push(self.event(RuntimeEventKind::Started { container: container_name, pid }));
         // A stop was ordered while the process was being created, so the earlier signal may have missed it.
         if let State::Ending { kill_at, .. } = self.state {
             let signal = if kill_at.is_some() { Signal::Terminate } else { Signal::Kill };
@@ -251,8 +255,8 @@ impl Replica {
         container.pid = None;
         // Do not report the exit status after a failed start; it would hide the real reason.
         if container.start_error.is_none() {
-            let container = self.name(index);
-            out.push(self.event(RuntimeEventKind::Exited { container, exit }));
+            let container_name = self.name(index);
+            out.push(self.event(RuntimeEventKind::Exited { container: container_name, exit }));
         }
     }
 
@@ -284,8 +288,8 @@ impl Replica {
         self.restarts = self.restarts.saturating_add(1);
         // The replica becomes ready again once all its containers are running.
         self.ready = false;
-        let container = self.name(index);
-        out.push(self.event(RuntimeEventKind::Restarting { container, delay }));
+        let container_name = self.name(index);
+        out.push(self.event(RuntimeEventKind::Restarting { container: container_name, delay }));
     }
 
     /// Once all containers have exited on their own, ends the replica as finished or failed.
@@ -305,6 +309,7 @@ impl Replica {
         self.finish_if_gone(out);
     }
 
+    /// Completes the end of an ending replica, once no container has a process left.
     fn finish_if_gone(&mut self, out: &mut Vec<Action>) {
         let State::Ending { cause, .. } = &self.state else { return };
         if self.containers.iter().any(|container| container.final_exit().is_none()) {

@@ -12,6 +12,7 @@ use crate::replica::{ReplicaPhase, RuntimeEventKind};
 const T0: BootTime = BootTime(1_000_000);
 const GRACE: Micros = Micros::from_secs(5);
 
+/// Returns the time `millis` milliseconds after `T0`.
 fn at(millis: u64) -> BootTime {
     T0 + Micros::from_millis(millis)
 }
@@ -20,6 +21,7 @@ fn token(attempt: u64) -> Token {
     Token { attempt: Attempt(attempt), ..Token::default() }
 }
 
+/// Builds the workload of `web-0` with this number of containers, under `token(1)`.
 fn workload(partition: PartitionPolicy, restart: RestartPolicy, containers: usize) -> Workload {
     let container = |index| ContainerSpec {
         name: format!("c{index}"),
@@ -55,7 +57,7 @@ struct Harness {
 }
 
 impl Harness {
-    /// Creates a harness in which all containers are running.
+    /// Creates a harness in which all containers are running, with a lease until `at(60_000)`.
     fn running(workload: Workload) -> Self {
         let mut harness = Self { supervisor: Supervisor::default(), replica: workload.replica.clone() };
         harness.supervisor.handle_lease(at(60_000));
@@ -107,6 +109,7 @@ fn crashing_container_waits_twice_as_long_each_time_up_to_thirty_seconds() {
     let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
     let (slot, mut now, mut delays) = (harness.slot(0), T0, Vec::new());
     for _ in 0..11 {
+        // Container 0 exits with code 1.
         let events = kinds(&harness.exit_container(now, 0, 1));
         let Some(RuntimeEventKind::Restarting { delay, .. }) = events.last() else { panic!("{events:?}") };
         delays.push(delay.0 / 1_000);
@@ -129,6 +132,7 @@ fn lease_end_kills_the_fenced_replica_even_while_it_stops_with_grace() {
     let mut harness = Harness::running(workload(PartitionPolicy::Fence, RestartPolicy::Always, 2));
     assert_eq!(harness.supervisor.deadline(), Some(at(60_000)));
     let replica = harness.replica.clone();
+    // 4 is the waiter: an arbitrary number that comes back in `StopProven`.
     harness.feed(|s, out| s.handle_stop(at(59_000), &replica, token(1), 4, out).unwrap());
     assert_eq!(harness.supervisor.deadline(), Some(at(60_000)), "the lease ends before the grace");
 
@@ -136,6 +140,7 @@ fn lease_end_kills_the_fenced_replica_even_while_it_stops_with_grace() {
     let kill = |index| Action::Signal(harness.slot(index), Signal::Kill);
     assert_eq!(actions, vec![kill(0), kill(1)]);
     assert_eq!(harness.supervisor.deadline(), None, "nothing is left to wait for but the processes");
+    // Containers 0 and 1 exit in turn, each with code 0.
     harness.exit_container(at(60_001), 0, 0);
     assert_eq!(harness.phase(), Some(ReplicaPhase::Stopping), "one container is still there");
     let actions = harness.exit_container(at(60_002), 1, 0);
@@ -184,9 +189,11 @@ fn replica_finishes_only_if_all_containers_succeed() {
 #[test]
 fn stop_while_waiting_for_a_restart_is_proven_at_once() {
     let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
+    // Container 0 exits with code 1.
     harness.exit_container(at(1), 0, 1);
     assert_eq!(harness.phase(), Some(ReplicaPhase::BackingOff));
     let replica = harness.replica.clone();
+    // 9 is the waiter: an arbitrary number that comes back in `StopProven`.
     let actions = harness.feed(|s, out| s.handle_stop(at(2), &replica, token(1), 9, out).unwrap());
     assert_eq!(kinds(&actions), vec![RuntimeEventKind::Stopped]);
     assert_eq!(actions.last(), Some(&Action::StopProven(9)));
@@ -201,6 +208,7 @@ fn only_transient_spawn_failures_are_retried() {
         let mut harness = Harness::running(workload(PartitionPolicy::Autonomous, RestartPolicy::Always, 1));
         harness.exit_container(at(1), 0, 1);
         let slot = harness.slot(0);
+        // The first back-off is 100 ms.
         harness.feed(|s, out| s.handle_time(at(101), out));
         harness.feed(|s, out| s.handle_spawn_failed(at(101), &slot, failure, out));
         assert_eq!(harness.phase().unwrap().is_ended(), ended);
@@ -260,6 +268,7 @@ fn unrunnable_container_is_rejected_after_eight_tries() {
             now = harness.supervisor.deadline().unwrap_or(now);
             harness.feed(|s, out| s.handle_time(now, out));
         }
+        // The replica is gone after seven back-offs: 100 + 200 + … + 6,400 ms.
         assert_eq!((harness.phase(), now), (None, at(12_700)));
     }
 }

@@ -1,6 +1,6 @@
 //! Fenced replicas, which must run at most once. The kubelet keeps going without the agent, so a guard on the
-//! node kills their pods when the lease expires (`guard::pods`), and kills any such pod that the agent has
-//! not registered with it.
+//! node kills their pods when the lease expires (`guard::pods`). It also kills any such pod that the agent
+//! has not registered with it. A run is one copy of a replica under one fencing token.
 //!
 //! The kubelet never restarts their containers. To restart one, the agent deletes the pod after a growing
 //! back-off. A new pod is then created, as for any pod that has disappeared.
@@ -56,11 +56,12 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// Connects to the guard, starting it if necessary.
+    /// Connects to the guard, starting it if necessary. Returns it with its events and the replicas that it
+    /// already has.
     pub(super) async fn connect(
-        plan: Option<GuardSettings>,
+        settings: Option<GuardSettings>,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>, Vec<RunningReplica>), String> {
-        let Some(GuardSettings { options, margin }) = plan else {
+        let Some(GuardSettings { options, margin }) = settings else {
             return Err(
                 "nothing can stop a pod in time on a node that is cut off: its agent was given no --cri-socket"
                     .into(),
@@ -124,6 +125,7 @@ impl State {
         pod: &Pod,
         reported: ReplicaPhase,
     ) -> ReplicaPhase {
+        // `true` means that the guard allows this token to run.
         let may_run = self.guarded.registered.get(&workload.replica) == Some(&(workload.token, true));
         match reported {
             ReplicaPhase::Stopping => reported,
@@ -161,6 +163,7 @@ impl Shared {
     /// left.
     pub(super) async fn confirm_stopped(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
         let is_registered = self.state().guarded.registered.contains_key(replica);
+        // There is nothing to confirm unless the replica is registered and the node has a guard.
         let (true, Ok(guard)) = (is_registered, &self.guard) else { return Ok(()) };
         match guard.runtime.stop(replica, token).await {
             // `Stale` means that a later run has replaced this one in the guard, which implies that this one

@@ -108,15 +108,15 @@ impl std::fmt::Debug for Shared {
 
 impl KubernetesRuntime {
     /// Connects to the API server and adopts the managed pods that already run on the node. Returns the
-    /// runtime and its events. `plan` locates the guard; without one, the runtime refuses replicas that must
-    /// run at most once.
+    /// runtime and its events. `from` is a kubeconfig file, or `in-cluster`. `guard_settings` locates the
+    /// guard; without one, the runtime refuses replicas that must run at most once.
     ///
     /// # Errors
     /// [`KubernetesError`].
     pub async fn connect(
         from: &str,
         node: &str,
-        plan: Option<GuardSettings>,
+        guard_settings: Option<GuardSettings>,
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), KubernetesError> {
         let failed =
             |detail: String| KubernetesError { node: node.to_owned(), from: from.to_owned(), detail };
@@ -125,7 +125,7 @@ impl KubernetesRuntime {
             request(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
         let (alive, dropped) = oneshot::channel();
-        let (guard, guard_events, guarded) = match Guard::connect(plan).await {
+        let (guard, guard_events, guarded) = match Guard::connect(guard_settings).await {
             Ok((guard, events, guarded)) => (Ok(guard), Some(events), guarded),
             Err(reason) => (Err(reason), None, Vec::new()),
         };
@@ -189,8 +189,8 @@ impl KubernetesRuntime {
 async fn request<T>(call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
     match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
         Ok(Ok(answer)) => Ok(answer),
-        // Only client errors are definite refusals. After a server error, such as an etcd timeout, the
-        // outcome is unknown.
+        // Only client errors are definite refusals, except a timeout (408) and throttling (429). After a
+        // server error, such as an etcd timeout, the outcome is unknown.
         Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
             Err(RequestError::Refused(status.code, status.message.clone()))
         }
@@ -231,8 +231,10 @@ impl Shared {
         Api::namespaced(self.client.clone(), workload.spec.namespace.as_str())
     }
 
-    /// Applies the pod of a run, creating its namespace if needed. Idempotent. Returns the pod's uid.
+    /// Applies the pod of a run, which is one copy under one fencing token. Creates its namespace if needed,
+    /// and returns the pod's uid. Idempotent.
     async fn apply_pod(&self, workload: &Workload) -> Result<Option<String>, RequestError> {
+        // An invalid pod spec is refused with 422, as the API server would do.
         let pod = pods::pod_of(workload, &self.node).map_err(|reason| RequestError::Refused(422, reason))?;
         let parameters = PatchParams::apply(pods::MANAGER).force();
         let (api, name) = (self.pods(workload), pods::name_of(workload));
@@ -290,7 +292,8 @@ impl Runtime for KubernetesRuntime {
         let (replica, token) = (workload.replica.clone(), workload.token);
         {
             let mut state = self.shared.state();
-            // This run is wanted again, so a pod that appears for it is no longer a leftover to delete.
+            // `late` lists stopped runs whose pod is deleted if it still appears. This run is wanted again,
+            // so it leaves the list.
             state.late.retain(|late| *late != (replica.clone(), token));
             state.checkpoints.remove(&replica);
             let fresh = || PodRun::new(workload.clone(), pods::name_of(&workload));
@@ -377,6 +380,7 @@ impl Runtime for KubernetesRuntime {
             Err(error) => return Err(Unavailable::new(error.to_string()).into()),
         }
         let time_limit = workload.spec.stop_grace.to_duration() + DELETION_SLACK;
+        // Resolves once the watch has removed the run. If the watch has ended, only the timeout is left.
         let gone = async {
             loop {
                 let is_stop_target = |run: &PodRun| run.replica.workload.token <= token;
@@ -421,6 +425,7 @@ impl Runtime for KubernetesRuntime {
             container: Some(container.to_owned()),
             // The API can only tail by lines, not by bytes. Assume 80 bytes per line.
             tail_lines: Some(i64::try_from(limit / 80 + 1).unwrap_or(1)),
+            // The lines may be much longer, so the response is capped too.
             limit_bytes: Some(i64::try_from(8 * LOG_TAIL_BYTES_MAX).unwrap_or(i64::MAX)),
             ..LogParams::default()
         };

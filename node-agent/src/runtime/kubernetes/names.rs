@@ -48,6 +48,7 @@ enum Step {
 /// Reconciles the Services with `wanted` until its sender is dropped. `None` means that this agent is not the
 /// lead.
 pub(super) async fn maintain(client: Client, mut wanted: watch::Receiver<Option<DesiredServices>>) {
+    // The names of the Services about which a warning was already logged.
     let mut warned = BTreeSet::new();
     loop {
         let names = wanted.borrow_and_update().clone();
@@ -120,7 +121,7 @@ async fn update(client: &Client, service: &Value) -> Result<(), RequestError> {
     let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
     let parameters = PatchParams::apply(MANAGER).force();
     match request(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
-        // Changing to or from a headless Service requires recreating it.
+        // Changing to or from a headless Service is refused as invalid (422), and requires recreating it.
         Err(RequestError::Refused(422, _)) => {
             remove(client, namespace, name, None).await?;
             create(client, service, &mut BTreeSet::new()).await
@@ -165,6 +166,8 @@ fn steps(existing: &[Service], names: &DesiredServices) -> Vec<Step> {
     }
     for ((namespace, app, name), (_, pod_spec)) in names {
         let key = (namespace.to_string(), name.to_string());
+        // The name belongs to another application, to this one (its Service is updated if the spec differs),
+        // or to none.
         let owner = owners.get(&key).cloned();
         let wanted = service_of(namespace, app, name, pod_spec);
         match owner {
@@ -235,6 +238,7 @@ fn ports_of(pod_spec: &str) -> Vec<Value> {
 mod tests {
     use super::*;
 
+    /// Builds the desired services from (application, service, pod spec).
     fn names(apps: &[(&str, &str, &str)]) -> DesiredServices {
         let key = |app: &str, service: &str| {
             (
@@ -264,6 +268,7 @@ mod tests {
             let ports = service.spec.clone().unwrap().ports.unwrap_or_default();
             ports.into_iter().map(|port| (port.name.unwrap(), port.port)).collect::<Vec<_>>()
         };
+        // The Services are sorted by name: `back` has no ports and is headless, and `front` follows.
         assert_eq!(existing[0].spec.as_ref().unwrap().cluster_ip.as_deref(), Some("None"));
         assert_eq!(ports(&existing[1]), [("http".to_owned(), 80), ("udp-53".to_owned(), 53)]);
 

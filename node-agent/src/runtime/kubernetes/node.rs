@@ -26,6 +26,7 @@ pub(super) fn taints_of(node: &Node) -> Vec<Taint> {
         let effect = match entry.effect.as_str() {
             "NoSchedule" => TaintEffect::NoSchedule,
             "NoExecute" => TaintEffect::NoExecute,
+            // `PreferNoSchedule` is only a preference, and is ignored.
             _ => return None,
         };
         Some(taint(&entry.key, entry.value.as_deref().unwrap_or_default(), effect))

@@ -1,4 +1,6 @@
-//! Watches this node and its pods on the API server, and turns changes into runtime events.
+//! Watches this node and its pods on the API server, and turns changes into runtime events. A run is one copy
+//! of a replica under one fencing token, and a managed pod is the pod of a run. A relist is the full listing
+//! with which a watch starts or restarts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -46,8 +48,8 @@ pub(super) struct State {
     pub(super) guarded: GuardedReplicas,
     /// Runs that were stopped while the creation of their pod was uncertain. The pod may still appear.
     pub(super) late: VecDeque<(ReplicaId, Token)>,
-    /// Checkpoints that runs have left for their next copies: the container's name and its termination
-    /// message.
+    /// Checkpoints that runs have left for their next copies: the run's token, the container's name and its
+    /// termination message.
     pub(super) checkpoints: BTreeMap<ReplicaId, (Token, (String, String))>,
 }
 
@@ -106,6 +108,8 @@ impl PodRun {
     /// Returns the taint that evicts this run, or that prevents recreating a pod which another party has
     /// deleted.
     fn evicting_taint<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
+        // Of the taints that the run does not tolerate, those with `NoExecute` evict it. The others only
+        // block a new pod.
         let (evicting, blocking): (Vec<&Taint>, Vec<&Taint>) = taints
             .iter()
             .filter(|taint| untolerated(std::slice::from_ref(*taint), &self.tolerations).is_some())
@@ -257,6 +261,7 @@ impl Shared {
         (run.uid, run.pod_confirmed) = (Some(uid), true);
         let (previous_phase, has_restarted) = (run.replica.phase.clone(), restarts > run.replica.restarts);
         (run.replica.phase, run.replica.restarts) = (phase.clone(), restarts);
+        // The kubelet has rejected the pod. It is deleted once, and `remove_run` then reports the rejection.
         if let Some(why) = pods::rejection_of(pod).filter(|_| !run.stopping) {
             let is_new = run.rejected.replace(why).is_none();
             drop(state);
@@ -271,6 +276,7 @@ impl Shared {
         let should_become_ready = matches!(phase, ReplicaPhase::Starting | ReplicaPhase::BackingOff)
             && !run.stopping
             && !run.leaving;
+        // Exits are left out for fenced replicas, because `schedule_restart` reports them.
         let unready_reason =
             super::unready::reason(pod, !is_fenced(&workload)).filter(|_| should_become_ready);
         let is_new_reason =
@@ -301,7 +307,8 @@ impl Shared {
         if has_restarted {
             emit(RuntimeEventKind::Restarting { container: container(), delay: Micros(0) });
         }
-        // A container may have exited and restarted between two status updates of the kubelet.
+        // An unchanged phase needs no event, unless a container has restarted between two status updates of
+        // the kubelet and is running again.
         if phase == previous_phase && !(has_restarted && *phase == ReplicaPhase::Running) {
             return;
         }
@@ -327,6 +334,7 @@ impl Shared {
             let State { runs, taints, .. } = &mut *self.state();
             for (replica, run) in runs.iter_mut().filter(|(_, run)| !run.stopping && run.rejected.is_none()) {
                 let taint = run.evicting_taint(taints);
+                // Skips a run whose `leaving` flag does not change.
                 if std::mem::replace(&mut run.leaving, taint.is_some()) == taint.is_some() {
                     continue;
                 }

@@ -1,4 +1,5 @@
-//! Builds the pod of a replica, and derives a replica's state from its pod. Uses no client and no clock.
+//! Builds the pod of a replica, and derives a replica's state from its pod. Uses no client and no clock. A
+//! run is one copy of a replica under one fencing token, and a managed pod is the pod of a run.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -32,8 +33,8 @@ pub(super) const APP: &str = "app.kubernetes.io/name";
 pub(super) const SERVICE: &str = "app.kubernetes.io/component";
 /// Annotation with the replica, token and specification that the agent passed to the runtime.
 const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
-/// Deployment fields that published applications have in their pod specs. The API server would reject them in
-/// a pod.
+/// Fields of a Deployment that some existing application manifests have in their pod specs. The API server
+/// would reject them in a pod.
 const DEPLOYMENT_FIELDS: [&str; 3] = ["replicas", "selector", "template"];
 /// Taints that every managed pod tolerates.
 const TOLERATED_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
@@ -108,7 +109,7 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
         MANAGED_BY: MANAGER,
         APP: spec.app.as_str(),
         SERVICE: replica.service.as_str(),
-        // The label that the Services of published applications select on.
+        // The label that the Services of existing application manifests select on.
         "serviceName": replica.service.as_str(),
     });
     if spec.partition == PartitionPolicy::Fence {
@@ -202,8 +203,8 @@ pub(super) fn checkpoint_message(pod: &Pod) -> Option<(String, String)> {
     messages.filter(|(_, message)| !message.trim().is_empty()).min()
 }
 
-/// Returns an exited container that the user's restart policy would restart. For pods that the kubelet never
-/// restarts.
+/// Returns the name and exit of a container that the user's restart policy would restart. Only for the pods
+/// of `fence` replicas, which the kubelet never restarts.
 pub(super) fn container_to_restart(pod: &Pod, policy: RestartPolicy) -> Option<(String, Exit)> {
     let status = pod.status.as_ref()?;
     // A pod-level reason, such as eviction, means that the pod is not wanted on this node.
@@ -361,6 +362,7 @@ mod tests {
             let policies = [RestartPolicy::Always, RestartPolicy::OnFailure, RestartPolicy::Never];
             policies.map(|policy| container_to_restart(&pod, policy).is_some())
         };
+        // The three results are for `Always`, `OnFailure` and `Never`.
         assert_eq!(restarts_after(0, None), [true, false, false]);
         assert_eq!(restarts_after(1, None), [true, true, false]);
         assert_eq!(restarts_after(137, Some("Evicted")), [false; 3]);
@@ -469,6 +471,7 @@ mod tests {
         }))
         .unwrap();
         let usage = foreign_usage_of(&pod);
+        // The peak is during initialization: 100m for the sidecar, 1000m for `once`, and 10m of overhead.
         assert_eq!((usage.cpu.0, usage.extended.get(PODS)), (1_110, Some(&1)));
         pod.status = serde_json::from_value(json!({ "phase": "Succeeded" })).unwrap();
         assert_eq!(foreign_usage_of(&pod), Resources::default());

@@ -48,6 +48,7 @@ mod tests {
 
     #[test]
     fn unready_pod_has_a_reason_unless_it_is_starting() {
+        // The arguments are the container's state, its previous state, and `with_exits`.
         let reason_for = |state: Value, last: Value, with_exits| {
             let container = json!({"name": "a", "image": "", "imageID": "", "ready": false, "restartCount": 0,
                                    "state": state, "lastState": last});

@@ -19,7 +19,7 @@ use crate::guard::{EXIT_LOCKED, FRAME_LEN_MAX, GuardOptions, READY_LINE, decode,
 
 /// Timeout for finding or starting a guard. A new guard first kills the processes of an earlier one.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
-/// Timeout for a connected guard's answer to the hello.
+/// Timeout for a connected guard's answer to the hello, the first request on a connection.
 const HELLO_TIME_MAX: Duration = Duration::from_secs(5);
 /// Timeout for writing one message.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -166,6 +166,7 @@ enum HelloError {
 
 async fn handshake(stream: UnixStream) -> Result<GuardConnection, HelloError> {
     let mut guard = GuardConnection { stream, buffer: Vec::new(), instance: 0 };
+    // The request id doubles as a flag: this agent understands `Unready` events.
     let hello = Request { id: HELLO_KNOWS_UNREADY, body: RequestBody::Hello { version: VERSION } };
     guard.send(&hello).await.map_err(HelloError::Closed)?;
     match guard.receive().await.map_err(HelloError::Closed)? {
@@ -217,6 +218,7 @@ async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
     }
     let ended = |status: String| ConnectError::Ended { status, log: log_file.clone() };
     match timeout(HELLO_TIME_MAX, child.wait()).await {
+        // Another guard holds the folder, and the caller connects to that one.
         Ok(Ok(status)) if status.code() == Some(i32::from(EXIT_LOCKED)) => Ok(()),
         Ok(Ok(status)) => Err(ended(status.to_string())),
         Ok(Err(error)) => Err(ended(error.to_string())),

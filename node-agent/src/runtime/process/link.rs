@@ -1,4 +1,6 @@
-//! Maintains the connection to the guard: sends requests, delivers answers and events, and reconnects.
+//! The link is the task that maintains the connection to the guard: it sends requests, delivers answers and
+//! events, and reconnects. It recovers missed events from a listing, which is the guard's list of all
+//! replicas.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -63,8 +65,9 @@ pub(super) struct Link {
     pending: BTreeMap<u64, Pending>,
     request_count: u64,
     lease_until: BootTime,
+    // The phase of each replica that the agent last heard of.
     reported: ReportedPhases,
-    /// True once the first listing has arrived. That listing produces no events.
+    /// True once the first listing has arrived. It is the baseline for later changes, and produces no events.
     has_baseline: bool,
     /// True if the guard was replaced since the last complete listing.
     guard_changed: bool,
@@ -149,6 +152,7 @@ impl Link {
         let request = Request { id: self.request_count, body };
         // Drop the pending requests of callers that have given up.
         self.pending.retain(|_, pending| !pending.reply.as_ref().is_some_and(oneshot::Sender::is_closed));
+        // A request that cannot be encoded is refused here, and never sent.
         if let Err(error) = crate::guard::encode(&request) {
             if let Some(reply) = reply {
                 let answer = Answer::Refused(error.to_string());
@@ -207,6 +211,8 @@ impl Link {
             // The guard has confirmed that nothing runs, so a slow exit is harmless.
             let _ = tokio::time::timeout(END_TIME_MAX, gone).await;
         }
+        // An answer goes to its caller. Without one, the link itself has asked, and only its listing needs
+        // handling.
         match (reply, answer) {
             (Some(reply), answer) => {
                 // Sending fails only if the caller has given up.
@@ -234,7 +240,8 @@ impl Link {
         for event in self.reported.missing(&listed, !self.guard_changed) {
             self.emit(event);
         }
-        // Keep the flag until all missed events are delivered, so that they are attributed to the same cause.
+        // `guard_changed` stays set until all missed events are delivered, so that they are attributed to the
+        // same cause.
         self.guard_changed &= self.is_behind;
     }
 

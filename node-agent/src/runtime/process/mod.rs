@@ -34,7 +34,8 @@ pub use shutdown::stop_guard;
 const COMMAND_QUEUE_LEN: usize = 256;
 /// Timeout for an answer from the guard.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// Time beyond the grace period after which a stop is reported as not proven.
+/// Time beyond the grace period to wait for the proof that no process is left. The stop then fails with
+/// `NotProven`.
 const PROOF_TIME_MAX: Micros = Micros::from_secs(10);
 
 /// Settings of the process runtime.
@@ -46,7 +47,8 @@ pub struct ProcessOptions {
     pub node: NodeName,
     /// Command line that runs [`guard::run`](crate::guard::run). The guard's arguments are appended.
     pub guard_command: Vec<OsString>,
-    /// Command line that runs [`guard::shim`](crate::guard::shim).
+    /// Command line that runs [`guard::shim`](crate::guard::shim), the helper that starts a container's
+    /// program.
     pub shim_command: Vec<OsString>,
     /// Socket of a container runtime. If set, the guard watches that runtime's pods instead of its own
     /// processes.
@@ -213,6 +215,8 @@ impl Runtime for ProcessRuntime {
             let after = replicas.last().map(|last| last.workload.replica.clone());
             let mut page = self.ask(RequestBody::List { after }, ANSWER_TIME_MAX).await?;
             let Answer::ListEnd { more } = page.answer else { return Err(unexpected(&page.answer)) };
+            // Another page is pointless if this one is empty, or if there are more replicas than a guard can
+            // hold.
             let is_stuck = page.replicas.is_empty() || replicas.len() > REPLICA_COUNT_MAX;
             replicas.append(&mut page.replicas);
             if !more {

@@ -12,7 +12,8 @@ use crate::replica::{ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKin
 pub(super) struct ReportedPhases(BTreeMap<ReplicaId, (Token, ReplicaPhase)>);
 
 impl ReportedPhases {
-    /// Sets the baseline from a listing, which the agent fetches itself.
+    /// Sets the initial state from a listing, the guard's list of all replicas. It needs no events, because
+    /// the agent fetches that listing itself.
     pub(super) fn begin_with(&mut self, listed: &[RunningReplica]) {
         let entry = |r: &RunningReplica| (r.workload.replica.clone(), (r.workload.token, r.phase.clone()));
         self.0 = listed.iter().map(entry).collect();
@@ -44,6 +45,8 @@ impl ReportedPhases {
     pub(super) fn missing(&self, listed: &[RunningReplica], same_guard: bool) -> Vec<RuntimeEvent> {
         let runs: BTreeMap<&ReplicaId, &RunningReplica> =
             listed.iter().map(|listed| (&listed.workload.replica, listed)).collect();
+        // Replicas that were last reported as live, and are no longer listed. They were stopped, or lost with
+        // their guard.
         let lost = self.0.iter().filter_map(|(replica, (token, phase))| {
             let is_listed = runs.get(replica).is_some_and(|listed| listed.workload.token == *token);
             let kind = match (is_listed || phase.is_ended(), same_guard) {
@@ -56,6 +59,7 @@ impl ReportedPhases {
             };
             Some(RuntimeEvent { replica: replica.clone(), token: *token, kind })
         });
+        // Listed replicas whose phase differs from the reported one.
         let changed = listed.iter().filter_map(|listed| {
             let (replica, token) = (&listed.workload.replica, listed.workload.token);
             let reported = self.0.get(replica).filter(|(known, _)| *known == token).map(|(_, phase)| phase);

@@ -8,7 +8,8 @@
 
 use codeco_protocol::units::{BootTime, Micros};
 
-/// A term that lasts this many voter leases counts as stable.
+/// A term counts as stable once it has lasted this many voter leases. A voter lease is the time for which one
+/// vote binds the voter.
 const STABLE_TERM_LEASES: u64 = 20;
 /// Maximum number of times the wait is doubled.
 const DOUBLINGS_MAX: u32 = 4;
@@ -65,6 +66,7 @@ mod tests {
     fn backoff_grows_with_short_terms_and_resets_after_a_stable_one() {
         let mut backoff = ElectionBackoff::default();
         let (mut factors, mut lease_end) = (Vec::new(), BootTime(0));
+        // Eight terms start 200 leases apart, and each lasts half a lease.
         for n in 0..8 {
             // The time without a lead between terms does not matter.
             let now = BootTime(1_000 + n * 200 * LEASE.0);
@@ -76,6 +78,7 @@ mod tests {
         let later = lease_end + Micros(LEASE.0 * STABLE_TERM_LEASES);
         assert_eq!(backoff.factor(later, LEASE), 1, "the term is stable");
         backoff.on_term_start(later, later, LEASE);
+        // The term that began at `later` lasts one lease: a first short term, which does not count.
         backoff.on_term_start(later + Micros(200), later + Micros(100), LEASE);
         assert_eq!(backoff.factor(later + Micros(250), LEASE), 1, "the back-off was reset");
     }
@@ -83,6 +86,7 @@ mod tests {
     #[test]
     fn backoff_resets_when_the_lead_of_a_stable_term_steps_down() {
         let mut backoff = ElectionBackoff::default();
+        // Eight short terms; the last one starts at 2,400.
         (0..8).for_each(|n| backoff.on_term_start(BootTime(1_000 + n * 200), BootTime(0), LEASE));
         let mut after_short_term = backoff;
         after_short_term.on_term_end(BootTime(2_500), LEASE);

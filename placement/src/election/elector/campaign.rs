@@ -17,7 +17,8 @@ use super::leadership::Leadership;
 use super::record::{ElectionRecord, snapshot_records};
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole, VOTER_LEASES_PER_NODE_LEASE, vote_lease};
 
-/// The random election delay is at most a voter's lease divided by this, before back-off.
+/// The random election delay is at most a voter's lease (the time for which a vote binds) divided by this,
+/// before back-off.
 const ELECTION_DELAYS_PER_LEASE: u64 = 4;
 
 /// A request for a vote or a pre-vote.
@@ -25,6 +26,7 @@ const ELECTION_DELAYS_PER_LEASE: u64 = 4;
 pub(super) struct VoteRequest {
     pub(super) nonce: u64,
     pub(super) term: Term,
+    // The position of the candidate's last record.
     pub(super) last: Position,
     pub(super) pre_vote: bool,
 }
@@ -42,7 +44,8 @@ impl Elector {
     /// Returns the time at which this member starts a pre-vote, or `None` if it may not lead.
     pub(super) fn election_deadline(&self) -> Option<BootTime> {
         let electorate = self.electorate.as_ref()?;
-        // Gossip has shown a newer electorate without this member, or it is a witness or no voter at all.
+        // This member may not lead if gossip has shown a newer electorate without it, if it is a witness (a
+        // voter that never leads), or if it is no voter at all.
         if self.removed_in_version.is_some_and(|version| version > electorate.version())
             || !electorate.may_lead(self.me())
         {
@@ -82,8 +85,9 @@ impl Elector {
     fn next_term(&self) -> Term {
         let next =
             self.voter_state.promised().max(self.term_floor).max(self.lead.term()).next_for(self.me().member);
-        // A member that has seen no lead since it started knows terms only from its disk, which may be a
-        // restored snapshot or a new machine's.
+        // A member that has neither led nor followed a lead since it started (`warm` is false) knows terms
+        // only from its disk, which may be a restored backup or a new machine's. It runs for at least
+        // `first_term`, which is derived from the clock.
         if self.warm { next } else { Term { number: next.number.max(self.config.first_term), ..next } }
     }
 
@@ -125,7 +129,7 @@ impl Elector {
         }
     }
 
-    /// Becomes a follower and waits a random time before running again.
+    /// Becomes a follower. It runs again after an eighth of a lease plus a new random delay, at the earliest.
     pub(super) fn withdraw(&mut self, now: BootTime) {
         self.role = RaftRole::Follower;
         let lease = self.lease().duration;
@@ -181,8 +185,8 @@ impl Elector {
         // request.
         self.nonce_base = self.nonce_base.wrapping_add(1 << 20);
         let mut leadership = Leadership::candidate(now, self.me(), term, electorate, self.nonce_base, &lease);
-        // If the records name a lease, a voter with the same records is bound for at least that long. It may
-        // be shorter than this member's own.
+        // If the records name a lease duration (`recorded` is not zero), a voter with the same records is
+        // bound for at least that long. That duration may be shorter than this member's own setting.
         if let recorded @ 1.. = self.lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE {
             leadership.initial_lease = Micros(recorded).min(lease.duration);
             leadership.candidacy_position = Some(self.voter_state.last());
@@ -201,7 +205,8 @@ impl Elector {
     ) {
         let VoteRequest { nonce, term, last, pre_vote: is_pre_vote } = request;
         let (from, lease, incarnation) = (term.owner, self.lease(), self.incarnation);
-        // A leader whose lease has expired yields to another candidate at once, without the grace period.
+        // A leader whose lease has expired normally waits a grace period for late answers. It yields to
+        // another candidate at once.
         let own_lease_expired = matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected && now >= leadership.quorum.lease_until());
         if own_lease_expired && from != self.me().member {
             self.step_down(
@@ -241,7 +246,7 @@ impl Elector {
             self.backoff.on_term_start(now, previous_lease_end, lease.duration);
             self.randomize_election_delay();
         }
-        // This member now follows a lead and already has records of that lead's term.
+        // This member becomes `warm` once it follows a lead and has records of that lead's term.
         self.warm |= !is_pre_vote && self.voter_state.last().term == term;
         let answer = ElectionMessage::Granted {
             life: incarnation,
@@ -261,7 +266,8 @@ impl Elector {
         promised: Term,
         out: &mut Vec<ElectorOutput>,
     ) {
-        // A learner's refusal matters too: it has to vote for this term before it can become a voter.
+        // The refusal of a learner (a future voter that already receives the records) matters too: it has to
+        // vote for this term before it can become a voter.
         let is_follower = matches!(&self.role, RaftRole::Leader(leadership)
             if leadership.followers.get(&voter.member).is_some_and(|follower| follower.incarnation == Some(voter.incarnation)));
         let is_voter = self.electorate().is_some_and(|electorate| electorate.contains(voter));
@@ -282,9 +288,11 @@ impl Elector {
         if promised == term || promised.number < term.number {
             return;
         }
-        // This voter has promised a later term, or the same number, to another candidate, so it can never
-        // vote for this term. If this lead still has its majority, a higher term wins the voter back. If not,
-        // another member may be leading by now. Of two candidates with the same number, only one continues.
+        // This voter has promised another candidate a term with the same or a higher number, so it can never
+        // vote for this term. This member steps down. It runs again at once if it still has its majority,
+        // since a higher term wins the voter back. It also does so if the numbers are equal and its own term
+        // ranks higher, so that only one of the two candidates continues. Otherwise it waits: another member
+        // may be leading by now.
         let runs_again = (leadership.elected && now < leadership.quorum.lease_until()) || promised < term;
         self.step_down(now, "a voter has promised another term", out);
         if runs_again {

@@ -1,6 +1,7 @@
-//! The candidate and leader roles. The elector drives the lead and replicates its records. It holds back the
-//! lead's other outputs until a majority of the voters has stored the records before them and this member's
-//! own lease is valid.
+//! The candidate and leader roles. The elector, a member's part in the election, drives the lead and
+//! replicates its records. It holds back the lead's other outputs until a majority of the voters has stored
+//! the records before them and this member's own lease is valid. That lease is the time for which a majority
+//! is bound by its votes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,10 +33,10 @@ pub(super) struct Leadership {
     pub(super) quorum: QuorumTracker,
     /// True once a majority has voted for this term.
     pub(super) elected: bool,
-    /// The other voters, and the learners.
+    /// The other voters, and the learners: future voters that already receive the records.
     pub(super) followers: BTreeMap<MemberId, FollowerProgress>,
-    /// The latest records, encoded. `None` marks a record too large for one message, which needs a snapshot
-    /// instead.
+    /// The latest records, encoded, each with its sequence number. `None` marks a record too large for one
+    /// message, which needs a snapshot instead.
     pub(super) log: VecDeque<(u64, Option<Vec<u8>>)>,
     /// Held-back outputs of the lead, each with the sequence number that a majority must store first.
     held_back: VecDeque<(u64, LeadOutput)>,
@@ -83,7 +84,8 @@ impl Leadership {
     /// A voter learns from the records how long a vote binds. A lagging voter uses its own setting, which may
     /// be shorter than any this lead knows. Its vote counts for the election, but not for the right to act.
     pub(super) fn may_act(&self, now: BootTime) -> bool {
-        // Unlike the quorum's lease, a follower's `bound_until` counts only votes whose duration is certain.
+        // This member's own vote binds as the quorum tracker says. For a follower, `bound_until` is used,
+        // which counts only votes whose duration is certain.
         let certainly_bound_until = |voter: Voter| match self.followers.get(&voter.member) {
             _ if voter.member == self.quorum.term().owner => Some(self.quorum.granted_until(voter)),
             follower => follower
@@ -116,8 +118,9 @@ impl Elector {
             self.withdraw(now);
             return;
         }
-        // During the grace period this member stays leader but may not act. Late answers may still renew its
-        // lease, if no other member runs for election.
+        // After its lease has expired, this member stays leader for a grace period, but may not act. Late
+        // answers may still renew its lease, if no other member runs for election. The period is half a
+        // node's lease, plus the back-off.
         let lease = self.lease().duration;
         let extra_grace =
             lease.0.saturating_mul(self.backoff.factor(leadership.quorum.lease_until(), lease) - 1);
@@ -223,7 +226,8 @@ impl Elector {
         let term = snapshot_position.term;
         out.push(ElectorOutput::Journal(ElectionRecord::Elected(term)));
         out.push(ElectorOutput::Note(ElectorNote::Elected(term)));
-        // The first term after a cold start cannot rely on the disks alone: see `lead::cold_start`.
+        // After a cold start (this process has neither led nor followed a lead yet), the first term cannot
+        // rely on the disks alone: see `lead::cold_start`.
         let was_warm = std::mem::replace(&mut self.warm, true);
         let input = if was_warm { LeadInput::StartTerm(term) } else { LeadInput::StartTermCold(term) };
         self.feed_lead(now, vec![input], out);
@@ -324,7 +328,7 @@ impl Elector {
             leadership.held_back.pop_front_if(|(sequence, _)| *sequence <= committed)
         {
             match output {
-                // An order may have become obsolete while it was held back.
+                // An order (a message of the lead to a node) may have become obsolete while it was held back.
                 LeadOutput::Send { message, .. } if !self.lead.is_order_current(now, &message) => {}
                 LeadOutput::Send { to, message } => out.push(ElectorOutput::Send { to, message }),
                 other => out.push(ElectorOutput::Lead(other)),

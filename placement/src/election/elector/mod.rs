@@ -36,7 +36,8 @@ use leadership::Leadership;
 pub use record::{ElectionRecord, Entry, PageError, RecoveredJournal, founding_journal};
 use replication::IncomingSnapshot;
 
-/// Ratio of a node's lease duration to a voter's.
+/// Ratio of a node's lease duration to a voter's. A voter's lease is the time for which its vote binds it to
+/// one lead.
 const VOTER_LEASES_PER_NODE_LEASE: u64 = 4;
 /// A voter that is silent for this many node leases is replaced.
 const LOST_AFTER_LEASES: u64 = 30;
@@ -51,7 +52,8 @@ pub struct ElectorConfig {
     /// Seed for the random election delays.
     pub seed: u64,
     /// Lease settings for voters. These leases are shorter than node leases, so that a new lead can renew a
-    /// node's lease before the previous lead's grant expires. No `fence` copy has to stop when a lead dies.
+    /// node's lease before the previous lead's grant expires. So no `fence` copy has to stop when a lead
+    /// dies.
     pub lease: LeaseConfig,
     /// Silence after which a voter is replaced.
     pub lost_after: Micros,
@@ -78,6 +80,7 @@ impl ElectorConfig {
 /// that is longer. The lead relies on the recorded one.
 fn vote_lease(config: &ElectorConfig, lead: &Lead) -> LeaseConfig {
     let recorded = Micros(lead.recorded_lease().0 / VOTER_LEASES_PER_NODE_LEASE);
+    // The rule is on, except in simulations that show why it is needed.
     if Rule::LongestVoteCounts.is_enabled() { config.lease.at_least(recorded) } else { config.lease }
 }
 
@@ -159,6 +162,7 @@ pub enum ElectorNote {
 #[derive(Debug, Clone, PartialEq)]
 enum RaftRole {
     Follower,
+    // Asks the voters whether they would vote for it, before it raises the term.
     PreCandidate(PreVote),
     /// The leader, or still a candidate until `elected` is set.
     Leader(Box<Leadership>),
@@ -182,14 +186,15 @@ pub struct Elector {
     election_delay: Micros,
     backoff: ElectionBackoff,
     rng_state: u64,
+    // The first nonce of the latest candidacy. Nonces match answers to requests for votes.
     nonce_base: u64,
     incoming_snapshot: Option<IncomingSnapshot>,
     /// Records of the promised term that arrived before their predecessors.
     out_of_order: BTreeMap<Position, Entry>,
     /// Version of an electorate from which this voter was removed.
     removed_in_version: Option<u64>,
-    /// True if this life of the process has led, or has followed a lead and held its records. False after a
-    /// cold start.
+    /// True if this life of the process has led, or has followed a lead and held its records. Until then, the
+    /// member knows only what its own disk says.
     warm: bool,
 }
 
@@ -295,6 +300,8 @@ impl Elector {
         out: &mut Vec<ElectorOutput>,
     ) {
         use ElectionMessage as M;
+        // In every message, the field `life` holds the incarnation of the voter's journal. A page is one part
+        // of a snapshot.
         match message {
             M::Ask { life: incarnation, nonce, term, last, pre_vote: is_pre_vote } => {
                 let request = campaign::VoteRequest { nonce, term, last, pre_vote: is_pre_vote };
@@ -425,8 +432,8 @@ impl Elector {
         &self.voter_state
     }
 
-    /// Returns the members that the election needs connections to: all other voters, and the learners. Empty
-    /// unless this member is a voter.
+    /// Returns the members that the election needs connections to: all other voters, and the learners (future
+    /// voters that already receive the records). Empty unless this member is a voter.
     pub fn peers(&self) -> impl Iterator<Item = MemberId> {
         let voters =
             self.electorate().into_iter().flat_map(Electorate::voters).map(|(voter, _)| voter.member);
@@ -449,8 +456,8 @@ impl Elector {
         }
     }
 
-    /// Returns each voter with the sequence number of its last stored record; empty unless this member is
-    /// candidate or leader.
+    /// Returns each voter with its role and the sequence number of its last stored record; empty unless this
+    /// member is candidate or leader.
     pub fn replication_progress(&self) -> impl Iterator<Item = (Voter, VoterRole, Option<u64>)> {
         let leadership = match &self.role {
             RaftRole::Leader(reign) => Some(reign),

@@ -69,6 +69,7 @@ impl Elector {
             return;
         }
         leadership.next_reconfigure = now + resend;
+        // The nodes that have reported to this lead and are not lost.
         let present: BTreeSet<MemberId> = self
             .lead
             .members()
@@ -76,6 +77,8 @@ impl Elector {
             .map(|(node, _)| node)
             .collect();
         let voters: Vec<Voter> = leadership.quorum.electorate().voters().map(|(voter, _)| voter).collect();
+        // Another voter is lost if its journal has a new incarnation, or if it is silent: untracked, of
+        // unknown incarnation, or not heard for `lost_after`.
         let as_lost = |voter: &Voter| {
             let follower = leadership.followers.get(&voter.member);
             let has_new_journal = follower
@@ -108,7 +111,7 @@ impl Elector {
         leadership.followers.retain(|member, _| keep.contains(member));
         let mut invited = Vec::new();
         let mut ready = Vec::new();
-        let end = leadership.quorum.last();
+        let last_record = leadership.quorum.last();
         for member in &learners {
             let follower =
                 leadership.followers.entry(*member).or_insert_with(|| FollowerProgress::new(now, None));
@@ -122,13 +125,14 @@ impl Elector {
                     let voter = Self::as_voter(*member, incarnation);
                     // A learner is ready if it lags by at most eight records and its vote is binding.
                     let is_caught_up =
-                        leadership.quorum.stored_by(voter).is_some_and(|at| at + 8 >= end.sequence);
+                        leadership.quorum.stored_by(voter).is_some_and(|at| at + 8 >= last_record.sequence);
                     if is_caught_up && follower.bound_until > now {
                         ready.push(voter);
                     }
                 }
             }
         }
+        // The change is a voter, with `true` to add it or `false` to remove it.
         let change = if !lost_voters.is_empty() {
             next_replacement_step(voters.len(), &lost_voters, &ready)
         } else if is_even && missing == 0 {
@@ -148,14 +152,15 @@ impl Elector {
     }
 
     /// Reverts the last addition if it made the number of voters even and the lead can no longer act. Such an
-    /// addition raises the majority; if the new voter dies just then, the others still form a majority
-    /// without it.
+    /// addition raises the majority. If the new voter dies just then, the lead may lack that majority but
+    /// still have the previous one.
     pub(super) fn revert_failed_addition(&mut self, now: BootTime, out: &mut Vec<ElectorOutput>) {
         let RaftRole::Leader(leadership) = &mut self.role else { return };
         if leadership.quorum.electorate().size().is_multiple_of(2)
             && !leadership.may_act(now)
             && let Some((newcomer, at)) = leadership.quorum.revert_addition()
         {
+            // `false`: the change is a removal.
             self.store_change(at, newcomer, false, out);
         }
     }
@@ -199,6 +204,8 @@ mod tests {
     fn silent_voter_is_removed_after_its_replacement_is_added() {
         let silent = LostVoter { voter: voter(3, 1), journal_lost: false };
         let next = voter(4, 1);
+        // The arguments are the number of voters, the lost voters and the ready learners. In the result,
+        // `true` means add.
         assert_eq!(next_replacement_step(3, &[silent], &[next]), Some((next, true)));
         assert_eq!(next_replacement_step(4, &[silent], &[]), Some((silent.voter, false)));
         assert_eq!(next_replacement_step(3, &[silent], &[]), None, "nobody is there to replace it");
@@ -213,6 +220,7 @@ mod tests {
     fn voter_without_its_journal_is_removed_first() {
         let silent = LostVoter { voter: voter(2, 1), journal_lost: false };
         let lost = LostVoter { voter: voter(3, 1), journal_lost: true };
+        // Of three voters, member 3 has lost its journal and is a ready learner again. `false` means remove.
         assert_eq!(
             next_replacement_step(3, &[lost], &[voter(3, 2)]),
             Some((lost.voter, false)),

@@ -1,4 +1,5 @@
-//! The elector's journal records, and their encoding for replication: single entries or paged snapshots.
+//! The journal records of the elector (a member's part in the election), and their encoding for replication:
+//! single entries, or snapshots split into pages of one message each.
 
 use bincode::{Decode, Encode};
 use codeco_protocol::election::{PAGE_BYTES_MAX, PAGES_MAX, Position};
@@ -52,9 +53,10 @@ pub enum ElectionRecord {
     },
 }
 
-// Append only; never reuse a number.
+// `KIND` tags the type of an encoded record: never reuse a number. `MAX_LEN` is in bytes.
 impl WireMessage for ElectionRecord {
     const KIND: u16 = 35;
+    /// One KiB more than an `Entry`, which a record may contain.
     const MAX_LEN: usize = 513 << 10;
     codeco_protocol::codec!();
 }
@@ -139,7 +141,7 @@ pub(super) fn from_pages(pages: &[Opaque]) -> Result<(Electorate, Vec<LeadRecord
 fn next_entry(rest: &mut &[u8]) -> Result<Entry, WireError> {
     let truncated = || WireError::Truncated { found: rest.len(), expected: ENVELOPE_LEN };
     let envelope = rest.get(..ENVELOPE_LEN).ok_or_else(truncated)?;
-    // Bytes 4 to 7 of the envelope are the length of the body.
+    // The envelope is the header of an encoded entry. Its bytes 4 to 7 are the length of the body.
     let len = u32::from_le_bytes([envelope[4], envelope[5], envelope[6], envelope[7]]) as usize;
     let end = ENVELOPE_LEN.saturating_add(len);
     let Some(frame) = rest.get(..end) else {

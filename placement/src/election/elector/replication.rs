@@ -1,4 +1,6 @@
-//! Replication of the lead's records to the voters: both the sending and the receiving side.
+//! Replication of the lead's records to the voters: both the sending and the receiving side. A voter gets
+//! single records or, if it lags too far, a snapshot in pages of one message each. In the messages, the field
+//! `life` holds the incarnation of the voter's journal.
 
 use codeco_protocol::election::{ElectionMessage, PAGE_BYTES_MAX, PAGES_MAX, Position};
 use codeco_protocol::ids::{Incarnation, MemberId};
@@ -16,6 +18,7 @@ const IN_FLIGHT_MAX: u64 = 64;
 /// A snapshot being received.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct IncomingSnapshot {
+    // The position of the snapshot's last record.
     at: Position,
     pages: Vec<Opaque>,
 }
@@ -24,6 +27,7 @@ pub(super) struct IncomingSnapshot {
 pub(super) struct Page {
     pub(super) at: Position,
     pub(super) number: u32,
+    // The number of pages in the whole snapshot.
     pub(super) pages: u32,
     pub(super) bytes: Opaque,
 }
@@ -84,7 +88,7 @@ impl Elector {
         let term = leadership.quorum.term();
         let just_joined_term =
             last.term == term && follower.last.is_none_or(|previous| previous.term != term);
-        // Ignore a delayed report of an earlier position.
+        // Ignore a delayed report of an earlier position, once the voter is known to be in this term.
         if follower.last.is_none_or(|previous| previous.term != term || last > previous) {
             follower.last = Some(last);
         }
@@ -106,37 +110,42 @@ impl Elector {
         let mut messages = Vec::new();
         let mut next_wakeup = now + self.lease().duration;
         let RaftRole::Leader(leadership) = &mut self.role else { return };
-        let end = leadership.quorum.last();
+        let last_record = leadership.quorum.last();
         for (member, follower) in &mut leadership.followers {
             let (Some(incarnation), Some(last)) = (follower.incarnation, follower.last) else { continue };
-            if last == end {
+            if last == last_record {
                 follower.snapshot = None;
                 continue;
             }
             let resend_due = follower.next_send <= now;
             // The position comes from the voter and may be any number.
             let first_missing = last.sequence.saturating_add(1);
-            let first_in_log =
-                leadership.log.front().map_or(end.sequence.saturating_add(1), |(sequence, _)| *sequence);
+            let first_in_log = leadership
+                .log
+                .front()
+                .map_or(last_record.sequence.saturating_add(1), |(sequence, _)| *sequence);
             // Single records help only a voter that has this term's snapshot, and whose next record is still
             // in the log.
-            let log_suffices = last.term == end.term && first_missing >= first_in_log;
+            let log_suffices = last.term == last_record.term && first_missing >= first_in_log;
             if follower.snapshot.is_none() && log_suffices {
+                // A resend starts at the first unacknowledged record; otherwise continue after the last one
+                // sent.
                 let from = if resend_due {
                     first_missing
                 } else {
                     follower.sent.saturating_add(1).max(first_missing)
                 };
-                let to = end.sequence.min(last.sequence.saturating_add(IN_FLIGHT_MAX));
+                let to = last_record.sequence.min(last.sequence.saturating_add(IN_FLIGHT_MAX));
                 let records = leadership.log.iter().filter(|(sequence, _)| (from..=to).contains(sequence));
                 for (sequence, record) in records {
                     let Some(record) = record.clone().map(Opaque) else { break };
-                    let at = Position { sequence: *sequence, ..end };
+                    let at = Position { sequence: *sequence, ..last_record };
                     follower.sent = *sequence;
                     follower.next_send = now + resend;
                     messages.push((*member, ElectionMessage::Append { life: incarnation, at, record }));
                 }
-                // The next record is too large for one message.
+                // A snapshot is needed after all if the next record is too large for one message, which
+                // `None` in the log marks.
                 let needs_snapshot = leadership
                     .log
                     .iter()
@@ -148,7 +157,7 @@ impl Elector {
             }
             if follower.snapshot.is_none() {
                 let pages = to_pages(leadership.quorum.electorate(), self.lead.snapshot());
-                follower.snapshot = Some(OutgoingSnapshot { at: end, pages, acked_pages: 0 });
+                follower.snapshot = Some(OutgoingSnapshot { at: last_record, pages, acked_pages: 0 });
                 follower.next_send = now;
             }
             if let Some(snapshot) = &follower.snapshot
@@ -200,11 +209,11 @@ impl Elector {
         &mut self,
         now: BootTime,
         from: MemberId,
-        life: Incarnation,
+        incarnation: Incarnation,
         last: Position,
         _out: &mut Vec<ElectorOutput>,
     ) {
-        self.update_progress(now, Self::as_voter(from, life), last);
+        self.update_progress(now, Self::as_voter(from, incarnation), last);
     }
 
     /// Handles one page of a snapshot, on the voter's side.

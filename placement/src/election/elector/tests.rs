@@ -1,4 +1,5 @@
-//! Tests of elections among electors on an in-memory network.
+//! Tests of elections on an in-memory network. An elector is one member's part in the election; a learner is
+//! a future voter that already receives the lead's records.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -57,6 +58,7 @@ impl Net {
             disk.extend(snapshot_records(Position::default(), electorate, records.to_vec()));
             net.disks.insert(voter.member, disk);
             let seed = u64::try_from(voter.member.0).unwrap();
+            // The first nonce is 0.
             net.config.insert(voter.member, ElectorConfig::new(lead, 0, seed));
             net.start(voter.member);
         }
@@ -66,6 +68,7 @@ impl Net {
     /// Starts or restarts a member from its disk.
     fn start(&mut self, member: MemberId) {
         let disk = &self.disks[&member];
+        // The incarnation 99 is used only if the disk is empty.
         let recovered = Elector::recover(self.config[&member].clone(), disk, Incarnation(99), self.now);
         let (elector, out) = recovered.unwrap();
         self.electors.insert(member, elector);
@@ -148,6 +151,7 @@ fn single_voter_leads_at_once_and_again_after_a_restart() {
 
 #[test]
 fn successor_of_a_dead_lead_has_its_records() {
+    // Any record will do; it only has to survive the change of lead.
     let initial_record = LeadRecord::WaitedOut { node: id(7), term: Term { number: 1, owner: id(1) } };
     let mut net = Net::of(&three_voters(), &[initial_record]);
     net.advance(Micros::from_secs(3));
@@ -202,7 +206,8 @@ fn lead_raises_its_term_for_a_learner_too() {
     let term = net.electors[&lead].lead().term();
     let RaftRole::Leader(leadership) = &mut net.electors.get_mut(&lead).unwrap().role else { unreachable!() };
     leadership.followers.insert(id(4), replication::FollowerProgress::new(now, Some(Incarnation(4))));
-    // The learner's incarnation is 4, so a refusal from incarnation 5 is ignored.
+    // The learner's incarnation is 4, so a refusal from incarnation 5 is ignored. Each case is the refusal's
+    // incarnation and the term number expected afterwards.
     for (life, number) in [(5, term.number), (4, term.number + 1)] {
         let promised = Term { number: term.number, owner: id(4) };
         let message =
@@ -252,6 +257,7 @@ fn elector_returning_from_a_partition_does_not_depose_the_lead() {
 fn elections_slow_down_after_repeated_failures_until_a_term_is_stable() {
     let mut net = Net::of(&three_voters(), &[]);
     net.advance(Micros::from_secs(20));
+    // Cuts the lead off and returns the time until another one leads, plus 200 ms to settle.
     let time_failover = |net: &mut Net| {
         let (lead, began) = (net.lead(), net.now);
         net.cut_off = vec![lead];
@@ -290,6 +296,7 @@ fn elector_with_a_new_disk_does_not_count_as_its_old_voter() {
     net.electors.remove(&third);
     net.advance(Micros::from_secs(10));
     assert_eq!(net.leads(), vec![], "only one of three voters is left");
+    // The imposed electorate gets the version after 7, and has one voter.
     net.feed(lead, ElectorInput::Impose { version: 7, term: Term::default() });
     net.advance(Micros::from_secs(1));
     assert_eq!(net.lead(), lead, "an operator imposed the electorate");
@@ -308,6 +315,7 @@ fn lead_keeps_its_term_when_a_newly_added_voter_dies() {
         // Cut off one other voter, if there is one. Voter 4 is added but never runs.
         net.cut_off.extend(net.electors.keys().find(|member| **member != lead));
         let mut out = Vec::new();
+        // `true` means add.
         net.electors.get_mut(&lead).unwrap().change_electorate(voter(4), true, &mut out);
         assert!(net.electors[&lead].electorate().unwrap().contains(voter(4)));
         net.apply_outputs(lead, out);
@@ -353,13 +361,15 @@ fn large_snapshots_are_paged_and_incomplete_ones_ignored() {
     }
     let mut torn = vec![ElectionRecord::Incarnation(Incarnation(1))];
     torn.extend(snapshot_records(Position::default(), &three_voters(), records));
-    // Drop the second page.
+    // Drop the second page; record 0 is the incarnation.
     torn.remove(2);
     assert_eq!(RecoveredJournal::read(&torn).unwrap().electorate, None);
 }
 
 #[test]
 fn elector_refuses_a_snapshot_whose_electorate_is_impossible() {
+    // Both electorates have the arbitrary version 3. The first lists member 1 twice; the second has only a
+    // witness, which may not lead.
     let duplicate_member = Electorate::from_unchecked(
         3,
         [
@@ -434,6 +444,7 @@ fn voter_buffers_reordered_records_until_the_first_arrives() {
 fn lengthen_lease(net: &mut Net, member: MemberId) {
     let lease = LeaseConfig::default().at_least(Micros::from_secs(6));
     let lead = LeadConfig { lease, ..net.config[&member].lead.clone() };
+    // The new life gets a fresh range of nonces, from `1 << 40`, and the seed 1.
     net.config.insert(member, ElectorConfig::new(lead, 1 << 40, 1));
 }
 

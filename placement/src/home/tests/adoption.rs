@@ -1,4 +1,8 @@
 //! Tests of adoption: applications whose home is gone.
+//!
+//! `OLD` is the first home; `KEEPER` and `OTHER` are its keepers. A home *retires* when it learns that
+//! another one has adopted its application. `app(1, 100)` is one replica of 100 millicores, and `recalls`
+//! lists the indices of the replicas whose mandates the home asks back.
 
 use codeco_protocol::wire;
 use codeco_protocol::workload::PartitionPolicy;
@@ -40,7 +44,8 @@ impl Fixture {
         self.feed(HomeInput::Backup { from, message })
     }
 
-    /// Feeds a view with these live members and their backups of the application.
+    /// Feeds a view in which `alive` are the live members, and `holders` have the application or a backup
+    /// under these epochs.
     fn feed_peers(&mut self, alive: &[MemberId], holders: &[(MemberId, Epoch)]) -> Vec<(MemberId, M)> {
         self.feed(HomeInput::Peers(PeerOverview {
             alive: alive.iter().copied().collect(),
@@ -59,7 +64,7 @@ impl Fixture {
     }
 }
 
-fn keep_message_to(sent: &[(MemberId, M)], to: MemberId) -> M {
+fn backup_sent_to(sent: &[(MemberId, M)], to: MemberId) -> M {
     let found = sent.iter().find(|(member, m)| *member == to && matches!(m, M::StoreBackup { .. }));
     found.unwrap_or_else(|| panic!("nothing to {to:?}: {sent:?}")).1.clone()
 }
@@ -73,7 +78,7 @@ fn home_and_keeper(partition: PartitionPolicy) -> (Fixture, Fixture) {
         old.report_accepted(old.holder(index), index, 1);
     }
     old.now = old.now + Micros::from_secs(1);
-    let backup = keep_message_to(&old.feed_keepers(&[KEEPER, OTHER]), KEEPER);
+    let backup = backup_sent_to(&old.feed_keepers(&[KEEPER, OTHER]), KEEPER);
     let mut keeper = Fixture::for_member(KEEPER, vec![]);
     let replies = keeper.receive_backup_message(OLD, backup);
     assert!(matches!(replies[..], [(OLD, M::BackupStored { .. })]), "{replies:?}");
@@ -121,6 +126,7 @@ fn keeper_adopts_after_the_delay_and_offers_the_same_mandates() {
 fn exactly_one_keeper_adopts_and_none_after_an_adoption() {
     let (_, first) = home_and_keeper(PartitionPolicy::Autonomous);
     let epoch = first.backup_epoch().unwrap();
+    // Returns `true` if `member_id` adopts while `members` have backups under `their_epoch`.
     let adopts = |member_id: MemberId, members: &[MemberId], their_epoch: Epoch| {
         let mut fixture = Fixture::for_member(member_id, first.journal.clone());
         let holders: Vec<_> = members.iter().map(|member| (*member, their_epoch)).collect();
@@ -154,7 +160,7 @@ fn keeper_does_not_adopt_with_fence_or_without_adopt_after() {
     old.apply(app(1, 100));
     old.now = old.now + Micros::from_secs(1);
     let mut keeper = Fixture::for_member(KEEPER, vec![]);
-    keeper.receive_backup_message(OLD, keep_message_to(&old.feed_keepers(&[KEEPER]), KEEPER));
+    keeper.receive_backup_message(OLD, backup_sent_to(&old.feed_keepers(&[KEEPER]), KEEPER));
     keeper.feed_peers(&[KEEPER], &[]);
     keeper.now = keeper.now + Micros::from_secs(1_000);
     keeper.feed_peers(&[KEEPER], &[]);
@@ -166,12 +172,12 @@ fn returning_home_retires_stops_nothing_and_becomes_a_keeper() {
     let (old, mut keeper, _) = adopted();
     let mut restarted = old.restart();
     keeper.now = keeper.now + Micros::from_secs(1);
-    let backup = keep_message_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
+    let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
     let sent = restarted.receive_backup_message(KEEPER, backup.clone());
     assert!(recalls(&sent).is_empty() && offers(&sent).is_empty(), "{sent:?}");
     assert_eq!((restarted.epoch(), restarted.backup_epoch()), (None, keeper.epoch()));
     // The old home acknowledges only once no member can adopt from the backups it sent.
-    assert!(!any_kept(&sent), "{sent:?}");
+    assert!(!has_acknowledgement(&sent), "{sent:?}");
     assert_eq!(drop_recipients(&sent), [KEEPER, OTHER]);
     let drop_confirmation = |from| {
         let mut member = Fixture::for_member(from, old.journal.clone());
@@ -189,7 +195,7 @@ fn returning_home_retires_stops_nothing_and_becomes_a_keeper() {
     restarted.receive_backup_message(OTHER, drop_confirmation(OTHER));
     assert_eq!(restarted.home.apps().count(), 0, "there is nothing to take back");
     let sent = restarted.receive_backup_message(KEEPER, backup);
-    assert!(any_kept(&sent), "{sent:?}");
+    assert!(has_acknowledgement(&sent), "{sent:?}");
     assert_eq!((restarted.restart().epoch(), restarted.restart().backup_epoch()), (None, keeper.epoch()));
     for (_, message) in sent {
         keeper.receive_backup_message(OLD, message);
@@ -197,11 +203,11 @@ fn returning_home_retires_stops_nothing_and_becomes_a_keeper() {
     assert_eq!(keeper.home.apps().next().unwrap().1.former_home, None, "the former home has acknowledged");
 }
 
-fn any_kept(sent: &[(MemberId, M)]) -> bool {
+fn has_acknowledgement(sent: &[(MemberId, M)]) -> bool {
     sent.iter().any(|(_, message)| matches!(message, M::BackupStored { .. }))
 }
 
-/// Returns the members that are sent a `Drop`.
+/// Returns the members that are sent a `DropBackup`.
 fn drop_recipients(sent: &[(MemberId, M)]) -> Vec<MemberId> {
     sent.iter().filter(|(_, message)| matches!(message, M::DropBackup { .. })).map(|(to, _)| *to).collect()
 }
@@ -211,7 +217,7 @@ fn keeper_that_missed_a_deletion_is_told_to_drop_its_backup_later() {
     let mut old = Fixture::for_member(OLD, vec![]);
     old.apply(app(1, 100));
     old.now = old.now + Micros::from_secs(1);
-    let backup = keep_message_to(&old.feed_keepers(&[KEEPER]), KEEPER);
+    let backup = backup_sent_to(&old.feed_keepers(&[KEEPER]), KEEPER);
     let mut keeper = Fixture::for_member(KEEPER, vec![]);
     let replies = keeper.receive_backup_message(OLD, backup);
     old.receive_backup_message(KEEPER, replies[0].1.clone());
@@ -241,6 +247,8 @@ fn restarted_home_sends_drop_for_a_leftover_backup() {
 
 #[test]
 fn restarted_home_ignores_an_adopters_tombstone() {
+    // The keeper answers that it dropped its backup under an epoch of `owner`. Only the home's own epoch
+    // proves a deletion.
     for (owner, deleted) in [(OLD, true), (OTHER, false)] {
         let mut restarted = home_and_keeper(PartitionPolicy::Autonomous).0.restart();
         let answer = codeco_protocol::messages::BackupAnswer::Deleted(Epoch { number: 2, owner });
@@ -255,14 +263,14 @@ fn keeper_ignores_a_backup_that_arrives_after_the_drop() {
     old.now = old.now + Micros::from_secs(1);
     let mut restarted = old.restart();
     restarted.now = restarted.now + crate::home::INQUIRY_MAX;
-    let late = keep_message_to(&restarted.feed_keepers(&[KEEPER]), KEEPER);
+    let late = backup_sent_to(&restarted.feed_keepers(&[KEEPER]), KEEPER);
     let epoch = Epoch { number: 1, owner: OLD };
-    // This holds however many backups were dropped before.
+    // First fill the keeper's list of dropped backups beyond its limit of 10,000.
     for other in 2..10_003 {
         keeper.home.note_dropped(AppUid(other), epoch);
     }
     let replies = keeper.receive_backup_message(OLD, M::DropBackup { app: AppUid(1), epoch });
-    assert!(any_kept(&replies), "{replies:?}");
+    assert!(has_acknowledgement(&replies), "{replies:?}");
     keeper.receive_backup_message(OLD, late);
     assert_eq!(keeper.backup_epoch(), None);
 }
@@ -276,13 +284,14 @@ fn home_takes_back_a_mandate_that_its_successor_does_not_know_of() {
     let asked = old.apply(spec);
     assert_eq!(offers(&old.answer_bids(&asked, EAST)).len(), 1);
     keeper.now = keeper.now + Micros::from_secs(1);
-    let backup = keep_message_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
+    let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
     old.receive_backup_message(KEEPER, backup);
     let sent = old.advance(Micros::from_secs(1));
     assert_eq!(recalls(&sent), [2], "{sent:?}");
     assert_eq!(old.restart().home.apps().count(), 1, "not forgotten by a restart");
     old.return_mandate(old.holder(2), 2);
     let epoch = Epoch { number: 1, owner: OLD };
+    // The revision `u64::MAX` confirms that a backup was dropped.
     for member in [KEEPER, OTHER] {
         old.receive_backup_message(member, M::BackupStored { app: AppUid(1), epoch, revision: u64::MAX });
     }
@@ -301,7 +310,7 @@ fn home_takes_back_a_mandate_whose_number_its_successor_gave_to_another_cluster(
     assert!(given.contains(&(WEST, term(1, WEST), MandateId(1))), "{given:?}");
     assert_eq!((old.holder(2), keeper.holder(2)), (EAST, WEST));
     keeper.now = keeper.now + Micros::from_secs(1);
-    let backup = keep_message_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
+    let backup = backup_sent_to(&keeper.feed_keepers(&[OTHER, WEST]), OLD);
     old.receive_backup_message(KEEPER, backup);
     assert_eq!(recalls(&old.advance(Micros::from_secs(1))), [2], "otherwise it would run twice forever");
 }
@@ -349,7 +358,7 @@ fn deletion_waits_for_every_possible_adopter() {
     let others = PeerOverview { forgotten: BTreeSet::from([OTHER]), ..PeerOverview::default() };
     old.feed(HomeInput::Peers(others));
     assert_eq!(old.home.apps().count(), 0, "it is gone for good, and the keeper knows");
-    // The keeper missed the `Drop`. Left alone, it completes the deletion and starts nothing.
+    // The keeper missed the `DropBackup`. Left alone, it completes the deletion and starts nothing.
     keeper.feed_peers(&[KEEPER], &[]);
     keeper.now = keeper.now + ADOPT_AFTER;
     let sent = keeper.feed_peers(&[KEEPER], &[]);
@@ -359,8 +368,8 @@ fn deletion_waits_for_every_possible_adopter() {
     );
 }
 
-/// Returns a `Keep` message with arbitrary records.
-fn keep_message(records: Vec<HomeRecord>, revision: u64) -> M {
+/// Returns a `StoreBackup` message from `OLD` with arbitrary records.
+fn backup_message(records: Vec<HomeRecord>, revision: u64) -> M {
     let records = wire::encode(&AppRecords(records)).unwrap().into();
     M::StoreBackup { app: AppUid(1), epoch: Epoch { number: 1, owner: OLD }, revision, records }
 }
@@ -385,7 +394,7 @@ fn nested_backups_are_refused() {
         M::StoreBackup { app: AppUid(1), epoch, revision: 1, records: records.into() },
     );
     assert_eq!(keeper.backup_epoch(), None);
-    keeper.receive_backup_message(OLD, keep_message(vec![applied(app(1, 100))], 2));
+    keeper.receive_backup_message(OLD, backup_message(vec![applied(app(1, 100))], 2));
     assert_eq!(keeper.backup_epoch(), Some(epoch), "a backup without nesting is stored");
 }
 
@@ -394,11 +403,11 @@ fn backup_with_too_many_replicas_is_refused() {
     let mut keeper = Fixture::for_member(KEEPER, vec![]);
     let mut spec = app(1, 100);
     spec.services[0].replicas = 2_000;
-    keeper.receive_backup_message(OLD, keep_message(vec![applied(spec.clone())], 1));
+    keeper.receive_backup_message(OLD, backup_message(vec![applied(spec.clone())], 1));
     assert_eq!(keeper.backup_epoch(), None);
     spec.services = vec![spec.services[0].clone(); 2];
     spec.services.iter_mut().for_each(|service| service.replicas = 600);
-    keeper.receive_backup_message(OLD, keep_message(vec![applied(spec)], 2));
+    keeper.receive_backup_message(OLD, backup_message(vec![applied(spec)], 2));
     assert_eq!(keeper.backup_epoch(), None, "the limit is on all services together");
 }
 
@@ -416,11 +425,13 @@ fn adoption_of_an_application_changes_no_other_application() {
     ];
     for record in hostile {
         let spec = adoptable(PartitionPolicy::Autonomous);
-        keeper.receive_backup_message(OLD, keep_message(vec![applied(spec), record.clone()], 1));
+        keeper.receive_backup_message(OLD, backup_message(vec![applied(spec), record.clone()], 1));
         assert_eq!(keeper.backup_epoch(), None, "{record:?}");
     }
-    keeper
-        .receive_backup_message(OLD, keep_message(vec![applied(adoptable(PartitionPolicy::Autonomous))], 2));
+    keeper.receive_backup_message(
+        OLD,
+        backup_message(vec![applied(adoptable(PartitionPolicy::Autonomous))], 2),
+    );
     keeper.feed_peers(&[KEEPER], &[]);
     keeper.now = keeper.now + ADOPT_AFTER;
     keeper.feed_peers(&[KEEPER], &[]);
@@ -435,13 +446,13 @@ fn backups_and_acknowledgements_with_huge_numbers_are_refused() {
     let replica = ReplicaId { app: AppUid(1), service: app(1, 100).services[0].name.clone(), index: 0 };
     let cluster = ClusterName::new("east").unwrap();
     let mandated = HomeRecord::Mandated { replica, mandate, cluster };
-    keeper.receive_backup_message(OLD, keep_message(vec![applied(app(1, 100)), mandated], 1));
+    keeper.receive_backup_message(OLD, backup_message(vec![applied(app(1, 100)), mandated], 1));
     assert_eq!(keeper.backup_epoch(), None);
     let mut at_max_generation = applied(app(1, 100));
     if let HomeRecord::Applied { generation, .. } = &mut at_max_generation {
         *generation = u64::MAX;
     }
-    keeper.receive_backup_message(OLD, keep_message(vec![at_max_generation], 1));
+    keeper.receive_backup_message(OLD, backup_message(vec![at_max_generation], 1));
     assert_eq!(keeper.backup_epoch(), None);
 
     let mut old = Fixture::for_member(OLD, vec![]);

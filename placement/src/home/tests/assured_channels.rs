@@ -1,11 +1,12 @@
-//! Tests of services connected by ASSURED channels.
+//! Tests of services connected by `ASSURED` channels, whose bandwidth and delay limit must be met.
 
 use codeco_protocol::units::BitsPerSecond;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::*;
 
-/// Returns two replicas of a cache, which sorts first by name, with an ASSURED channel to a source.
+/// Returns an application with two replicas of `cache` and one of `source`, joined by an `ASSURED` channel.
+/// The cache sorts first by name, so it is placed first.
 fn connected() -> AppSpec {
     let mut spec = app(1, 100);
     let [cache, source] = ["cache", "source"].map(|name| ServiceName::new(name).unwrap());
@@ -33,6 +34,7 @@ fn connected() -> AppSpec {
 fn home_keeps_services_with_an_assured_channel_in_one_cluster() {
     let mut fixture = Fixture::new();
     let asked = fixture.apply(connected());
+    // Both clusters bid, the east lower.
     let offered = offers(&fixture.answer_bids(&asked, EAST));
     // The two copies would score better apart, but then no cluster would suit the source.
     assert_eq!(offered.iter().map(|(lead, ..)| *lead).collect::<Vec<_>>(), [EAST; 3]);

@@ -1,4 +1,4 @@
-//! Tests of application backups on other members.
+//! Tests of application backups on other members. A *revision* numbers the backups of an application.
 
 use super::*;
 
@@ -19,6 +19,7 @@ impl Fixture {
         self.feed(HomeInput::Backup { from: KEEPER, message });
     }
 
+    /// Returns the number of keepers that have the current specification on disk.
     fn keepers(&self) -> usize {
         self.home.apps().next().unwrap().1.keepers().count()
     }
@@ -28,6 +29,7 @@ impl Fixture {
 fn specification_is_durable_once_any_backup_contains_it() {
     let mut fixture = Fixture::new();
     fixture.feed(HomeInput::Keepers(vec![KEEPER]));
+    // Two replicas of 100 millicores each; the second specification asks for 200.
     let asked = fixture.apply(app(2, 100));
     let first = sent_revision(&asked);
     fixture.answer_bids(&asked, EAST);
@@ -43,6 +45,7 @@ fn specification_is_durable_once_any_backup_contains_it() {
 
 #[test]
 fn home_gives_the_same_result_for_batched_and_single_inputs() {
+    // Delivers three reports of ready copies, and returns the home's state and the rollout's progress.
     let run = |at_once: bool| {
         let mut fixture = Fixture::new();
         let asked = fixture.apply(app(3, 100));
@@ -74,5 +77,6 @@ fn home_gives_the_same_result_for_batched_and_single_inputs() {
         (fixture.home.snapshot(), fixture.home.progress(AppUid(1), &replica(0).service))
     };
     assert_eq!(run(true), run(false));
+    // All three replicas serve the current specification.
     assert_eq!(run(true).1.current, 3);
 }

@@ -1,4 +1,6 @@
 //! Tests of the order of bid requests, and of the events for unplaceable replicas.
+//!
+//! `EAST` and `WEST` are the leads of two clusters. `app(1, 100)` is one replica of 100 millicores.
 
 use codeco_protocol::demands::Priority;
 use codeco_protocol::workload::PartitionPolicy;
@@ -34,7 +36,8 @@ fn low_priority_replica_is_not_starved_by_unplaceable_ones() {
     let asks_for_the_low_one = |sent: &[(MemberId, M)]| {
         sent.iter().any(|(_, m)| matches!(m, M::BidRequest { context, .. } if context.uid == AppUid(9)))
     };
-    // At any time, one of them has a round of bids open.
+    // Four high-priority applications find no room. They are staggered, so that one always has a round of
+    // bids open.
     for uid in 1..5 {
         let asked = fixture.apply(named(uid, Priority::Gold));
         fixture.refuse_in_the_east(&asked);
@@ -58,6 +61,7 @@ fn replica_that_cannot_migrate_is_not_reported_as_unplaceable() {
     spec.services[0].spec.partition = PartitionPolicy::Autonomous;
     let asked = fixture.apply(spec);
     fixture.answer_bids(&asked, WEST);
+    // Replica 0 is ready under generation 1.
     fixture.report_accepted(WEST, 0, 1);
     let mut out = vec![];
     fixture.home.drain_cluster(fixture.now, &cluster(WEST), true, &mut out);
@@ -84,6 +88,7 @@ fn restored_mandate_without_an_offer_record_counts_as_offered() {
     let asked = fixture.advance(Micros::from_secs(1));
     assert_eq!(offers(&fixture.answer_bids(&asked, WEST)), []);
     let mut out = vec![];
+    // An operator declares the east lost, which frees its one mandate.
     assert_eq!(fixture.home.cluster_lost(fixture.now, &cluster(EAST), &mut out), 1);
     let asked = fixture.carry_out(out);
     assert_eq!(offers(&fixture.answer_bids(&asked, WEST)), [(WEST, term(1, WEST), MandateId(2))]);
@@ -93,6 +98,7 @@ fn restored_mandate_without_an_offer_record_counts_as_offered() {
 fn bids_for_an_earlier_life_of_the_home_are_ignored() {
     let mut fixture = Fixture::new();
     let earlier = fixture.apply(app(1, 100));
+    // A higher `first_revision` marks a later life, whose request ids start above it.
     fixture.home =
         Home::recover(HomeConfig { first_revision: 1 << 16, ..HomeConfig::new(HOME, 1) }, &fixture.journal);
     let asked = [fixture.feed_clusters(), fixture.advance(Micros(1))].concat();

@@ -1,4 +1,7 @@
-//! Tests of the home's brake, and of the rate limit for destructive steps.
+//! Tests of the home's brake, and of the rate limit for steps that stop or replace copies.
+//!
+//! `EAST`, `WEST` and `NORTH` are the leads of three clusters. `app(n, 100)` is `n` replicas of 100
+//! millicores.
 
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -29,7 +32,8 @@ impl Fixture {
         fixture
     }
 
-    /// Marks the given clusters as reachable and delivers a `Watch` from each; the others are silent.
+    /// Marks the given clusters as reachable and delivers from each a `Watch`, a lead's periodic check of its
+    /// home. The others are silent.
     fn feed_reachable(&mut self, reachable: &[MemberId]) -> Vec<(MemberId, M)> {
         let list = ALL.map(|lead| facts(name_of(lead), term(1, lead), reachable.contains(&lead)));
         let mut sent = self.feed(HomeInput::Clusters(list.to_vec()));
@@ -48,7 +52,8 @@ impl Fixture {
         }
     }
 
-    /// Returns `true` if the home requests bids to move the replica within `span`.
+    /// Returns `true` if the home requests bids to move the replica within `span`, while only the clusters in
+    /// `reachable` are heard.
     fn moves_within(&mut self, span: Micros, reachable: &[MemberId]) -> bool {
         let end = self.now + span;
         while self.now < end {
@@ -108,6 +113,7 @@ fn releasing_the_brake_for_a_cluster_moves_its_replicas() {
 fn home_does_not_brake_for_losses_far_apart_in_time() {
     let mut fixture = Fixture::among_three();
     assert!(fixture.moves_within(Micros::from_secs(30), &[WEST, NORTH]));
+    // After 700 s the east counts as long gone, and the brake leaves it out.
     fixture.run_for(Micros::from_secs(700), &[WEST, NORTH]);
     let mut second = app(1, 100);
     second.context.uid = AppUid(2);
@@ -119,12 +125,14 @@ fn home_does_not_brake_for_losses_far_apart_in_time() {
     fixture.run_for(Micros::from_secs(60), &[NORTH]);
     assert!(!fixture.home.is_braked(), "only one of the two remaining clusters is silent");
     let lost = fixture.journal.iter().filter(|record| matches!(record, HomeRecord::Lost { .. })).count();
+    // One mandate was lost in the east, and one in the west.
     assert_eq!(lost, 2);
 }
 
 #[test]
 fn home_brake_does_not_count_a_long_gone_cluster() {
     let mut fixture = Fixture::among_three();
+    // After 700 s of silence the west counts as long gone. Then the east falls silent too.
     fixture.run_for(Micros::from_secs(700), &[EAST, NORTH]);
     assert!(
         fixture.moves_within(Micros::from_secs(30), &[NORTH]),
@@ -134,6 +142,7 @@ fn home_brake_does_not_count_a_long_gone_cluster() {
 
 #[test]
 fn scaling_down_is_rate_limited_but_deletion_is_not() {
+    // Counts the mandates that the home has begun to take back.
     let recalling = |fixture: &Fixture| {
         fixture.journal.iter().filter(|record| matches!(record, HomeRecord::Recalling { .. })).count()
     };

@@ -1,4 +1,7 @@
 //! Tests of silent clusters, and of resolving two copies after a reconnect.
+//!
+//! `EAST` and `WEST` are the leads of two clusters. A `Watch` is a lead's periodic check of its home. The
+//! home *recalls* a mandate to get it back.
 
 use codeco_protocol::workload::PartitionPolicy;
 
@@ -26,6 +29,7 @@ fn in_the_east(partition: PartitionPolicy, on_reconnect: OnReconnect) -> Fixture
 }
 
 impl Fixture {
+    /// Delivers the lead's report that replica 0 is ready under this mandate and attempt.
     fn report_ready(&mut self, lead: MemberId, mandate: u64, attempt: u64) -> Vec<(MemberId, M)> {
         let (term, mandate) = (term(self.terms[&lead], lead), MandateId(mandate));
         let token = Token { term, mandate, attempt: Attempt(attempt), ..Token::default() };
@@ -97,6 +101,7 @@ impl Fixture {
 fn home_reassigns_a_fenced_replica_only_after_its_copy_has_surely_stopped() {
     let mut fixture = in_the_east(PartitionPolicy::Fence, OnReconnect::KeepOriginal);
     let grace = fixture.home.apps().next().unwrap().1.spec.services[0].spec.stop_grace;
+    // The 3 s are the `allowance` of `send_watch`: the time that the lead needs to end its copies.
     assert!(
         fixture.until_asked(Micros(LOST_AFTER.0 + grace.0 + 3_000_000)).is_empty(),
         "the copy may still be stopping"
@@ -169,6 +174,7 @@ fn home_lets_an_autonomous_replica_run_twice_at_most() {
 fn home_keeps_the_copy_that_the_reconnect_policy_selects() {
     use OnReconnect::{BestScore, KeepNewest, KeepOriginal, LongestRunning};
     let (east, west) = ((EAST, MandateId(1)), (WEST, MandateId(2)));
+    // Each case: the policy, the attempt of the east's copy, and the lead and mandate that are recalled.
     for (rule, attempt, dropped) in [
         (KeepOriginal, 1, west),
         (KeepNewest, 1, east),
@@ -210,6 +216,7 @@ fn new_lost_after_applies_once_the_cluster_runs_the_new_generation() {
     before.services[0].spec.lost_after = None;
     let asked = fixture.apply(before);
     fixture.answer_bids(&asked, EAST);
+    // Replica 0 is ready under generation 1, and below under generation 2.
     fixture.report_accepted(EAST, 0, 1);
     fixture.apply(spec(PartitionPolicy::Autonomous, OnReconnect::KeepOriginal));
     assert!(
@@ -237,6 +244,7 @@ fn recall_continues_after_its_cluster_is_lost() {
     fixture.home.drain_cluster(fixture.now, &cluster(EAST), true, &mut out);
     fixture.carry_out(out);
     let asked = fixture.advance(Micros::from_secs(1));
+    // The drain recalls the mandate of replica 0. The east falls silent before it returns it.
     assert_eq!(recalls(&fixture.answer_bids(&asked, WEST)), [0]);
     let asked = fixture.until_asked(Micros::from_secs(30));
     assert_eq!(offers(&fixture.answer_bids(&asked, WEST)).len(), 1);
@@ -249,10 +257,13 @@ fn home_keeps_the_original_if_the_replacements_cluster_is_silent() {
     let asked = fixture.until_asked(Micros::from_secs(40));
     fixture.answer_bids(&asked, WEST);
     fixture.report_ready(WEST, 2, 1);
+    // The last argument is `reachable`: only the east is.
     let clusters = [EAST, WEST].map(|lead| facts(cluster(lead), term(1, lead), lead == EAST));
     fixture.feed(HomeInput::Clusters(clusters.to_vec()));
     fixture.report_ready(EAST, 1, 1);
     assert!(fixture.recalls_after(Micros::from_secs(1)).is_empty(), "the newest may be gone");
+    // The west has now been silent for `LOST_AFTER`, so its copy counts as gone and the east's mandate is
+    // current again.
     fixture.now = fixture.now + LOST_AFTER;
     fixture.send_watch(EAST);
     let (_, app) = fixture.home.apps().next().unwrap();

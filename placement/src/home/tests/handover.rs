@@ -1,4 +1,5 @@
-//! Tests of passing a checkpoint from a copy in one cluster to the next copy in another.
+//! Tests of passing a checkpoint from a copy in one cluster to the next copy in another. A checkpoint is
+//! *fresh* if the most recent copy left it.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::workload::ContainerSpec;
@@ -33,6 +34,7 @@ fn in_the_east() -> Fixture {
     }];
     let asked = fixture.apply(spec);
     assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, EAST)), None);
+    // Replica 0 is ready under generation 1.
     fixture.report_accepted(EAST, 0, 1);
     fixture
 }
@@ -69,6 +71,7 @@ fn checkpoint_is_passed_on_and_is_fresh_only_for_the_next_mandate() {
 #[test]
 fn late_checkpoint_is_passed_to_the_next_cluster() {
     let mut fixture = in_the_east();
+    // The east returns the mandate of replica 0 first, and sends the checkpoint afterwards.
     let asked = fixture.return_mandate(EAST, 0);
     let old = Checkpoint { fresh: false, ..fresh_checkpoint() };
     fixture.receive(EAST, handed_back(old.clone()));

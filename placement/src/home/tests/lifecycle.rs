@@ -1,4 +1,8 @@
-//! Tests of failing rollouts, jobs, pins, manifest history and lost clusters.
+//! Tests of failing rollouts, jobs, services with one replica per cluster, manifest history and lost
+//! clusters.
+//!
+//! A rollout *picks* the replicas whose copies may be replaced now. `report_phase(index, generation, phase)`
+//! delivers a lead's report on a copy; generation 1 is the first specification.
 
 use codeco_protocol::api::load_manifests;
 
@@ -30,6 +34,7 @@ impl Fixture {
         fixture
     }
 
+    /// Returns the indices of the replicas whose mandate satisfies `is_match`.
     fn indices(&self, is_match: impl Fn(&HomeMandate) -> bool) -> Vec<u32> {
         let replicas = self.home.apps().flat_map(|(_, app)| &app.replicas);
         replicas
@@ -75,6 +80,7 @@ impl Fixture {
 fn rollout_pauses_while_a_new_copy_has_relapsed() {
     let mut fixture = Fixture::running(from_manifest("", "replicas: 3"));
     fixture.apply(from_manifest("hostname: two,", "replicas: 3"));
+    // Replica 0's new copy becomes ready and then relapses, so no further replica is picked.
     fixture.report_phase(0, 2, RunPhase::Ready);
     fixture.report_phase(0, 2, RunPhase::Starting);
     fixture.report_phase(1, 2, RunPhase::Ready);
@@ -142,6 +148,7 @@ fn deletion_skips_a_lost_cluster_and_notifies_it_on_return() {
 fn switch_to_each_cluster_keeps_copies_and_a_silent_cluster_blocks_no_rollout() {
     let mut fixture = Fixture::running(from_manifest("", "replicas: 1"));
     let asked = fixture.apply(from_manifest("", "each: cluster"));
+    // The east keeps its copy: no mandate is recalled, and only the west gets an offer.
     assert_eq!(
         (recalls(&asked), offers(&fixture.answer_bids(&asked, EAST))),
         (vec![], vec![(WEST, term(1, WEST), MandateId(1))])
@@ -151,6 +158,8 @@ fn switch_to_each_cluster_keeps_copies_and_a_silent_cluster_blocks_no_rollout() 
     fixture.terms.remove(&EAST);
     fixture.feed_clusters();
     fixture.apply(from_manifest("hostname: three,", "each: cluster"));
+    // Both replicas keep their mandates. Only replica 1, in the reachable west, may be stopped for the
+    // rollout.
     assert_eq!(
         (fixture.mandated(), fixture.indices(|held| held.rolling.is_some_and(|pick| pick.stop_first))),
         (vec![0, 1], vec![1])
@@ -168,6 +177,7 @@ fn each_of_three_thousand_clusters_is_asked_only_for_its_own_replica() {
     };
     fixture.feed(HomeInput::Clusters((0..3_000).map(site).collect()));
     let mut asked = fixture.apply(from_manifest("", "each: cluster"));
+    // One round of bids covers only part of the replicas, so answer three.
     for _ in 0..3 {
         let bid = |(from, message): (MemberId, M)| {
             let M::BidRequest { request, demands, .. } = message else { return None };
@@ -191,6 +201,7 @@ fn each_of_three_thousand_clusters_is_asked_only_for_its_own_replica() {
 #[test]
 fn last_ten_manifests_are_kept_beside_the_present_one() {
     let mut fixture = Fixture::new();
+    // Generation `n` has `n` replicas.
     (1..=15).for_each(|replicas| drop(fixture.apply(from_manifest("", &format!("replicas: {replicas}")))));
     let fixture = fixture.restarted();
     let matching_generation = |(generation, text): (u64, &[u8])| {
@@ -208,6 +219,7 @@ fn plan_uses_the_room_of_all_clusters_also_beyond_a_sample() {
     let site = |number: u128| {
         facts(ClusterName::new(format!("site-{number}")).unwrap(), term(1, MemberId(number)), true)
     };
+    // Ten clusters have room for three replicas each, so 30 of the 31 fit.
     fixture.feed(HomeInput::Clusters((10..20).map(site).collect()));
     let mut out = vec![];
     let request = fixture.home.begin_plan(fixture.now, app(31, 100), &mut out).unwrap();

@@ -1,4 +1,5 @@
-//! Tests of plans (dry runs of an apply).
+//! Tests of plans (dry runs of an apply). `app(n, cpu)` is an application with `n` replicas of `cpu`
+//! millicores each.
 
 use super::*;
 
@@ -44,6 +45,7 @@ fn home_journals_nothing_for_a_plan() {
 
 #[test]
 fn plan_requests_bids_only_for_new_and_changed_replicas() {
+    // Two replicas of 100 millicores run already, one in each cluster.
     let mut fixture = Fixture::placed(2);
     assert_eq!([fixture.holder(0), fixture.holder(1)], [EAST, WEST]);
     let (request, asked) = fixture.start_plan(app(2, 100));

@@ -1,4 +1,7 @@
-//! Tests of the roll call: homes whose journal and keepers lack a mandate.
+//! Tests of the roll call: a restarted home asks every cluster for mandates that its journal and its keepers
+//! lack.
+//!
+//! `EAST` and `WEST` are the leads of two clusters. `app(1, 100)` is one replica of 100 millicores.
 
 use codeco_protocol::messages::BackupAnswer;
 use codeco_protocol::token::ORIGIN;
@@ -8,11 +11,13 @@ use super::*;
 
 const KEEPER: MemberId = MemberId(7);
 
-/// Returns a home whose journal has both clusters and no application, after its keeper has restored `spec`
-/// without any mandate. The west is unreachable.
+/// Returns a home that has restored `spec`, without any mandate, from its keeper's backup. Its journal knew
+/// both clusters but no application. The west is unreachable.
 fn restored(spec: AppSpec) -> Fixture {
     let mut before = Fixture::new();
     let mut out = vec![];
+    // A home restores a forgotten application only if its epoch was taken from the clock, hence the late wall
+    // time.
     before.home.apply(before.now, WallTime(ORIGIN.0 + 100_000_000), spec, &mut out).unwrap();
     before.carry_out(out);
     let records = Opaque(wire::encode(&AppRecords(before.journal)).unwrap());
@@ -36,6 +41,7 @@ impl Fixture {
         })
     }
 
+    /// Returns the reason why replica 0 is not placed.
     fn waiting(&self) -> String {
         self.home.apps[&AppUid(1)].replica(&replica(0).service, 0).unwrap().waiting.clone().unwrap()
     }
@@ -82,6 +88,7 @@ fn restored_home_waits_half_a_minute_for_a_silent_cluster_under_any_policy() {
 #[test]
 fn roll_call_asks_every_cluster_once_and_requests_no_resources() {
     let mut spec = app(1, 100);
+    // No cluster has this label, so the replica may run in neither.
     spec.services[0].cluster_selector = vec![("site".into(), "old".into())];
     let mut fixture = restored(spec);
     fixture.home.config.bidders_max = 1;

@@ -1,4 +1,5 @@
-//! Tests of the adoption of an application by another home.
+//! Tests of the adoption of an application by another home. The two numbers of an offer are the mandate and
+//! the generation; a number after a node is its free millicores.
 
 use super::*;
 
@@ -16,6 +17,7 @@ impl Harness {
         offer
     }
 
+    /// Returns a lead that has placed one such replica on `N1`, and the copy's token.
     fn placed_adoptable() -> (Self, Token) {
         let mut harness = Self::with_nodes();
         let offer = harness.adoptable_offer(EPOCH, 1, 1);
@@ -46,6 +48,7 @@ fn lead_follows_a_new_home_without_touching_the_copy() {
         next.request_lease(N1, 900, vec![brief(token)]);
         next.send_report(N1, 900, vec![copy]);
         assert_eq!(next.stage().placement().map(|p| p.token), Some(token));
+        // `send_recall` comes from the previous home, and names mandate 1.
         assert!(next.send_recall(1).is_empty());
         let recall = M::Recall { epoch: NEW_HOME_EPOCH, mandate: MandateId(1), replica: replica() };
         let sent = next.receive(NEW_HOME, recall.clone());
@@ -72,6 +75,7 @@ fn lead_ignores_a_new_home_if_adoption_is_not_allowed() {
 #[test]
 fn different_mandate_from_a_new_home_ends_the_held_one_first() {
     let (mut harness, token) = Harness::placed_adoptable();
+    // The new home offers mandate 1,001, while the cluster holds mandate 1.
     let offer = harness.adoptable_offer(NEW_HOME_EPOCH, 1_001, 1);
     let sent = harness.receive(NEW_HOME, offer.clone());
     assert!(any_sent(&sent, |m| matches!(m, M::Close { token: t, .. } if *t == token)), "{sent:?}");

@@ -1,11 +1,12 @@
-//! Tests of bid hints: communicating replicas that are offered one by one.
+//! Tests of bid hints. A hint is the node that a bid chose for a replica together with its partners; the lead
+//! uses it when the replicas are later offered one by one. Every offer here is for mandate 1, generation 1.
 
 use codeco_protocol::messages::Demand;
 use codeco_protocol::workload::ChannelSpec;
 
 use super::*;
 
-/// Sets up two distant nodes. Only the one with less room has the `disk` label.
+/// Sets up two distant nodes. Only `N2`, which has less room, has the `disk` label.
 fn distant_nodes() -> Harness {
     let mut harness = Harness::with_nodes();
     for (node, other) in [(N1, N2), (N2, N1)] {
@@ -50,6 +51,7 @@ fn request_joint_bid(harness: &mut Harness) -> AppContext {
 #[test]
 fn hint_sends_a_replica_to_the_node_that_its_partner_needs() {
     let mut harness = distant_nodes();
+    // Without a bid, the replica goes to the emptier node. `.0` is the node of the reservation.
     assert_eq!(
         find_reserve(&harness.send_offer(1, 1, PartitionPolicy::Autonomous)).unwrap().0,
         N1,
@@ -77,6 +79,7 @@ fn hint_is_ignored_if_expired_or_its_node_is_cordoned() {
         if is_cordoned {
             harness.lead.members.get_mut(&N2).unwrap().facts.as_mut().unwrap().cordoned = true;
         } else {
+            // Let 20 seconds pass, more than a hint lasts, while both nodes renew their leases.
             for _ in 0..20 {
                 harness.now = harness.now + Micros::from_secs(1);
                 harness.request_lease(N1, 1_000, vec![]);

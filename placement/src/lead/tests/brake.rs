@@ -1,9 +1,11 @@
-//! Tests of the brake: a lead loses most of its cluster at once.
+//! Tests of the brake: a lead loses most of its cluster at once. A number after a node is its free
+//! millicores.
 
 use super::*;
 
 const N3: NodeId = MemberId(3);
 const N4: NodeId = MemberId(4);
+/// Long enough for a silent node to be waited out.
 const LONG: Micros = Micros::from_secs(8);
 
 impl Harness {
@@ -19,6 +21,8 @@ impl Harness {
         (harness, token)
     }
 
+    /// Advances time by `span`, during which only the nodes in `alive` request leases. Returns the messages
+    /// sent.
     fn advance_with_only(&mut self, span: Micros, alive: &[NodeId]) -> Vec<(MemberId, M)> {
         let end = self.now + span;
         let mut sent = vec![];
@@ -103,6 +107,7 @@ fn braked_lead_places_new_replicas() {
 fn operators_brake_release_applies_at_once_and_to_the_next_lead() {
     let (mut harness, _) = Harness::with_most_nodes_silent(PartitionPolicy::Fence);
     let (released, sent) = harness.release_brake();
+    // One replica was waiting for its node.
     assert_eq!(released, Ok(1));
     assert_eq!(find_reserve(&sent).map(|(node, _)| node), Some(N4));
     assert_eq!(harness.release_brake().0, Err(BrakeError::NotEngaged));
@@ -136,6 +141,8 @@ fn settling_an_inherited_owed_copy_does_not_bypass_the_brake() {
     let mut next = Harness::from_journal(harness.journal.clone());
     next.join_node(N4, 700);
     next.advance_with_only(LONG, &[N4]);
+    // The next lead inherits the copy on `N1` as owed: given up, but not confirmed closed. An empty report
+    // settles that, but the two nodes still silent may have a later copy.
     let mut sent = next.send_report(N1, 900, vec![]);
     sent.extend(next.advance_with_only(Micros::from_secs(1), &[N1, N4]));
     assert_eq!((find_reserve(&sent), next.brake_counts()), (None, Some((2, 4, 1))));
@@ -148,6 +155,7 @@ fn brake_ignores_nodes_that_were_lost_long_ago() {
     harness.join_node(N4, 700);
     harness.place_replica(PartitionPolicy::Fence);
     assert!(find_reserve(&harness.advance_with_only(LONG, &[N2, N3, N4])).is_some(), "one of four");
+    // After 600 seconds, the lost `N1` no longer counts.
     harness.advance_with_only(Micros::from_secs(600), &[N2, N3, N4]);
     harness.advance_with_only(LONG, &[N3, N4]);
     assert_eq!(harness.brake_counts(), None, "one of three");

@@ -1,4 +1,5 @@
-//! Tests of replicas whose home is silent.
+//! Tests of replicas whose home is silent. The lead asks the home for contact with `Watch`, and the home
+//! answers with `Watched`. A number after a node is its free millicores.
 
 use super::*;
 
@@ -38,10 +39,12 @@ impl Harness {
         sent
     }
 
+    /// Returns the token of the only replica's current copy.
     fn token(&self) -> Token {
         self.lead.mandates().next().unwrap().1.stage.placement().unwrap().token
     }
 
+    /// Returns a node's list of copies, with one ready copy.
     fn held(&self, token: Token) -> Vec<HeldBrief> {
         vec![HeldBrief { replica: replica(), token, phase: HeldPhase::Committed, run: RunPhase::Ready }]
     }
@@ -69,6 +72,7 @@ fn fence_replica_stops_only_after_its_home_is_silent_for_the_limit() {
     let mut harness = Harness::with_lost_after();
     let token = harness.token();
     let held = harness.held(token);
+    // Stop one second short of the limit.
     let sent = harness.advance(Micros(LIMIT.0 - 1_000_000), N1, &held);
     assert!(!has_close(&sent), "it may still run");
     assert!(has_close(&harness.advance(Micros::from_secs(2), N1, &held)), "the limit is over");
@@ -104,6 +108,7 @@ fn mandate_reassigned_by_its_home_is_closed_and_returned() {
 fn new_lead_grants_no_lease_for_a_lost_after_replica_before_its_home_answers() {
     let mut harness = Harness::with_lost_after();
     let token = harness.token();
+    // A new lead, recovered from the journal, at the same time as the old one.
     let mut harness =
         Harness { now: harness.now, ..Harness::from_journal(std::mem::take(&mut harness.journal)) };
     let spec = harness.lead.mandates().next().unwrap().1.spec.clone();

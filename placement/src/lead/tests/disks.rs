@@ -1,4 +1,6 @@
 //! Tests of a new lead that receives outdated reports: from a rolled-back disk, from a clone, or simply late.
+//! A clone is a duplicate of a machine or site, whose original may still run. A number after a node is its
+//! free millicores; the two numbers of an offer are the mandate and the generation.
 
 use super::*;
 
@@ -7,7 +9,8 @@ fn reported_copy(token: Token, phase: HeldPhase) -> Vec<HeldReplica> {
     vec![HeldReplica { brief: HeldBrief { phase, ..brief(token) }, spec: spec(1, PartitionPolicy::Fence) }]
 }
 
-/// A `fence` replica has gone from `N1` to `N2`, and the end of the earlier copy is proven.
+/// Returns a lead whose `fence` replica has gone from `N1` to `N2`, with the tokens of the earlier and the
+/// later copy. The end of the earlier copy is proven.
 fn with_moved_replica() -> (Harness, Token, Token) {
     let mut harness = Harness::with_nodes();
     let (_, earlier) = harness.place_replica(PartitionPolicy::Fence);
@@ -27,6 +30,8 @@ fn goes_elsewhere(sent: &[(MemberId, M)]) -> bool {
 #[test]
 fn later_fenced_copy_wins_over_an_ended_one_reported_first() {
     let phases = [HeldPhase::Committed, HeldPhase::Stopping];
+    // `first` is the phase that `N1` reports for the earlier copy, `second` the one that `N2` reports for the
+    // later copy.
     for (first, second) in phases.into_iter().flat_map(|first| phases.map(|second| (first, second))) {
         let (harness, earlier, later) = with_moved_replica();
         let mut harness = Harness::from_journal(harness.journal);
@@ -87,6 +92,7 @@ fn cloned_site_waits_out_its_original_from_the_homes_first_offer() {
     let mut harness = Harness::with_nodes();
     harness.place_replica(PartitionPolicy::Fence);
     let mut harness = Harness::from_journal(harness.journal);
+    // A cold start: the whole site may have been off, or be a clone.
     harness.feed(LeadInput::StartTermCold(harness.lead.term().next_for(LEAD)));
     harness.send_report(N1, 1_000, vec![]);
     let mut sent = harness.advance(Micros::from_secs(20), N1, &[]);

@@ -29,6 +29,7 @@ impl Harness {
 #[test]
 fn unplaceable_replica_does_not_use_up_the_move_limit() {
     let mut harness = Harness::new();
+    // The last argument is the CPU request: 5,000 millicores fit on no node, 100 do.
     harness.offer_replica(&replica_of("s", 0), 5_000);
     harness.offer_replica(&replica_of("s", 1), 100);
     // Without nodes the mandates were handed back at once. Drop those records to keep the mandates.
@@ -70,8 +71,11 @@ fn stalled_move_does_not_block_a_drain_forever() {
     (drained.cordoned, drained.draining) = (true, true);
     let (node, token) = find_reserve(&harness.feed(LeadInput::Tick)).expect("one moves");
     harness.confirm_placement(node, &replica_of("s", 0), token);
+    // The first move never becomes ready. After one minute it still blocks the second; ten minutes later it
+    // does not.
     for (minutes, second_moves) in [(1, false), (10, true)] {
         harness.now = harness.now + Micros::from_secs(60 * minutes);
+        // Keep the nodes from being waited out.
         for member in harness.lead.members.values_mut() {
             member.lease.on_grant_sent(harness.now);
         }

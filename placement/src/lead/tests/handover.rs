@@ -1,4 +1,7 @@
-//! Tests of checkpoint hand-over between copies.
+//! Tests of checkpoint hand-over between copies. A node delivers a stopped copy's checkpoint with `Left`, and
+//! the lead acknowledges it with `Taken`. A checkpoint is fresh if no copy can have run since it was made,
+//! and stale otherwise. Offering a higher generation makes the lead stop the current copy. A number after a
+//! node is its free millicores.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::workload::ContainerSpec;
@@ -99,8 +102,8 @@ fn checkpoint_survives_a_takeover_and_is_fresh_only_for_the_next_copy() {
     assert!(any_sent(&harness.send_recall(1), is_hand_back));
 }
 
-/// Sets up a copy on the first node, and returns the checkpoint message that its silent node will deliver
-/// late.
+/// Sets up a copy on the first node. Returns the harness, the copy's token, and the checkpoint message that
+/// its silent node will deliver late.
 fn with_late_checkpoint() -> (Harness, Token, M) {
     let mut harness = Harness::with_nodes();
     let (node, first) = find_reserve(&harness.offer_fenced(1)).unwrap();
@@ -125,14 +128,14 @@ fn late_checkpoint_is_passed_on_as_stale_unless_a_newer_one_exists() {
 
     let mut recovered = Harness::from_journal(harness.journal.clone());
     for harness in [&mut harness, &mut recovered] {
-        let left = harness
+        let stored = harness
             .lead
             .snapshot()
             .into_iter()
             .find(|record| matches!(record, LeadRecord::Checkpoint { .. }));
         assert!(
-            matches!(left, Some(LeadRecord::Checkpoint { given_to: Some(recipient), .. }) if recipient == first),
-            "{left:?}"
+            matches!(stored, Some(LeadRecord::Checkpoint { given_to: Some(recipient), .. }) if recipient == first),
+            "{stored:?}"
         );
     }
     harness.offer_fenced(3);

@@ -1,4 +1,5 @@
-//! Tests of jobs, and of the version that a copy runs after the loss of its node.
+//! Tests of jobs, and of the version that a copy runs after the loss of its node. The number in `job_offer`
+//! is the generation.
 
 use codeco_protocol::units::WallTime;
 use codeco_protocol::workload::ContainerSpec;
@@ -38,6 +39,7 @@ fn finished_job_survives_node_loss_and_reruns_only_when_changed() {
     let mut harness = Harness::with_nodes();
     let first = find_reserve(&harness.receive(HOME, job_offer(&harness, 1, None))).unwrap();
     run_to_finish(&mut harness, first);
+    // `N1`, on which the job ran, falls silent and is lost.
     assert_eq!(find_reserve(&harness.advance(Micros::from_secs(30), N2, &[])), None);
     let mut harness = Harness::from_journal(harness.lead.snapshot());
     harness.send_report(N2, 800, vec![]);
@@ -54,21 +56,23 @@ fn finished_job_survives_node_loss_and_reruns_only_when_changed() {
 fn scheduled_job_runs_on_time_and_makes_up_missed_runs_once() {
     let mut harness = Harness::with_nodes();
     // Sets the wall clock to the given minute.
-    let minute =
+    let set_minute =
         |harness: &mut Harness, minute: u64| harness.feed(LeadInput::Clock(WallTime(minute * 60_000)));
-    minute(&mut harness, 61);
+    set_minute(&mut harness, 61);
+    // The hourly job is first due at minute 120.
     assert_eq!(find_reserve(&harness.receive(HOME, job_offer(&harness, 1, Some("@hourly")))), None);
-    assert_eq!(find_reserve(&minute(&mut harness, 119)), None);
-    let (node, token) = find_reserve(&minute(&mut harness, 120)).unwrap();
+    assert_eq!(find_reserve(&set_minute(&mut harness, 119)), None);
+    let (node, token) = find_reserve(&set_minute(&mut harness, 120)).unwrap();
     run_to_finish(&mut harness, (node, token));
     assert!(
-        !any_sent(&minute(&mut harness, 179), |m| matches!(m, M::Close { .. })),
+        !any_sent(&set_minute(&mut harness, 179), |m| matches!(m, M::Close { .. })),
         "it is kept for its log"
     );
-    assert!(any_sent(&minute(&mut harness, 610), |m| matches!(m, M::Close { .. })));
+    // Eight runs are due by minute 610; a single one makes up for them.
+    assert!(any_sent(&set_minute(&mut harness, 610), |m| matches!(m, M::Close { .. })));
     let next = find_reserve(&harness.send_closed(node, token, ClosedReason::Stopped)).unwrap();
     run_to_finish(&mut harness, next);
-    assert!(!any_sent(&minute(&mut harness, 611), |m| matches!(m, M::Close { .. } | M::Reserve { .. })));
+    assert!(!any_sent(&set_minute(&mut harness, 611), |m| matches!(m, M::Close { .. } | M::Reserve { .. })));
 }
 
 #[test]
@@ -76,6 +80,7 @@ fn successor_of_a_lost_copy_keeps_its_version_until_the_home_allows_an_update() 
     let mut harness = Harness::with_nodes();
     let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);
     harness.send_closed(node, token, ClosedReason::Stopped);
+    // Mandate 1, generation 2, without permission to replace the copy.
     let mut newer = harness.offer(1, 2, PartitionPolicy::Autonomous);
     if let M::Offer { replace, .. } = &mut newer {
         *replace = ReplacePolicy::Keep;

@@ -1,10 +1,12 @@
-//! Tests of nodes that CODECO does not control alone: taints, evicted or rejected pods, and pod limits.
+//! Tests of nodes that CODECO does not control alone: taints, evicted or rejected pods, and pod limits. A
+//! number after a node is its free millicores. Every offer starts as mandate 1, generation 1.
 
 use codeco_protocol::resources::PODS;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration};
 
 use super::*;
 
+/// Sends a lease request of `node`, with its facts altered by `change`.
 fn send_facts(
     harness: &mut Harness,
     node: NodeId,
@@ -65,6 +67,7 @@ fn evicted_copy_is_replaced_early_unless_it_is_fence() {
     let mut harness = Harness::with_nodes();
     let (node, first) = harness.place_replica(PartitionPolicy::Autonomous);
     harness.receive(node, status(RunPhase::Ready, first));
+    // `Leaving` means that the pod is being evicted.
     let sent = harness.receive(node, status(RunPhase::Leaving, first));
     let (next, second) = find_reserve(&sent).expect("at once");
     assert_ne!(next, node);
@@ -93,6 +96,7 @@ fn replica_rejected_by_every_node_backs_off_and_is_handed_back() {
     let (mut node, mut token) = harness.place_replica(PartitionPolicy::Autonomous);
     let is_declined =
         |sent: &[(MemberId, M)]| any_sent(sent, |message| matches!(message, M::Declined { .. }));
+    // The seconds between each rejection and the next reservation.
     let mut pauses = Vec::new();
     loop {
         let before = harness.now;
@@ -119,8 +123,9 @@ fn replica_rejected_by_every_node_backs_off_and_is_handed_back() {
 
 #[test]
 fn rejected_replica_waits_briefly_for_other_nodes_then_retries_the_same() {
-    // Returns the node it is finally placed on, and after how many seconds. With `selector`, it needs labels
-    // that only the first node has.
+    // Returns the node that the replica is finally placed on, and after how many seconds. The other node is
+    // full for `others_full_for` seconds. With `selector`, the replica needs labels that only the first node
+    // has.
     let placed_again = |others_full_for: u64, selector: bool| {
         let mut harness = Harness::with_nodes();
         let labels = if selector { vec![("disk".to_owned(), "fast".to_owned())] } else { vec![] };

@@ -1,4 +1,5 @@
-//! Tests of link reservations: during a replacement, and for an additional copy.
+//! Tests of bandwidth reservations on the nodes' links and the cluster's uplink: during a replacement, and
+//! for an additional copy. An outgoing copy is one that serves until its replacement is ready.
 
 use codeco_protocol::units::BitsPerSecond;
 use codeco_protocol::workload::ChannelSpec;
@@ -8,6 +9,7 @@ use super::super::constraints::{NodeRequest, Occupant};
 use super::super::links::usage;
 use super::*;
 
+/// The capacity of each node's link.
 const LINK: BitsPerSecond = BitsPerSecond(100);
 
 fn channel(from: &str, to: &str, bandwidth: u64) -> ChannelSpec {
@@ -67,6 +69,7 @@ fn outgoing_copy_counts_when_uplink_bandwidth_is_granted() {
     harness.receive(N1, ready);
     let (node, new, ready) = place(&mut harness, 0, 2, 0);
     assert_eq!(node, N2, "beside the old one, which serves until this one is ready");
+    // A second replica reserves 60 on the link of `N1`, where the outgoing copy still runs.
     assert_eq!(place(&mut harness, 1, 1, 60).0, N1);
 
     let with_uplink = offer(&harness, 0, 2, 60);
@@ -86,6 +89,8 @@ fn outgoing_copy_counts_when_uplink_bandwidth_is_granted() {
 }
 
 proptest! {
+    // Each entry of `placed` is an existing copy: its service, its node, and a number that is zero if it uses
+    // the uplink. `service` is that of the new copy; `capacities` are those of the three nodes' links.
     #[test]
     fn link_filter_names_the_first_link_that_the_new_copy_would_overbook(
         placed in proptest::collection::vec((0_usize..3, 1_u128..4, 0_u8..4), 0..7),

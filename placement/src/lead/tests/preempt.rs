@@ -1,4 +1,6 @@
-//! Tests of preemption: copies of lower classes make room for a replica that fits nowhere.
+//! Tests of preemption: copies of lower classes (priorities) make room for a replica that fits nowhere. The
+//! victim is a best-effort copy of 100 millicores. A number after a node is its free millicores; the two
+//! numbers of an offer are the mandate and the generation.
 
 use codeco_protocol::demands::Priority;
 use codeco_protocol::messages::{Demand, DrainOutlook};
@@ -9,7 +11,8 @@ fn preemptor() -> ReplicaId {
     ReplicaId { app: AppUid(2), ..replica() }
 }
 
-/// A home requests a bid for a replica. Returns `true` if there is room.
+/// A home requests a bid for a replica of `class` that needs `wanted` millicores. Returns `true` if there is
+/// room.
 fn has_room(harness: &mut Harness, class: Priority, wanted: u64) -> bool {
     let M::Offer { context, .. } = harness.offer(1, 1, PartitionPolicy::Autonomous) else { unreachable!() };
     let mut context = AppContext { uid: AppUid(2), ..context };
@@ -21,11 +24,13 @@ fn has_room(harness: &mut Harness, class: Priority, wanted: u64) -> bool {
     any_sent(&sent, |m| matches!(m, M::Bid { lines, .. } if lines[0].answer.is_ok()))
 }
 
-/// Sets up a node filled by one copy, and another replica that has long been requesting that room.
+/// Sets up a node filled by one copy, and another replica of `class` that has long been requesting `wanted`
+/// millicores. Returns the harness and the copy's token.
 fn with_full_node(class: Priority, wanted: u64) -> (Harness, Token) {
     let mut harness = Harness::new();
     harness.join_node(N1, 100);
     let (_, token) = harness.place_replica(PartitionPolicy::Autonomous);
+    // Preemption is allowed only from the second search for room on.
     let mut searches = 0;
     for _ in 0..40 {
         harness.now = harness.now + Micros::from_secs(1);
@@ -58,6 +63,7 @@ fn victim_stops_once_its_home_allows_and_its_room_is_set_aside() {
     assert!(!any_sent(&sent, |m| matches!(m, M::Close { .. })), "its home has not been asked");
     assert!(harness.lead.preemptions(harness.now, &[preemptor()]).is_empty(), "no further victim is needed");
 
+    // The home's next offer carries the permission to stop the copy first.
     let sent = harness.send_offer(1, 1, PartitionPolicy::Autonomous);
     assert!(any_sent(&sent, |m| matches!(m, M::Close { token: t, .. } if *t == token)), "{sent:?}");
     // The victim fits nowhere else here, so its home may look for another cluster at once.
@@ -129,6 +135,7 @@ fn victim_stays_if_its_preemption_expires() {
     let (mut harness, token) = with_full_node(Priority::Gold, 80);
     let copies = harness.lead.preemptions(harness.now, &[preemptor()]);
     harness.lead.preempt(harness.now, &copies, &mut vec![]);
+    // Let 25 seconds pass, more than a preemption lasts.
     for _ in 0..25 {
         harness.now = harness.now + Micros::from_secs(1);
         harness.request_lease(N1, 0, vec![brief(token)]);

@@ -1,4 +1,5 @@
-//! Tests of the replacement of copies.
+//! Tests of the replacement of copies. The two numbers of an offer are the mandate and the generation; a
+//! number after a node is its free millicores.
 
 use codeco_protocol::workload::ChannelSpec;
 
@@ -24,6 +25,8 @@ fn outdated_copy_is_not_stopped_just_because_its_agent_restarted() {
 #[test]
 fn only_up_to_date_follower_copies_constrain_placement() {
     let mut harness = Harness::with_nodes();
+    // A follower is a service whose outdated copies will be placed again near the other end of its channel,
+    // here called the leader.
     let (leader, follower) = (replica().service, ServiceName::new("t").unwrap());
     let offer = |harness: &Harness, service: &ServiceName, index, generation, permission| {
         let mut offer = harness.offer(1, generation, PartitionPolicy::Autonomous);
@@ -44,6 +47,7 @@ fn only_up_to_date_follower_copies_constrain_placement() {
         }
         offer
     };
+    // Place follower 0 in generation 1, and follower 1 in generation 2.
     for (index, generation) in [(0, 1), (1, 2)] {
         let offer = offer(&harness, &follower, index, generation, ReplacePolicy::Keep);
         let (node, token) = find_reserve(&harness.receive(HOME, offer)).expect("reserves");
@@ -51,7 +55,7 @@ fn only_up_to_date_follower_copies_constrain_placement() {
         harness.receive(node, M::Reserved { replica: replica.clone(), token });
         harness.receive(node, M::Committed { replica, token });
     }
-    // The first copy will be updated too, but not yet.
+    // Follower 0 will be updated to generation 2 too, but the home does not allow that yet.
     let later = offer(&harness, &follower, 0, 2, ReplacePolicy::Keep);
     harness.receive(HOME, later);
     let first = offer(&harness, &leader, 0, 1, ReplacePolicy::Keep);
@@ -63,7 +67,7 @@ fn only_up_to_date_follower_copies_constrain_placement() {
         N1,
     );
     let is_binding: Vec<bool> = site.unwrap().partners.iter().map(|partner| partner.assured).collect();
-    // Follower 0 is outdated and will follow; follower 1 is up to date and binds.
+    // Follower 0 is outdated and will follow; follower 1 is up to date, so the delay limit to it is binding.
     assert_eq!(is_binding, [false, true]);
 }
 

@@ -1,4 +1,6 @@
-//! Tests of nodes that answer late, or report less room than the lead assumes.
+//! Tests of nodes that answer late, or report less room than the lead assumes. A reservation first times out
+//! after one second; each timeout doubles that, up to a lease. A number after a node or a replica is
+//! millicores, free or requested.
 
 use super::*;
 
@@ -56,6 +58,7 @@ fn late_answers_lengthen_the_timeout_and_are_not_refusals() {
         assert!(!any_sent(&sent, |m| matches!(m, M::Declined { .. })), "nobody has refused");
         sent = harness.renew_after(SECOND);
     }
+    // The timeout has now grown beyond two seconds.
     let (node, token) = find_reserve(&sent).unwrap();
     harness.renew_after(Micros(0));
     assert_eq!(find_reserve(&harness.renew_after(Micros(SECOND.0 * 2))), None);
@@ -74,6 +77,7 @@ fn refusal_does_not_count_unreported_commitments_twice() {
     // Foreign pods now use more of the node.
     let reason = ClosedReason::NoRoom("cpu".into());
     harness.receive(N1, M::Closed { replica: nth(1), token, reason, free: size(500) });
+    // The reported 500 already exclude the first replica's 100, which must not be subtracted again.
     assert!(find_reserve(&harness.offer_replica(&nth(2), 501)).is_none());
     assert!(find_reserve(&harness.offer_replica(&nth(3), 500)).is_some());
 }

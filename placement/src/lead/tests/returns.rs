@@ -1,4 +1,5 @@
-//! Tests of copies on lost nodes that come back.
+//! Tests of copies on lost nodes that come back. A number after a node is its free millicores. Four seconds
+//! of silence are enough for a node to be waited out.
 
 use codeco_protocol::token::Attempt;
 
@@ -13,6 +14,7 @@ impl Harness {
     /// stop.
     fn return_node(&mut self, node: NodeId, free: u64, held: Token) -> Vec<Token> {
         let mut sent = self.request_lease(node, free, vec![brief(held)]);
+        // `Fence` is the lead's request for a report.
         if any_sent(&sent, |m| matches!(m, M::Fence { .. })) {
             self.send_report(node, free, vec![copy(held)]);
             sent = self.request_lease(node, free, vec![brief(held)]);
@@ -60,6 +62,7 @@ fn new_lead_keeps_the_later_copy_even_if_the_earlier_is_reported_first() {
     let mut harness = Harness::with_nodes();
     let (_, earlier) = harness.place_replica(PartitionPolicy::Autonomous);
     let later = Token { attempt: Attempt(earlier.attempt.0 + 1), ..earlier };
+    // The second case also has a record that the later copy was left on a lost node.
     let owed = LeadRecord::Owed { node: N2, replica: replica(), token: later };
     for extra_records in [vec![], vec![owed]] {
         let mut next = Harness::from_journal([harness.journal.clone(), extra_records].concat());
@@ -75,6 +78,7 @@ fn new_lead_keeps_the_later_copy_even_if_the_earlier_is_reported_first() {
 fn new_term_waits_out_an_already_lost_node_again() {
     let mut harness = Harness::with_nodes();
     harness.advance(Micros::from_secs(4), N2, &[]);
+    // A node reports a higher term, which makes the lead start a new one.
     harness.receive(N2, M::Stale { highest: harness.lead.term().next_for(N2) });
     harness.send_report(N2, 800, vec![]);
     assert!(!harness.lead.is_ready(), "another lead may have heard of it");
@@ -87,6 +91,7 @@ fn unplaceable_replica_of_a_silent_home_is_kept_until_its_node_returns() {
     let mut harness = Harness::with_nodes();
     let mut offer = harness.offer(1, 1, PartitionPolicy::Fence);
     if let M::Offer { spec, .. } = &mut offer {
+        // The replica needs 900 millicores, so it fits only on `N1`.
         spec.resources = size(900);
     }
     let (node, token) = find_reserve(&harness.receive(HOME, offer)).unwrap();

@@ -1,4 +1,6 @@
-//! Tests of planned moves: a copy goes to the planned node or stays where it is.
+//! Tests of planned moves, called transfers: a copy goes to the planned node or stays where it is. A move's
+//! gain is the amount by which it lowers the cluster's total score. A number after a node is its free
+//! millicores.
 
 use codeco_protocol::token::Attempt;
 
@@ -6,7 +8,8 @@ use super::*;
 
 const N3: NodeId = MemberId(3);
 
-/// Three nodes, of which the second has least room, and a copy that serves on the first.
+/// Sets up three nodes, of which `N2` has least room, and a copy that serves on `N1`. Returns the harness and
+/// the copy's token.
 fn serving(partition: PartitionPolicy) -> (Harness, Token) {
     let mut harness = Harness::with_nodes();
     harness.join_node(N3, 900);
@@ -20,6 +23,7 @@ fn ready(token: Token) -> M {
     M::Status { replica: replica(), token, run: RunPhase::Ready, order: ReportOrder::default() }
 }
 
+/// Gives the lead a plan with one move, and returns the messages of the next tick.
 fn transfer(harness: &mut Harness, token: Token, to: NodeId) -> Result<Vec<(MemberId, M)>, TransferError> {
     harness.lead.transfer(harness.now, vec![Transfer { replica: replica(), token, to, gain: None }])?;
     Ok(harness.feed(LeadInput::Tick))
@@ -173,6 +177,7 @@ fn copy_whose_successor_never_serves_keeps_its_place() {
         any_sent(sent, |m| matches!(m, M::Close { token, .. } if *token == copy_token))
     };
     let mut sent = Vec::new();
+    // A move times out after 600 seconds.
     for _ in 0..601 {
         assert!(!closes(&sent, new) && !closes(&sent, old));
         harness.now = harness.now + Micros::from_secs(1);
@@ -197,6 +202,7 @@ fn copy_whose_node_is_lost_while_it_moves_goes_anywhere_if_the_planned_node_refu
     let (mut harness, old) = serving(PartitionPolicy::Autonomous);
     let (_, new) = find_reserve(&transfer(&mut harness, old, N2).unwrap()).unwrap();
     harness.receive(N2, M::Reserved { replica: replica(), token: new });
+    // `N1` is silent for four seconds, and is waited out.
     for _ in 0..8 {
         harness.now = harness.now + Micros::from_millis(500);
         harness.request_lease(N2, 800, vec![]);

@@ -1,4 +1,6 @@
-//! Tests that the ledger keeps a copy's checkpoint until the lead has acknowledged it.
+//! Tests that the ledger keeps a copy's checkpoint until the lead has acknowledged it. The node sends the
+//! checkpoint with `Left`, and the lead acknowledges it with `Taken`. In `reserve(0, token(1, 1), 600)`, the
+//! numbers are the replica's index, the token's term and attempt, and millicores out of 1,000.
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::workload::ContainerSpec;
@@ -63,9 +65,11 @@ fn waiting_copys_checkpoint_is_reported_stale_but_starts_fresh() {
         working_dir: None,
         requests: Default::default(),
     }];
+    // A checkpoint is fresh if no copy can have run since it was made.
     let checkpoint = Checkpoint { reference: Reference::read(b"7").unwrap(), fresh: true };
     successor.set_checkpoint(&checkpoint);
     node.reserve(0, token(1, 1), 100);
+    // Let the lease of three seconds expire.
     node.now = node.now + Micros::from_millis(3_100);
     assert_eq!(count_starts(&node.commit(0, token(1, 1), successor)), 0, "it waits for a lease");
     // A lead without records adopts the copy from this report, and may never get another message about it.

@@ -1,9 +1,9 @@
 //! Scores of candidates: filters first, then a weighted sum of normalised parts. Lower is better.
 //!
-//! Each part is normalised by a typical value, so that parts with different units can be added. For nodes
-//! ([`rank_nodes`]) that value is the contribution of an average replica of the cluster, which makes a total
-//! equal to the increase in the cluster's objective ([`score_scale`](crate::ranking::score_scale)). For
-//! clusters ([`rank`]) it is the mean over the feasible candidates.
+//! Each part is divided by a typical value, so that parts with different units can be added. For clusters
+//! ([`rank`]) that is the mean over the candidates that passed the filters. For nodes ([`rank_nodes`]) it is
+//! the contribution of an average replica of the cluster. A node's total then equals the increase in the
+//! *objective*, the cost that rebalancing minimises ([`score_scale`](crate::ranking::score_scale)).
 //!
 //! An unknown input never counts as zero: it takes the worst value known among the candidates, and the part
 //! has a note saying so.
@@ -93,7 +93,8 @@ pub struct Partner {
 pub struct ScoreWeights {
     /// The profile that determines the weights.
     pub profile: Profile,
-    /// True if the `spread` part weighs [`APART_WEIGHT`] instead of the profile's weight.
+    /// True if copies are to be kept apart: the `spread` part then weighs [`APART_WEIGHT`] instead of the
+    /// profile's weight.
     pub apart: bool,
 }
 
@@ -186,7 +187,8 @@ pub const APART_WEIGHT: f64 = 10.0;
 
 /// Number of parts.
 pub(crate) const PART_COUNT: usize = PARTS.len();
-/// Names and units of the parts of a cluster's score.
+/// Names and units of the parts of a cluster's score. The unit `limits` means multiples of a channel's delay
+/// limit.
 pub(crate) const PARTS: [(&str, &str); 7] = [
     ("load", "share"),
     ("balance", "share"),
@@ -198,8 +200,8 @@ pub(crate) const PARTS: [(&str, &str); 7] = [
 ];
 
 /// Names and units of the parts of a node's score. All but `room` are terms of the cluster's objective.
-/// `room` corrects `load` for the variation expected while the replica runs: it is negative for a node that
-/// is just above a load threshold, and positive for one that is just below.
+/// `room` corrects `load` for the variation expected while the replica runs. Load costs more above certain
+/// thresholds, so `room` is negative for a node just above one, and positive for a node just below.
 const NODE_PARTS: [(&str, &str); PART_COUNT] = {
     let mut parts = PARTS;
     // The same as `PARTS`, except that `load` is in cores and `room` replaces `balance`.
@@ -207,7 +209,7 @@ const NODE_PARTS: [(&str, &str); PART_COUNT] = {
     parts
 };
 
-/// Weights of [`PARTS`], in that order.
+/// Weights of [`PARTS`], in that order: load, balance, spread, channel delay, energy, bid, cost.
 pub(crate) fn weights(profile: Profile) -> [f64; PART_COUNT] {
     match profile {
         Profile::Balanced => [1.0, 0.5, 1.0, 1.0, 0.5, 1.0, 0.25],
@@ -250,7 +252,7 @@ fn rank_by(
 ) -> Ranking {
     let mut weights = score_weights.weights();
     if scale.is_some() {
-        // `room` is future load, so it has the weight of `load`.
+        // `room` (index 1) is future load, so it has the weight of `load` (index 0).
         weights[1] = weights[0];
     }
     let raw_values_of =
@@ -294,8 +296,8 @@ fn note_estimates(candidates: &mut [Candidate], sites: &[Site]) {
     }
 }
 
-/// Returns the first reason that rules out a site: a given one, a label, resources, or an ASSURED channel's
-/// delay.
+/// Returns the first reason that rules out a site: its `ruled_out`, a missing label, a shortage, or a delay
+/// that is unknown or above a hard limit.
 fn filter(site: &Site, wanted: &Resources, selector: &[(String, String)]) -> Option<FilterReason> {
     if let Some(reason) = &site.ruled_out {
         return Some(reason.clone());
@@ -328,6 +330,7 @@ fn raw_parts(site: &Site, wanted: &Resources) -> [Option<f64>; PART_COUNT] {
     let memory =
         share_after(site.capacity.memory.as_f64(), site.free.memory.as_f64(), wanted.memory.as_f64());
     let fuller = cpu.max(memory);
+    // Load above the safe share of the capacity counts five times in all.
     let load = fuller + 4.0 * (fuller - SAFETY_SHARE).max(0.0);
     let energy = site.power.map(|(idle, full)| {
         let dynamic =

@@ -5,6 +5,7 @@ use codeco_protocol::units::{Bytes, MilliCpu};
 
 use super::*;
 
+/// Returns a site (a node or cluster) of 1,000 millicores, of which `free` are free.
 pub(crate) fn site(name: &str, free: u64) -> Site {
     Site {
         name: name.into(),
@@ -24,6 +25,7 @@ pub(crate) fn site(name: &str, free: u64) -> Site {
     }
 }
 
+/// Returns the other end of a best-effort channel `c`: the service `p` on the node `n`.
 fn partner(delay: Option<Delay>) -> Partner {
     let (channel, other) = ("c".into(), "p on n".into());
     Partner { delay, limit: None, assured: false, channel, other }
@@ -46,6 +48,7 @@ fn ranking_prefers_the_emptier_site_and_its_parts_add_up() {
 #[test]
 fn ranking_of_nodes_adds_up_and_anticipates_load() {
     let mut totals = crate::ranking::score_scale::ClusterTotals::default();
+    // The cluster has one node without power or price, and one service: 2 replicas, 200 millicores in all.
     totals.add_node(&site("", 0).capacity, None, None);
     totals.add_service(2.0, 200.0);
     let sites = [site("wide", 1_000), site("half", 600), site("full", 150)];
@@ -56,6 +59,8 @@ fn ranking_of_nodes_adds_up_and_anticipates_load() {
         let sum: f64 = candidate.parts.iter().map(|p| p.contribution).sum();
         assert!((sum - candidate.total).abs() < 1e-9);
     }
+    // Part 1 is `room`, the correction of `load` for expected variation. It grows as a node nears a load
+    // threshold, and is negative above one.
     let room = |at: usize| ranking.candidates[at].parts[1].raw;
     assert!(0.0 < room(0) && room(0) < room(1) && room(2) < 0.0, "{ranking:#?}");
 }
@@ -93,6 +98,7 @@ fn ranking_without_a_feasible_site_counts_the_reasons() {
 
 #[test]
 fn ranking_by_greenness_avoids_waking_an_empty_machine() {
+    // Power when idle and at full load.
     let power = Some((MilliWatts(100_000), MilliWatts(200_000)));
     let mut asleep = site("asleep", 1_000);
     asleep.power = power;
@@ -121,6 +127,7 @@ fn ranking_filters_by_delay_only_for_assured_channels() {
             with("unknown", None, assured),
         ]
     };
+    // Returns the names of the sites that pass the filters, and the reasons against the others.
     let names = |assured| {
         let ranking = rank(&sites(assured), &wanted(), &[], Profile::Balanced);
         let left = ranking.candidates.iter().filter(|c| c.filter_reason.is_none()).map(|c| c.name.clone());

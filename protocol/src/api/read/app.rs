@@ -46,6 +46,7 @@ pub(crate) fn read_app(node: &Node<'_>) -> CodecoApp {
     if !require_value(&fields, "kind", KIND) || !known_version {
         return empty;
     }
+    // The three lists are the known fields, those accepted but ignored, and misplaced ones with a hint.
     fields.reject_unknown(&["apiVersion", "kind", "metadata", "spec"], &["status"], &[]);
     let metadata = fields.require("metadata", "an object with a name");
     let metadata = metadata.and_then(|node| node.object()).map(|fields| read_metadata(&fields));
@@ -105,7 +106,7 @@ fn read_spec(fields: &Fields<'_>, metadata_name: &str) -> AppSpec {
     spec
 }
 
-/// The CRD specifies a string, but a bare number is accepted too.
+/// Reads a percentage. The CRD specifies a string, but a bare number is accepted too.
 fn read_percent(node: &Node<'_>) -> Option<String> {
     let expected = "per cent as a whole number from 0 to 100";
     let text = node.text_or_number(expected)?;
@@ -171,7 +172,8 @@ fn read_channel(node: &Node<'_>, names: &mut UniqueNames) -> Channel {
     }
 }
 
-/// More permissive than service names: existing manifests have channel names like `cam_to_AI.1`.
+/// Reads a channel name. The rule is more permissive than for services, because existing manifests have names
+/// like `cam_to_AI.1`.
 fn read_channel_name(node: &Node<'_>) -> Option<String> {
     let text = node.text()?;
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
@@ -214,15 +216,18 @@ fn read_settings(fields: &Fields<'_>) -> ChannelSettings {
     settings
 }
 
-/// Returns `true` if the receiver may be in another object: several objects can share one `appName`.
+/// Returns `true` if the receiver may be in another `CodecoApp` object: several objects can share one
+/// `appName`.
 fn may_be_in_sibling_object(spec: &AppSpec, metadata_name: &str, other: &OtherService) -> bool {
     other.app_name.as_deref().is_some_and(|app| app != metadata_name && Some(app) == spec.app_name.as_deref())
 }
 
-/// Channels may name a service listed later, so this comes after all services are read.
+/// Reports channels to an unknown service or to their own sender. A channel may name a service listed later,
+/// so this runs after all services are read.
 fn check_channels(fields: &Fields<'_>, spec: &AppSpec, metadata_name: &str) {
     let names: BTreeSet<&str> =
         spec.services.iter().map(|s| s.service_name.as_str()).filter(|name| !name.is_empty()).collect();
+    // An error message lists at most eight services.
     let listed_names: Vec<&str> = names.iter().copied().take(8).collect();
     for (i, service) in spec.services.iter().enumerate() {
         for (j, channel) in service.service_channels.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Typed access to the fields of an object during validation.
+//! Typed access to the fields of an object during validation. A `Node` is a value in the manifest with its
+//! path; invalid values are recorded in its report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,6 +92,8 @@ impl<'a> Fields<'a> {
 pub(crate) struct UniqueNames(BTreeSet<String>);
 
 impl UniqueNames {
+    /// Records `name`, the value of the field `key`, and reports it if it was seen before. `item_kind`
+    /// describes its bearer in the message.
     pub(crate) fn check(&mut self, fields: &Fields<'_>, key: &str, name: &str, item_kind: &str) {
         if !self.0.insert(name.to_owned()) {
             let (path, report) = (fields.node.path.key(key), fields.node.report);

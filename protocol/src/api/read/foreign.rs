@@ -19,9 +19,11 @@ pub(super) fn report_if_foreign(node: &Node<'_>) -> bool {
 /// Returns the name of the document's format, and advice on converting it.
 fn recognise(document: &Value) -> Option<(String, String)> {
     let goes_to_podspec = |part: &str| format!("{part} goes to spec.codecoapp-msspec[].podspec");
+    // Documents without a `kind` are recognised by their shape; those with one, by the `kind` below.
     let Some(kind) = document["kind"].as_str() else {
         let (found, part) = match document {
             Value::String(text) if text.contains("job \"") => ("a Nomad job", "each task, as a container,"),
+            // A Kubernetes object that only lacks its `kind`.
             _ if document.get("apiVersion").is_some() => return None,
             _ if document["Job"].is_object() => ("a Nomad job", "each task, as a container,"),
             _ if document["services"].is_object() => ("a Compose file", "each service, as a container,"),

@@ -28,8 +28,8 @@ pub(super) const PROBLEMS_MAX: usize = 64;
 /// Maximum length of a value quoted in a message.
 const FOUND_LEN_MAX: usize = 80;
 
-/// Hint for a number where a string is expected. Only the source text has the value as typed: `1.10` is not
-/// `1.1`.
+/// Hint for a number where a string is expected. The loader recognises it and adds the value from the source
+/// text, because parsing turns `1.10` into `1.1`.
 pub(super) const QUOTE_IT: &str = "write it in quotes";
 
 /// A validation error that has no file name or line number yet.

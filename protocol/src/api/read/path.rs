@@ -15,7 +15,8 @@ pub(crate) enum Segment {
     Index(usize),
 }
 
-/// A path from the root. Cheap to clone: paths share their prefixes.
+/// A path from the root: `None` for the root itself, else the parent path and the last segment. Cheap to
+/// clone, because paths share their prefixes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Path(Option<Rc<(Path, Segment)>>);
 
@@ -50,7 +51,8 @@ impl Path {
 }
 
 impl fmt::Display for Path {
-    /// `spec.codecoapp-msspec[1].serviceName`; keys with other characters as `labels["example.com/a"]`.
+    /// Formats as `spec.codecoapp-msspec[1].serviceName`. Keys with special characters appear as
+    /// `labels["example.com/a"]`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, segment) in self.segments().iter().enumerate() {
             match segment {

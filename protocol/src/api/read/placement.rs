@@ -17,6 +17,7 @@ use crate::schedule::Schedule;
 use crate::settings::Values;
 use crate::units::Micros;
 
+/// The fields allowed both for all services and for a single one.
 const RULES: [&str; 14] = [
     "replicas",
     "each",
@@ -81,6 +82,7 @@ fn read_schedule(node: &Node<'_>) -> Option<String> {
     text.parse::<Schedule>().map_err(|expected| node.report_expected(expected)).ok().map(|_| text)
 }
 
+/// Reads `values`: environment variables per location, which is `CLUSTER` or `CLUSTER/NODE`.
 fn read_values(node: &Node<'_>) -> Option<Values> {
     let (locations, mut values) = (node.object()?, Values::new());
     for (location, node) in locations.each() {
@@ -153,7 +155,7 @@ fn read_budget(node: &Node<'_>) -> Option<DisruptionBudget> {
     Some(DisruptionBudget { max_unavailable: limit.and_then(|n| u32::try_from(n).ok()) })
 }
 
-/// Rejects zero, which would start a second copy or replace a home after one missed message.
+/// Reads a duration above zero. With zero, one missed message would start a second copy or replace a home.
 fn read_positive_duration(node: &Node<'_>) -> Option<String> {
     let text = node.quantity::<Micros>()?;
     let positive = Micros::parse_quantity(&text).is_ok_and(|span| span > Micros::ZERO);
@@ -168,6 +170,7 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
     let Some(placement) = &spec.placement else { return };
     let path = fields.node.path.key("placement");
     let report = fields.node.report;
+    // 64 is the maximum number of services; an error message lists at most eight.
     let names: Vec<&str> = spec.services.iter().map(|s| s.service_name.as_str()).take(64).collect();
     for name in placement.services.keys().filter(|name| !names.contains(&name.as_str())) {
         let hint = nearest(name, &names).map(|n| format!("did you mean {n:?}?"));
@@ -216,6 +219,7 @@ fn check_schedule_and_each(report: &Report, path: &Path, service: &ServiceSpec, 
             format!("1 or more: {name} has each: node, so a copy stops before the next one starts");
         report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
     }
+    // A location with a `/` names a node, which requires `each: node`.
     if let Some(place) = rules
         .values
         .iter()

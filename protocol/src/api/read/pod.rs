@@ -17,6 +17,7 @@ use crate::api::resolve::RESERVED_ENV;
 use crate::resources::EXTENDED_MAX;
 use crate::units::{Bytes, MilliCpu};
 
+/// The pod fields that are read here. `pod_fields::POD` lists all that Kubernetes knows.
 const POD: [&str; 6] = [
     "containers",
     "restartPolicy",
@@ -25,8 +26,10 @@ const POD: [&str; 6] = [
     "volumes",
     "schedulerName",
 ];
+/// The container fields that are read here.
 const CONTAINER: [&str; 8] = ["name", "image", "command", "args", "env", "workingDir", "resources", "ports"];
 const TYPOGRAPHIC_QUOTES: [char; 6] = ['“', '”', '„', '‘', '’', '«'];
+/// The hint for `TYPOGRAPHIC_QUOTES`.
 const STRAIGHT_QUOTES: &str = "these quotes are a word processor's: write \" instead";
 
 pub(crate) fn read_pod(node: &Node<'_>) -> PodSpec {
@@ -65,6 +68,7 @@ fn read_container(node: &Node<'_>, names: &mut UniqueNames) -> Container {
     let Some(fields) = node.object() else { return Container::default() };
     report_misspellings(&fields, pod_fields::CONTAINER);
     check_user(&fields);
+    // Probes and `imagePullPolicy` are only validated here; they stay among the unread fields.
     for kind in ProbeKind::ALL {
         read_probe(&fields, kind);
     }
@@ -218,6 +222,7 @@ fn read_amounts(fields: &Fields<'_>, key: &str) -> BTreeMap<String, String> {
             "cpu" => node.quantity::<MilliCpu>(),
             "memory" => node.quantity::<Bytes>(),
             name if is_known_storage(name) => node.quantity::<Bytes>(),
+            // A name with a slash is an extended resource, such as `nvidia.com/gpu`.
             name if name.contains('/') => read_count(&node),
             name => {
                 let hint = nearest(name, &["cpu", "memory"]).map(|word| format!("did you mean {word:?}?"));

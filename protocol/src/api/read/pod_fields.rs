@@ -86,6 +86,7 @@ pub(super) const RESOURCES: &[&str] = &["claims", "limits", "requests"];
 /// Security context fields that select the user.
 pub(super) const USER: &[&str] = &["runAsGroup", "runAsNonRoot", "runAsUser"];
 
+/// The boolean fields, at any depth of a pod spec.
 const BOOLEANS: [&str; 18] = [
     "allowPrivilegeEscalation",
     "automountServiceAccountToken",
@@ -107,7 +108,7 @@ const BOOLEANS: [&str; 18] = [
     "tty",
 ];
 const FILE_MODES: [&str; 2] = ["defaultMode", "mode"];
-/// Maps with user-defined keys.
+/// Maps with user-defined keys, whose values are never converted.
 const FREE_FORM: [&str; 6] =
     ["annotations", "labels", "matchLabels", "nodeSelector", "options", "volumeAttributes"];
 
@@ -126,9 +127,9 @@ pub(super) fn report_misspellings(fields: &Fields<'_>, known: &[&str]) {
     }
 }
 
-/// Converts `yes` and `0644` in boolean and file mode fields as kubectl does, following YAML 1.1
-/// (yaml.org/type/bool.html, int.html). Our YAML 1.2 parser reads them as strings, which an API server would
-/// reject.
+/// Converts `yes` to a boolean and `0644` to a number in the fields that hold such values, as kubectl does
+/// with YAML 1.1 (yaml.org/type/bool.html, int.html). Our YAML 1.2 parser reads them as strings, which an API
+/// server would reject.
 pub(super) fn coerce_yaml_1_1(value: &mut Value) {
     match value {
         Value::Array(list) => list.iter_mut().for_each(coerce_yaml_1_1),

@@ -7,6 +7,7 @@ use super::{Fields, Node};
 use crate::api::pod::CONTAINER_ITEMS_MAX;
 use crate::api::probe::{Probe, ProbeAction, ProbeKind};
 
+/// The kinds of check, of which a probe has exactly one.
 const CHECKS: [&str; 4] = ["exec", "httpGet", "tcpSocket", "grpc"];
 const NUMBERS: [&str; 6] = [
     "initialDelaySeconds",
@@ -32,6 +33,7 @@ pub(crate) fn read_probe(container: &Fields<'_>, kind: ProbeKind) -> Option<Prob
         fields.node.report.add(&fields.node.path, found, format!("one of {}", CHECKS.join(", ")), None);
         return None;
     };
+    // The defaults are those of Kubernetes.
     Some(Probe {
         check: read_check(check, &fields.get(check)?.object()?, container)?,
         initial_delay: Duration::from_secs(delay.unwrap_or(0)),
@@ -90,6 +92,7 @@ fn read_port(node: &Node<'_>, container: &Fields<'_>) -> Option<u16> {
     };
     let mut ports = container.node.value["ports"].as_array().into_iter().flatten();
     let named = ports.find(|port| port["name"] == name).and_then(|port| port["containerPort"].as_u64());
+    // A string that names no port may still be a number in quotes.
     let port = named.and_then(|port| u16::try_from(port).ok()).or_else(|| name.parse().ok());
     if port.is_none() {
         node.report_expected("a number, or the name of one of the container's ports");

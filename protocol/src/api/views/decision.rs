@@ -10,7 +10,7 @@ use crate::units::WallTime;
 
 /// Rounding tolerance of a sum, relative to its largest term.
 const SUM_ERROR_MAX: f64 = 1e-9;
-/// Placeholder for an unknown input age.
+/// Placeholder for the age of an input, such as a view, if that age is unknown.
 pub const AGE_UNKNOWN: u64 = u64::MAX;
 
 /// Level at which a decision was made.
@@ -230,7 +230,8 @@ impl Candidate {
     }
 }
 
-/// Approximate equality. Always false for NaN, so a NaN score is an error.
+/// Returns `true` if `a` and `b` differ by no more than rounding, relative to the largest of them and
+/// `scale`. Always false for NaN, so a NaN score is an error.
 fn is_close(a: f64, b: f64, scale: f64) -> bool {
     (a - b).abs() <= SUM_ERROR_MAX * scale.max(a.abs()).max(b.abs())
 }

@@ -49,6 +49,7 @@ fn compare(field: &str, from: Option<&Value>, to: Option<&Value>, found: &mut Ve
     if let (Some(from), Some(to)) = (from.and_then(named_children), to.and_then(named_children)) {
         let segments: BTreeSet<&String> = from.iter().chain(&to).map(|(segment, _)| segment).collect();
         for segment in segments {
+            // The child at this segment on each side; the last one wins if a name occurs twice.
             let [from, to] = [&from, &to]
                 .map(|all| all.iter().rfind(|(known, _)| known == segment).map(|(_, value)| *value));
             compare(format!("{field}{segment}").trim_start_matches('.'), from, to, found);
@@ -92,6 +93,7 @@ mod tests {
             ["args", "env[A].value", "env[B]", "gone"]
         );
         assert_eq!(fields(json!({"env": [a, b]}), json!({"env": [b, a]})), ["env"]);
+        // `[""; 0]` is the empty list.
         assert_eq!(fields(json!({"env": [a]}), json!({"env": [a]})), [""; 0]);
     }
 }

@@ -36,7 +36,8 @@ pub struct CheckView {
 }
 
 impl CheckView {
-    /// Creates a check result. The member name is filled in later.
+    /// Creates a check result; `did` describes the test, and `found` its outcome. The member name is filled
+    /// in later.
     #[must_use]
     pub fn new(check: impl Into<String>, verdict: Verdict, did: impl Into<String>, found: String) -> Self {
         Self { member: String::new(), check: check.into(), verdict, did: did.into(), found, next: None }

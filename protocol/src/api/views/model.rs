@@ -78,13 +78,14 @@ pub struct ModelView {
 }
 
 impl ModelView {
-    /// Returns the loss of the model.
+    /// Returns the loss of the model: its forecast error.
     #[must_use]
     pub fn loss(&self) -> Option<f64> {
         self.losses.iter().find(|loss| loss.name == "model").map(|loss| loss.loss)
     }
 
-    /// Returns the baseline with the lowest loss.
+    /// Returns the baseline with the lowest loss. A baseline is a reference forecast that the model is
+    /// compared with.
     #[must_use]
     pub fn best_baseline(&self) -> Option<&LossView> {
         let baselines = self.losses.iter().filter(|loss| loss.name != "model");

@@ -13,8 +13,9 @@ const WINDOW: usize = 1_024;
 /// Base of the rolling hash (Karp and Rabin, 1987): any large odd number.
 const BASE: u64 = 0x0000_0100_0000_01b3;
 
-/// The position up to which a log has been read. A length alone is not enough, because logs are truncated at
-/// the front. The mark holds a hash and no log text, because it is sent in URLs.
+/// The position up to which a log has been read: its length then, and a hash of its last `WINDOW` bytes. A
+/// length alone is not enough, because logs are truncated at the front. The mark holds no log text, because
+/// it is sent in URLs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct LogMark {
     len: usize,
@@ -34,6 +35,7 @@ impl LogMark {
     pub fn after(self, log: &[u8]) -> &[u8] {
         let mut end = self.len.min(log.len());
         let mut hash = Self::end_of(&log[..end]).hash;
+        // The weight of a window's last byte in the hash.
         let top_power = (1..WINDOW).fold(1_u64, |power, _| power.wrapping_mul(BASE));
         // Truncation moves the marked position towards the front, so slide the window back byte by byte until
         // the hash matches.
@@ -42,6 +44,7 @@ impl LogMark {
                 return log;
             }
             end -= 1;
+            // Remove the window's last byte from the hash, and add the byte before its start.
             hash = prepend_to_hash(
                 log[end - WINDOW],
                 hash.wrapping_sub(top_power.wrapping_mul(log[end].into())),

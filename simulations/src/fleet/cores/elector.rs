@@ -1,4 +1,7 @@
-//! Drives a simulated elector and the lead inside it.
+//! Drives a simulated elector (a voter's election core) and the lead inside it.
+//!
+//! A `host` is the index of a machine. An oracle is an observer that keeps the history needed to check an
+//! invariant. A plain lease renewal is a step with only lease requests, and grants that revoke nothing.
 
 use codeco_placement::election::elector::{ElectorInput, ElectorNote, ElectorOutput};
 use codeco_placement::facts::{LeadDigest, brake_fact, cluster_fact, electorate_fact};
@@ -30,6 +33,7 @@ impl World {
         inputs: Vec<ElectorInput>,
     ) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        // While the journal is being synced, inputs are queued instead of passed on.
         let pass_or_queue = |input| process.syncing.elector.pass_or_queue(input);
         let inputs: Vec<ElectorInput> = inputs.into_iter().filter_map(pass_or_queue).collect();
         // One input of the batch may be delivered again afterwards, to check that a repeat changes nothing.
@@ -43,6 +47,7 @@ impl World {
         let only_renewals = inputs.iter().all(|input| {
             matches!(input, ElectorInput::Message { message: ControlMessage::LeaseRequest { .. }, .. })
         });
+        // The state before the step is kept for the checks after it.
         let waiting = elector.elected_lead().map(BrakeOracle::before_step).unwrap_or_default();
         let term_before = elector.elected_lead().map(codeco_placement::lead::Lead::term);
         let was_leading = elector.is_leading(now);
@@ -64,6 +69,7 @@ impl World {
         let is_plain_renewal = only_renewals && out.iter().all(is_plain_grant);
         if let Some(lead) = elector.elected_lead().filter(|_| !is_plain_renewal) {
             check_links(lead)?;
+            // The brake check also enforces the limit on moves per second, which needs these three values.
             let pace = (now, cluster, self.scenario.fleet.moves_per_second);
             self.oracles.brakes.check_step(pace, lead, &waiting, &self.oracles.places, &node_report)?;
             self.oracles.stops.note_silence(self.now, now, host, lead);
@@ -208,6 +214,7 @@ impl World {
         if !elector.is_leading(now) {
             return;
         }
+        // The digest summarises the lead's state, to detect changes.
         let digest = LeadDigest::of(lead, elector);
         // Publish when the digest changes, and otherwise once per interval.
         if process.lead_digest.is_some_and(|(published_at, published)| {
@@ -220,6 +227,7 @@ impl World {
         let name: &NodeName = &node.ledger.name;
         let fact = cluster_fact(cluster, name, &node.cluster_labels, lead);
         let previous = process.knowledge.own_fact(&FactKey::Cluster);
+        // The status is the term and the readiness of the lead.
         let same_status = matches!(&previous, Some(Fact::Cluster(same_status)) if (same_status.term, same_status.ready) == (fact.term, fact.ready));
         process.knowledge.publish_fact(now, &FactKey::Cluster, Fact::Cluster(Box::new(fact)));
         if let Some(fact) = electorate_fact(lead, elector, now) {
@@ -254,7 +262,8 @@ impl World {
                     .is_some_and(|elector| elector.lead().members().next().is_some());
                 self.counts.takeovers += u64::from(knows_nodes);
                 self.check_succession(host)?;
-                // Acts only if its defect is planted, like `take_the_brake_off` below.
+                // `skip_the_wait` and `take_the_brake_off` below are deliberate defects. They do nothing
+                // unless a test has switched them on.
                 self.skip_the_wait(host, *term)?;
             }
             LeadNote::NodeLost(_) => self.counts.nodes_lost += 1,
@@ -270,6 +279,7 @@ impl World {
             LeadNote::HomeLost(_) => self.counts.homes_lost += 1,
             LeadNote::Placed(replica, node, token) => {
                 self.counts.placements += 1;
+                // `moved` is true if the node has changed, and `migrated` if the cluster has.
                 let (moved, migrated) = self.oracles.places.placed(replica, cluster, node, token.mandate);
                 self.counts.moves += u64::from(moved);
                 self.counts.migrations += u64::from(migrated);

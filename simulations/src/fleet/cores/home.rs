@@ -1,4 +1,4 @@
-//! Drives a simulated home.
+//! Drives a simulated home. A `host` is the index of a machine, and a step is one call of the home's core.
 
 use codeco_placement::facts::{app_digests, app_facts};
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
@@ -19,6 +19,7 @@ impl World {
     /// Feeds inputs that arrived together.
     pub(crate) fn feed_home_all(&mut self, host: usize, inputs: Vec<HomeInput>) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        // While the journal is being synced, inputs are queued instead of passed on.
         let pass_or_queue = |input| process.syncing.home.pass_or_queue(input);
         let inputs: Vec<HomeInput> = inputs.into_iter().filter_map(pass_or_queue).collect();
         // One input of the batch may be delivered again afterwards, to check that a repeat changes nothing.
@@ -32,6 +33,7 @@ impl World {
         home.handle_all(now, inputs, &mut out);
         if let Some(input) = replayed {
             self.counts.replays += 1;
+            // A `Lost` record shows that a cluster's timeout fired in this step.
             let timed_out = out.iter().any(|o| matches!(o, HomeOutput::Journal(HomeRecord::Lost { .. })));
             crate::engine::replay::home(home, now, &input, timed_out)?;
         }
@@ -86,6 +88,7 @@ impl World {
             match output {
                 HomeOutput::Send { to, message } => {
                     if let ControlMessage::Offer { replica, mandate, term, .. } = &message {
+                        // Remember the highest term to which each mandate was offered.
                         let offered = &mut self.machines[host].offered;
                         let highest_term = offered.entry((replica.clone(), *mandate)).or_insert(*term);
                         *highest_term = (*highest_term).max(*term);
@@ -131,6 +134,7 @@ impl World {
         let now = self.read_clock(host);
         let Some(process) = &mut self.machines[host].process else { return };
         let Some(home) = &process.home else { return };
+        // A digest summarises an application's state, to detect changes.
         let apps = app_digests(home);
         if apps == process.apps {
             return;

@@ -1,4 +1,7 @@
 //! Drives a simulated node's ledger.
+//!
+//! A `host` is the index of a machine, and a step is one call of the ledger. A routine step handles a tick or
+//! a lease grant. An oracle is an observer that keeps the history needed to check an invariant.
 
 use codeco_placement::ledger::{Ledger, LedgerInput, LedgerOutput, LedgerRecord};
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -13,16 +16,19 @@ use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
 
-/// Grace period after a pause, in which a process may still have overdue work.
+/// Time after a pause, in microseconds, during which a process may still have overdue work.
 const PAUSE_GRACE: u64 = 200_000;
 
 impl World {
     pub(crate) fn feed_ledger(&mut self, host: usize, input: LedgerInput) -> Result<(), Violation> {
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        // While the journal is being synced, the input is queued instead of passed on.
         let Some(input) = process.syncing.ledger.pass_or_queue(input) else { return Ok(()) };
         let now = self.read_clock(host);
         let replayed =
             (matches!(input, LedgerInput::Message { .. }) && self.should_replay()).then(|| input.clone());
+        // A listing tells the ledger which copies already run. Those need not fit, so they skip the capacity
+        // check.
         let is_listing = matches!(input, LedgerInput::Listed(_));
         // Ticks and lease grants are frequent and promise no resources, so they skip the costlier checks.
         let is_routine = matches!(input, LedgerInput::Tick)
@@ -68,6 +74,7 @@ impl World {
             self.note_ledger_record(host, &record);
             self.machines[host].disk.ledger.records.push(record);
         }
+        // This deliberate defect, which tests switch on, skips the sync.
         if self.planted != Some(PlantedDefect::LedgerForgetsToSync) {
             match self.sync(host, Core::Ledger, step, wrote) {
                 SyncOutcome::Synced => {}
@@ -153,7 +160,7 @@ impl World {
         self.counts.compactions += u64::from(disk.ledger.compact(ledger.map(|core| || core.snapshot())));
     }
 
-    /// Inflates the capacity in a message if the node has the `Liar` fault.
+    /// Reports four times the CPU capacity, all of it free, if the node has the `Liar` fault.
     fn inflate_capacity(&self, host: usize, mut message: ControlMessage) -> ControlMessage {
         if !self.machines[host].node.as_ref().is_some_and(|node| node.inflates_capacity) {
             return message;

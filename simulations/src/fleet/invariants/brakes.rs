@@ -24,7 +24,8 @@ pub(crate) struct NodeReportSummary {
 #[derive(Debug, Default)]
 pub(crate) struct StrandedReplicas {
     replicas: Vec<ReplicaId>,
-    /// True if most nodes are missing.
+    /// True if the brake applies: some node is lost, and either most nodes are or the lead's brake is
+    /// engaged.
     braked: bool,
 }
 
@@ -52,8 +53,8 @@ impl BrakeOracle {
         StrandedReplicas { replicas, braked }
     }
 
-    /// Checks after a step that the lead's moves per second do not exceed `limit`. Uses the lead's own clock,
-    /// as the lead does.
+    /// Counts the `waiting` replicas that the lead is now moving, and checks that its moves within the last
+    /// second do not exceed `limit`. `now` is read from the lead's own clock.
     fn count_moves(
         &mut self,
         (now, cluster, limit): (BootTime, usize, u64),
@@ -75,9 +76,11 @@ impl BrakeOracle {
         })
     }
 
-    /// Checks after a step that, while the brake holds, no replica is being moved, except replicas that a
-    /// node reported on in this step. `pace` holds the lead's time, its cluster and the limit of moves per
-    /// second.
+    /// Checks a lead after a step: it keeps its rate limit, and moves no stranded replica while the brake
+    /// holds.
+    ///
+    /// `pace` holds the lead's time, its cluster and the limit of moves per second. `waiting` is the state
+    /// before the step, and `report` holds what nodes reported in it.
     pub(crate) fn check_step(
         &mut self,
         pace: (BootTime, usize, u64),
@@ -91,12 +94,16 @@ impl BrakeOracle {
             self.count_moves(pace, lead, waiting)?;
         }
         let missing = missing_nodes(lead);
-        // The rule applies only if the brake held before the step and still holds after it.
+        // The rule applies only if the brake held before the step (`braked`) and still holds after it: it is
+        // engaged, or most nodes are missing.
         if !braked || (lead.brake().is_none() && !missing.is_majority()) {
             return Ok(());
         }
         for (replica, mandate) in lead.mandates().filter(|(replica, _)| waiting.contains(replica)) {
-            // A replica whose node came back without it need not wait any longer.
+            // A move (`Reserving`) is allowed in three cases:
+            // - The node that the replica was last ordered to has just reported in full (`node_is_back`).
+            // - The node that it was last placed on is no longer lost, or has just reported in full.
+            // - A node has just reported on this replica.
             let is_still_lost = |name: &NodeName| {
                 lead.members()
                     .any(|(node, m)| m.lost && m.name == *name && Some(node) != report.full_report_from)

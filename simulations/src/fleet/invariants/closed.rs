@@ -13,7 +13,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 /// An attempt that a node has closed.
 #[derive(Debug, Clone, Copy)]
 struct ClosedAttempt {
-    /// Time of closing, in true time.
+    /// Time of closing, on the simulator's global clock.
     at: u64,
     /// True if `Closed` was sent to the lead.
     reported: bool,
@@ -51,6 +51,7 @@ impl ClosedOracle {
                 Ok(())
             }
             ControlMessage::Reserved { replica, token } | ControlMessage::Committed { replica, token } => {
+                // Only a `Closed` that was sent binds the node; one that was merely journalled does not.
                 let closed = self.0.get(&(node, replica.clone(), *token)).filter(|closed| closed.reported);
                 check(closed.is_none(), Invariant::Closed, || {
                     format!("{answer:?}, which it closed at {closed:?}; it is {now} now")

@@ -1,12 +1,13 @@
-//! I1: a node never promises more of any resource than its capacity minus known foreign use. This needs no
-//! timing assumption.
+//! Invariant I1: a node never promises more of any resource than its capacity minus the known use of foreign
+//! pods. This needs no timing assumption.
 
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::resources::Resources;
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// Checks after a ledger's step that its promises did not grow, or still fit.
+/// Checks after a ledger's step that its promises did not grow beyond `before`, or else still fit. Old
+/// promises may stop fitting when foreign use grows.
 pub(crate) fn check_promises(
     ledger: &Ledger,
     before: &Resources,

@@ -1,5 +1,7 @@
-//! I2: a `fence` replica runs on at most one node, assuming bounded clock drift, bounded guard delay and
-//! truthful operators.
+//! Invariant I2: a `fence` replica runs on at most one node, assuming bounded clock drift, bounded guard
+//! delay and truthful operators.
+//!
+//! A `host` is the index of a machine. An oracle is an observer that keeps the history needed for a check.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +17,7 @@ use crate::engine::invariant::{Invariant, Violation, check};
 pub(crate) struct SingleCopyOracle {
     /// The machine and token of each running `fence` copy.
     running: BTreeMap<ReplicaId, BTreeSet<(usize, Token)>>,
-    /// Mandates that were handed back to their home.
+    /// The highest mandate of each replica that a cluster has handed back to its home.
     returned: BTreeMap<ReplicaId, MandateId>,
     /// Replicas that an operator has declared lost with their cluster, although it may still run them.
     pub(crate) excused: BTreeSet<ReplicaId>,
@@ -57,8 +59,8 @@ impl World {
         token: Token,
         needs_lease: bool,
     ) -> Result<(), Violation> {
-        // A copy that needs no lease may start wherever it was committed, until its node learns that it is no
-        // longer wanted.
+        // Only `fence` copies need a lease and are checked. Any other copy may start wherever it was
+        // committed, until its node learns that it is no longer wanted.
         if !needs_lease {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// Allowed lateness of a tick.
+/// Time by which the tick that removes an expired reservation may be late.
 const TICK_SLACK: Micros = Micros::from_millis(100);
 
 /// Checks after a ledger's step that no expired reservation remains.

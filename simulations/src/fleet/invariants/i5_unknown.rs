@@ -9,7 +9,7 @@ use codeco_protocol::messages::ControlMessage;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// The node incarnations that have reported their resources, by receiving machine.
+/// Pairs of a lead's machine and the incarnation of a node that has reported its resources to that machine.
 #[derive(Debug, Default)]
 pub(crate) struct ReportedNodes(BTreeSet<(usize, Incarnation)>);
 

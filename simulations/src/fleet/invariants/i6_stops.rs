@@ -1,5 +1,8 @@
-//! I6: a reconnect by itself stops nothing. A running copy is stopped only by a newer decision of its home,
-//! or because its lead has replaced it.
+//! Invariant I6: a reconnect by itself stops nothing. A running copy is stopped only by a newer decision of
+//! its home, or because its lead has replaced it.
+//!
+//! A `host` is the index of a machine. A home recalls a mandate to get it back, and the lead hands it back
+//! once the copy has stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +20,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::super::world::World;
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// The longest time that a lead's order may wait for its records to be stored.
+/// The longest time that a lead's order may wait for its records to be stored, in microseconds.
 const ORDER_DELAY_MAX: u64 = 3_000_000;
 
 /// The decisions of homes and leads that can justify stopping a copy.
@@ -70,8 +73,11 @@ impl StopOracle {
         }
     }
 
-    /// Records the homes that have been silent for so long that the lead must stop their `fence` copies.
-    /// Silence counts from when the last answered request was sent. A new lead has no answered request yet.
+    /// Records the homes that have been silent for longer than `lost_after`, so that the lead must stop their
+    /// `fence` copies. `now` is the simulator's time, and `clock` the lead's own.
+    ///
+    /// Silence counts from when the last answered request was sent. A home that has answered none counts as
+    /// silent.
     pub(crate) fn note_silence(&mut self, now: u64, clock: BootTime, host: usize, lead: &Lead) {
         for (_, mandate) in lead.mandates() {
             let Some(limit) =
@@ -102,8 +108,13 @@ impl StopOracle {
         self.last_lead.insert(cluster, lead).is_some_and(|before| before != lead)
     }
 
-    /// Returns `true` if a decision justifies stopping this copy: its mandate was handed back, recalled or
-    /// lost to another copy, its application is being deleted, or its generation is outdated.
+    /// Returns `true` if a decision justifies stopping this copy. In the order of the code:
+    /// - The home has recorded its mandate as handed back (`returned`).
+    /// - The home has chosen another mandate to stay.
+    /// - The application is being deleted.
+    /// - The home has recalled the mandate.
+    /// - A lead has handed the mandate back.
+    /// - The copy's generation is outdated.
     fn has_newer_decision(&self, replica: &ReplicaId, token: Token, returned: bool) -> bool {
         let Some(generation) = self.promised.get(&(replica.clone(), token)) else {
             // The copy was never committed, so there is nothing to stop.
@@ -190,6 +201,7 @@ impl World {
     ) -> Result<(), Violation> {
         self.check_known(host, message)?;
         let cluster = self.machines[host].cluster().unwrap_or(0);
+        // Collect the copies that the message orders to stop. An `Accepted` stops none and is only recorded.
         let orders: Vec<(ReplicaId, Token)> = match message {
             ControlMessage::Close { replica, token, .. } => vec![(replica.clone(), *token)],
             ControlMessage::LeaseGrant { revoke, .. } if revoke.is_empty() => return Ok(()),
@@ -213,8 +225,8 @@ impl World {
             let placed = mandate.and_then(|(_, m)| m.stage.placement());
             let closing =
                 mandate.is_some_and(|(_, m)| matches!(m.stage, Stage::Closing(p) if p.token == token));
-            // Of two copies, the one placed last stays. A `fence` copy is dead once its lease has been waited
-            // out, so an older copy may be the only one left.
+            // A copy is replaced by one with a higher token. For `fence`, any other token counts: a newer
+            // copy is dead once its lease has been waited out, so an older one may be the only one left.
             let is_fence = mandate.is_some_and(|(_, m)| m.spec.partition == PartitionPolicy::Fence);
             let replaced = placed.is_some_and(|p| p.token > token || (is_fence && p.token != token));
             // Tests whether a machine runs this copy, optionally only if its node was drained.
@@ -240,6 +252,8 @@ impl World {
             let already_ordered = stops.ordered.contains(&(replica.clone(), token));
             let returned = self.oracles.single.is_returned(&replica, token.mandate);
             let newer = stops.has_newer_decision(&replica, token, returned);
+            // The order is fine if the copy does not run, was ordered to stop before, was replaced, is on a
+            // drained node, is overruled by a newer decision, or must stop because its home is silent.
             check(
                 !runs || already_ordered || replaced || drained || newer || stops_for_silence,
                 Invariant::Stops,
@@ -255,7 +269,7 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a node stops a running copy only on a lead's order, or if its journal forbids the copy.
+    /// Checks that a node stops a running copy only on a lead's order.
     pub(crate) fn check_stop(&self, host: usize, replica: &ReplicaId, token: Token) -> Result<(), Violation> {
         let Some(node) = &self.machines[host].node else { return Ok(()) };
         let runs =

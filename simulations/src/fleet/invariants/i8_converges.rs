@@ -1,5 +1,7 @@
-//! I8: once faults stop, every feasible replica runs exactly once within the published time budget, unless a
-//! brake holds or an operator's decision is pending.
+//! Invariant I8: once faults stop, every feasible replica runs exactly once within the published time budget,
+//! unless a brake holds or an operator's decision is pending.
+//!
+//! A replica is feasible if some node has room for it. A machine is "gone" if it is down permanently.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +24,7 @@ impl World {
         if let Some(machine) = self.machines.iter().find(|m| m.process.is_none() && !m.is_gone()) {
             return Some(format!("{} is down", machine.name));
         }
+        // Every machine needs a home core. A node also needs a ledger and an elector.
         let down = self.machines.iter().filter(|machine| !machine.is_gone()).find(|machine| {
             let process = machine.process.as_ref();
             process.is_some_and(|p| {
@@ -70,7 +73,8 @@ impl World {
         self.leftovers()
     }
 
-    /// Returns each application as held by the home with the highest epoch.
+    /// Returns each application with the machine of its home, taking the home with the highest epoch. A home
+    /// that has given an application up (`retired`) is ignored.
     pub(crate) fn apps(&self) -> BTreeMap<AppUid, (usize, &App)> {
         let mut apps: BTreeMap<AppUid, (usize, &App)> = BTreeMap::new();
         for (host, machine) in self.machines.iter().enumerate() {
@@ -160,8 +164,8 @@ impl World {
         })
     }
 
-    /// Returns `true` if link capacities are declared from this node to all other ends of the service's
-    /// ASSURED channels.
+    /// Returns `true` if link capacities are declared between this node and all other ends of the service's
+    /// channels with guaranteed bandwidth (`ASSURED`).
     fn has_links_for(&self, app: &App, service: &ServiceSpec, host: usize) -> bool {
         let context = &app.spec.context;
         let reserved = context.channels.iter().filter(|channel| channel.reserved_bandwidth().is_some());
@@ -177,6 +181,8 @@ impl World {
         let mut ends = self
             .nodes()
             .filter(|(_, _, node)| node.runtime.processes().any(|p| is_peer(&p.workload.replica)));
+        // An end on the same node needs no link. Otherwise both nodes must declare one, and across clusters
+        // also an uplink.
         ends.all(|(end, machine, _)| {
             let crosses_clusters = machine.cluster() != self.machines[host].cluster();
             end == host
@@ -215,6 +221,8 @@ impl World {
         let entry = app.replicas.get(&(replica.service.clone(), replica.index))?;
         let mandate = entry.mandate.as_ref();
         let accepted = mandate.and_then(|m| m.accepted.as_ref());
+        // The home must have this mandate, accepted at this generation and token, and no mandate in a lost
+        // cluster.
         let agrees = mandate.is_some_and(|m| m.cluster == self.clusters[cluster] && m.id == token.mandate)
             && accepted
                 .is_some_and(|(generation, _, t)| *generation == service.spec.generation && *t == token)
@@ -229,6 +237,7 @@ impl World {
         let elector = self.machines[host].process.as_ref()?.elector.as_ref()?;
         let nodes = self.scenario.fleet.nodes;
         let voters: Vec<_> = elector.replication_progress().collect();
+        // A cluster of three or more nodes needs three voters; a smaller one needs one.
         if voters.len() < if nodes >= 3 { 3 } else { 1 } {
             return Some(format!("{nodes} nodes, and {voters:?} vote"));
         }

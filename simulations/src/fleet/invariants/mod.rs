@@ -1,5 +1,5 @@
-//! The invariants, one per file. Each checker observes events as they happen and keeps the state it needs to
-//! check the next step.
+//! The invariants, one per file. An oracle is a checker that observes events as they happen and keeps the
+//! state it needs to check the next step.
 
 mod brakes;
 mod closed;

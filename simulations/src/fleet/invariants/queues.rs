@@ -17,6 +17,7 @@ impl World {
         for machine in &self.machines {
             let disk = &machine.disk;
             let longest = disk.ledger.records.len().max(disk.election.records.len());
+            // A journal may exceed the length at which it is compacted by 4,096 records.
             let allowed = COMPACT_AT.max(disk.ledger.compact_at).max(disk.election.compact_at) + 4_096;
             check(longest <= allowed, Invariant::Bounded, || {
                 format!("a journal of {} has {longest} records", machine.name)

@@ -10,21 +10,21 @@ use codeco_protocol::token::{MandateId, Token};
 
 use crate::engine::invariant::{Invariant, Violation, check};
 
-/// Tracks deleted applications.
+/// Tracks deleted applications, to check that they never return.
 #[derive(Debug, Default)]
 pub(crate) struct TombstoneOracle {
     removed: BTreeSet<AppUid>,
     /// Applications being deleted, each with the machine of the deleting home.
     deleting: BTreeSet<(usize, AppUid)>,
     promised: BTreeSet<(ReplicaId, Token)>,
-    /// Mandates of a cluster that was declared lost, perhaps wrongly. The cluster acts on them until it has
-    /// handed them back.
+    /// Mandates that a home has written off, because their cluster was declared lost, perhaps wrongly. The
+    /// cluster acts on them until it has handed them back.
     written_off: BTreeSet<(ReplicaId, MandateId)>,
 }
 
 impl TombstoneOracle {
-    /// Observes a home's record. A home that gave an application up to another home also removes it, but that
-    /// is no deletion.
+    /// Observes a home's record. A home that has given an application up to another home (`Retired`) also
+    /// removes it, but that is no deletion.
     pub(crate) fn on_home_record(&mut self, host: usize, record: &HomeRecord) {
         match record {
             HomeRecord::Deleting { app } => {

@@ -15,9 +15,11 @@ impl World {
         self.members_differ().or_else(|| self.facts_differ())
     }
 
-    /// Checks a member's view after it received facts of `owner`, directly or relayed. The view never goes
-    /// back to an earlier life or a lower version. After a direct message it is at least at the sender's
-    /// current life.
+    /// Checks a member's view after it received facts of `owner`. The view must not fall behind `before`, to
+    /// an earlier life or a lower version.
+    ///
+    /// `life` is the owner's life if it sent the facts itself, and `None` if they were relayed. The view must
+    /// have reached that life.
     pub(crate) fn check_received_facts(
         &self,
         host: usize,
@@ -27,7 +29,8 @@ impl World {
     ) -> Result<(), Violation> {
         let Some(process) = &self.machines[host].process else { return Ok(()) };
         let known = process.knowledge.mark(owner).unwrap_or_default();
-        let knows_sender_life = life.is_none_or(|life| known.incarnation >= life);
+        // In a version of facts, `incarnation` is the number of the owner's life.
+        let knows_sender_life = life.is_none_or(|life| known.life >= life);
         check(known >= before && knows_sender_life, Invariant::Views, || {
             let (observer, about) = (&self.machines[host].name, &self.machines[machine_of(owner)].name);
             format!(
@@ -95,6 +98,8 @@ impl World {
         for hub in 0..self.scenario.fleet.hubs {
             for (owner, machine, _) in self.nodes() {
                 if self.lags_behind(hub, owner) {
+                    // For the message, each side gives the version it has and whether it is connected to the
+                    // other.
                     let published = machine
                         .process
                         .as_ref()

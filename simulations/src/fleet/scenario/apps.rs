@@ -1,5 +1,5 @@
 //! Applications from manifests, and users that move, such as a vehicle that passes one access point after
-//! another.
+//! another. An instance is one separately named deployment of a manifest; the file calls instances `copies`.
 
 use std::collections::BTreeMap;
 
@@ -97,6 +97,7 @@ impl AppShape {
             rules.cluster_selector = Some(stop.cluster.clone());
             rules.node_selector = Some(stop.node.clone());
         }
+        // Resolve it as generation 1, only to validate it.
         app.resolve(1).map_err(join_errors)?;
         Ok(app)
     }
@@ -137,11 +138,13 @@ impl Scenario {
         let mut acts = Vec::new();
         for (app, shape) in self.apps.iter().enumerate() {
             for instance in 0..shape.copies {
-                // Each instance has its own rng, so that removing one changes no other.
+                // Each instance has its own generator, so that removing one changes no other. The multiplier
+                // (the golden ratio in 64 bits) spreads neighbouring keys apart.
                 let instance_key = (app as u64) << 32 | instance as u64;
                 let mut rng =
                     fastrand::Rng::with_seed(seed ^ instance_key.wrapping_mul(0x9E37_79B9_7F4A_7C15));
                 let begin = self.faults.begin_s;
+                // Apply between a quarter and a half of the time before faults begin.
                 let mut at_s = begin * (0.25 + 0.25 * rng.f64());
                 acts.push(TimedAct { at_s, act: Act::Apply { app, copy: instance } });
                 let Some(route) = &shape.route else { continue };
@@ -155,6 +158,7 @@ impl Scenario {
                 }
             }
         }
+        // Round the times to whole microseconds.
         for act in &mut acts {
             #[allow(clippy::cast_precision_loss)]
             let rounded = micros(act.at_s) as f64 / 1e6;

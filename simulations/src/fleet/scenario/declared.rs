@@ -21,10 +21,12 @@ pub struct ClusterShape {
     pub labels: BTreeMap<String, String>,
     /// Labels of each of its nodes.
     pub node_labels: BTreeMap<String, String>,
-    /// Capacity of the cluster's uplink. If not given, it is unknown and carries no assured channel.
+    /// Capacity of the cluster's uplink. If not given, it is unknown and carries no channel with guaranteed
+    /// bandwidth.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uplink: Option<String>,
-    /// Capacity of each node's link. If not given, it is unknown and carries no assured channel.
+    /// Capacity of each node's link. If not given, it is unknown and carries no channel with guaranteed
+    /// bandwidth.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
     /// Memory of each node.

@@ -1,4 +1,4 @@
-//! KPIs of a use case: a value measured over a whole run, and its bounds.
+//! Key performance indicators (KPIs) of a use case: a value measured over a whole run, and its bounds.
 
 use serde::{Deserialize, Serialize};
 
@@ -56,8 +56,8 @@ pub enum Measure {
         /// The percentile, over time.
         percent: f64,
     },
-    /// A percentile of the seconds from a user's move until the route's service runs at the new stop, with
-    /// each of its channels within its delay limit.
+    /// A percentile of the seconds that a service takes to follow its moving user. It has followed once it
+    /// runs at the user's new stop, with each of its channels within its delay limit.
     Following {
         /// The percentile, over all moves.
         percent: f64,
@@ -120,6 +120,7 @@ impl KpiShape {
         if self.at_most.is_none() && self.at_least.is_none() {
             return invalid("expected at_most or at_least".to_owned());
         }
+        // The first instance at its first stop, resolved as generation 1.
         let app = shape.manifest(0, 0)?.resolve(1).map_err(|_| "the manifest is invalid".to_owned())?;
         let services = || app.services.iter().map(|service| service.name.to_string()).collect();
         let check_one_of = |kind: &str, name: &str, valid_names: Vec<String>| {
