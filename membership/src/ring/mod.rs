@@ -30,6 +30,8 @@ mod edge;
 mod fast_path;
 mod graph;
 mod health;
+#[cfg(debug_assertions)]
+mod invariants;
 mod members;
 mod probe_state;
 mod probing;
@@ -269,6 +271,8 @@ impl Ring {
             return;
         }
         self.exit_fast_path();
+        #[cfg(debug_assertions)]
+        let before = self.before_step(&input);
         match input {
             MembershipInput::Discovered(identity) => self.on_discovered(&identity),
             MembershipInput::Connected(identity) => self.on_connected(now, identity, out),
@@ -281,6 +285,8 @@ impl Ring {
             MembershipInput::Forget(member) => self.forget(member),
             MembershipInput::Tick => self.tick(now, out),
         }
+        #[cfg(debug_assertions)]
+        self.check_step(&before);
     }
 
     fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
@@ -497,6 +503,8 @@ impl Ring {
             let first = self.unsettled.map_or(now, |(first, _)| first);
             self.unsettled = Some((first, now));
         }
+        #[cfg(debug_assertions)]
+        self.check_liveness(index, before);
     }
 
     /// Sends a rumor to every connected member of our cluster except `from`.

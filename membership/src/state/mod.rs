@@ -3,6 +3,8 @@
 //! one change.
 
 mod facts;
+#[cfg(debug_assertions)]
+mod invariants;
 mod seal;
 
 use codeco_protocol::gossip::FactKey;
@@ -193,6 +195,8 @@ impl OwnState {
     fn record_seal(&mut self) {
         let seal = Seal { sum: self.map.sum, signature: Vec::new() };
         self.map.seals.insert(self.map.latest.version, seal);
+        #[cfg(debug_assertions)]
+        self.check_change();
     }
 
     /// Sets a fact. Returns `true` if the map changed. New keys are refused beyond 8,192.
@@ -454,7 +458,11 @@ impl Views {
             fresh_at: BootTime(0).min(now),
             map: Map::default(),
         });
+        #[cfg(debug_assertions)]
+        let before = view.map.latest;
         view.map.apply(delta, seals);
+        #[cfg(debug_assertions)]
+        view.map.check_change(before);
         if view.cluster().is_some() || view.electorate().is_some() {
             self.cluster_publishers.insert(member);
         } else {

@@ -133,6 +133,11 @@ impl QuorumTracker {
     }
 
     fn apply_change(&mut self, next: Electorate) -> Position {
+        debug_assert_eq!(
+            next.size().abs_diff(self.electorate.size()),
+            1,
+            "an electorate changes by one voter"
+        );
         self.last_added =
             next.voters().map(|(voter, _)| voter).find(|voter| !self.electorate.contains(*voter));
         self.electorate = next;

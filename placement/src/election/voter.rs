@@ -87,6 +87,10 @@ impl VoterState {
         lease: &LeaseConfig,
     ) -> Result<(), Refusal> {
         self.would_grant(now, term, last)?;
+        debug_assert!(
+            now >= self.bound_until || term.owner == self.promised.owner,
+            "a bound voter votes for no other member"
+        );
         self.promised = term;
         self.bound_until = self.bound_until.max(now + lease.wait_out());
         Ok(())

@@ -183,6 +183,8 @@ impl Home {
 
     /// Applies a record to the state, and queues it for the journal.
     pub(super) fn record(&mut self, record: HomeRecord, out: &mut Vec<HomeOutput>) {
+        #[cfg(debug_assertions)]
+        self.check_record(&record);
         self.replay(&record);
         out.push(HomeOutput::Journal(record));
     }

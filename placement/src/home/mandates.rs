@@ -168,6 +168,8 @@ impl Home {
             // afterwards.
             self.record(HomeRecord::Offered { replica: replica.clone(), mandate, term }, out);
         }
+        #[cfg(debug_assertions)]
+        self.check_offer(&message);
         out.push(HomeOutput::Send { to: lead, message });
     }
 

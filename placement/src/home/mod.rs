@@ -19,6 +19,8 @@ mod constraints;
 mod contact;
 mod history;
 mod inquiry;
+#[cfg(debug_assertions)]
+mod invariants;
 mod jobs;
 mod mandates;
 mod name_conflicts;

@@ -222,6 +222,24 @@ impl Mandates {
             }
             false
         });
+        #[cfg(debug_assertions)]
+        self.check_indexes();
+    }
+
+    /// Checks the counts and caches against the mandates, if these are few.
+    #[cfg(debug_assertions)]
+    fn check_indexes(&self) {
+        const SCAN_MAX: usize = 64;
+        if self.len > SCAN_MAX {
+            return;
+        }
+        let stored: usize = self.awake.values().chain(self.resting.values()).map(BTreeMap::len).sum();
+        let named: usize = self.names.values().sum();
+        debug_assert_eq!((stored, named), (self.len, self.len), "each mandate is stored and counted once");
+        debug_assert!(
+            self.at_rest.keys().eq(self.resting.keys().filter(|app| !self.awake.contains_key(app))),
+            "totals are cached for just the applications that are entirely at rest"
+        );
     }
 
     /// Iterates over the applications that may have awake mandates.

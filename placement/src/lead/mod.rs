@@ -19,6 +19,8 @@ mod forget;
 mod free_by_node;
 mod handover;
 mod held_back;
+#[cfg(debug_assertions)]
+mod invariants;
 mod io;
 mod jobs;
 mod lease_rules;
@@ -189,6 +191,8 @@ impl Lead {
 
     /// Feeds a batch of inputs, then makes decisions once for all of them.
     pub fn handle_all(&mut self, now: BootTime, inputs: Vec<LeadInput>, out: &mut Vec<LeadOutput>) {
+        #[cfg(debug_assertions)]
+        let before = self.before_step(out);
         if now >= self.advice.until {
             // The forecaster has stopped sending advice.
             self.advice = Advice::default();
@@ -204,6 +208,8 @@ impl Lead {
             self.reconcile(now, out);
         }
         debug_assert!(self.reservations_are_current(), "a mandate has at most one open attempt");
+        #[cfg(debug_assertions)]
+        self.check_step(now, &before, out);
     }
 
     fn handle_input(&mut self, now: BootTime, input: LeadInput, out: &mut Vec<LeadOutput>) {
@@ -419,6 +425,8 @@ impl Lead {
     /// Queues a message. The elector holds back the lead's outputs until a majority of the voters has stored
     /// the records before them.
     fn send(&self, to: MemberId, message: ControlMessage, out: &mut Vec<LeadOutput>) {
+        #[cfg(debug_assertions)]
+        self.check_message(to, &message);
         out.push(LeadOutput::Send { to, message });
     }
 

@@ -266,6 +266,8 @@ impl Lead {
 
     /// Applies a record and emits it for the journal.
     pub(super) fn record(&mut self, record: LeadRecord, out: &mut Vec<LeadOutput>) {
+        #[cfg(debug_assertions)]
+        self.check_record(&record);
         self.replay(&record);
         out.push(LeadOutput::Journal(record));
     }

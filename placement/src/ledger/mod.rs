@@ -7,6 +7,8 @@
 
 mod clones;
 mod handover;
+#[cfg(debug_assertions)]
+mod invariants;
 mod orders;
 mod record;
 mod recover;
@@ -251,6 +253,8 @@ pub struct Ledger {
 impl Ledger {
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: LedgerInput, out: &mut Vec<LedgerOutput>) {
+        #[cfg(debug_assertions)]
+        let before = self.before_step(&input, out);
         // A node whose capacity has shrunk keeps its copies, so it may already be overcommitted.
         let was_overcommitted = cfg!(debug_assertions) && !self.is_within_capacity();
         match input {
@@ -290,6 +294,8 @@ impl Ledger {
             }
         }
         debug_assert!(was_overcommitted || self.is_within_capacity(), "I1: allocations fit the capacity");
+        #[cfg(debug_assertions)]
+        self.check_step(now, &before, out);
     }
 
     /// Journals the maintenance state, then reports it to the lead at once.

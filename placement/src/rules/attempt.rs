@@ -58,6 +58,10 @@ impl Stage {
         if self.may_run() {
             return false;
         }
+        debug_assert!(
+            self.placement().is_none_or(|open| open.token < placement.token),
+            "a new attempt has a higher token than the one it abandons"
+        );
         *self = Stage::Reserving(placement);
         true
     }

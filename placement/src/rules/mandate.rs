@@ -19,6 +19,7 @@ impl MandateRule {
             return false;
         }
         self.offered_to = self.offered_to.max(Some(term));
+        debug_assert!(!self.may_go_elsewhere(), "a mandate is exclusive from its first offer");
         true
     }
 

@@ -64,6 +64,11 @@ impl Slot {
             Some(_) => return self.close(token),
             None => {}
         }
+        debug_assert!(!self.is_closed(token), "a closed token is never reserved");
+        debug_assert!(
+            self.held.is_none_or(|(_, phase)| phase == HeldPhase::Reserved),
+            "a reservation never displaces a copy"
+        );
         if has_room {
             self.held = Some((token, HeldPhase::Reserved));
             OrderOutcome::Done
@@ -83,6 +88,7 @@ impl Slot {
                 return OrderOutcome::Stale(*node_term);
             }
             if phase == HeldPhase::Reserved {
+                debug_assert!(token.term >= *node_term, "a reservation of an older term is never committed");
                 self.held = Some((token, HeldPhase::Committed));
                 return OrderOutcome::Done;
             }

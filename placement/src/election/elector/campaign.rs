@@ -131,6 +131,7 @@ impl Elector {
 
     /// Becomes a follower. It runs again after an eighth of a lease plus a new random delay, at the earliest.
     pub(super) fn withdraw(&mut self, now: BootTime) {
+        debug_assert!(!matches!(self.role, RaftRole::Leader(_)), "a leader steps down before it withdraws");
         self.role = RaftRole::Follower;
         let lease = self.lease().duration;
         self.not_before = now + Micros(lease.0 / 8);

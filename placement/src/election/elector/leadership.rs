@@ -287,10 +287,14 @@ impl Elector {
         if !self.is_leading(now) {
             return None;
         }
+        #[cfg(debug_assertions)]
+        let before = self.before_step(out);
         let mut outputs = Vec::new();
         let answer = command(&mut self.lead, now, &mut outputs);
         self.handle_lead_outputs(now, outputs, out);
         self.tick_role(now, false, out);
+        #[cfg(debug_assertions)]
+        self.check_step(now, &before, out);
         Some(answer)
     }
 

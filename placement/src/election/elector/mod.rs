@@ -10,6 +10,8 @@
 
 mod backoff;
 mod campaign;
+#[cfg(debug_assertions)]
+mod invariants;
 mod leadership;
 mod reconfigure;
 mod record;
@@ -244,6 +246,8 @@ impl Elector {
 
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: ElectorInput, out: &mut Vec<ElectorOutput>) {
+        #[cfg(debug_assertions)]
+        let before = self.before_step(out);
         // A lead that has just handled an input has also checked its timers, so it needs no tick.
         let mut lead_ticked = false;
         match input {
@@ -270,6 +274,8 @@ impl Elector {
             ElectorInput::Tick => {}
         }
         self.tick_role(now, lead_ticked, out);
+        #[cfg(debug_assertions)]
+        self.check_step(now, &before, out);
     }
 
     /// Feeds a batch of inputs. Messages for the lead are handled last, so that it decides once, after all of
@@ -287,8 +293,12 @@ impl Elector {
             }
         }
         if !to_lead.is_empty() {
+            #[cfg(debug_assertions)]
+            let before = self.before_step(out);
             self.feed_lead(now, to_lead, out);
             self.tick_role(now, true, out);
+            #[cfg(debug_assertions)]
+            self.check_step(now, &before, out);
         }
     }
 
