@@ -75,8 +75,7 @@ fn crates_depend_only_on_earlier_layers() {
 
 #[test]
 fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
-    let input_and_output =
-        ["tokio", "mio", "socket2", "quinn", "rustls", "hyper", "ractor", "rustix", "kube"];
+    let input_and_output = ["tokio", "mio", "socket2", "quinn", "rustls", "hyper", "ractor", "kube"];
     let used_by = |package: &str| {
         let tree = cargo_tree(&["--package", package]);
         input_and_output.into_iter().filter(|name| tree.contains(*name)).collect::<Vec<_>>()

@@ -91,7 +91,7 @@ fn objects_are_described(stage: &Stage) {
         }
     }
     let ambiguous = stage.run(&["describe", "node/node-1"]).failed_with_exit_code(2);
-    assert!(ambiguous.contains("node/node-1 names 2 nodes"), "{ambiguous}");
+    assert!(ambiguous.contains("node/node-1 matches 2 nodes"), "{ambiguous}");
 }
 
 fn decisions_add_up_and_name_the_runner_up(stage: &Stage) {

@@ -100,7 +100,8 @@ fn request(local: &LocalFleet, method: &str, path: &str) -> String {
     let access = local.access().unwrap();
     let pin =
         KeyHash::of_certificate(&CertificateDer::from_pem_slice(access.ca.as_bytes()).unwrap()).unwrap();
-    let config = pinned_client_config(vec![pin], TrustClock::system(), ExpectedPeer::Hub).unwrap();
+    let mut config = pinned_client_config(vec![pin], TrustClock::system(), ExpectedPeer::Hub).unwrap();
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let tls = rustls::ClientConnection::new(Arc::new(config), "hub".try_into().unwrap()).unwrap();
     let socket = TcpStream::connect(access.server.trim_start_matches("https://")).unwrap();
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();

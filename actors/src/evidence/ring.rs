@@ -28,10 +28,13 @@ impl RingFile {
     #[must_use]
     pub fn open<T: DeserializeOwned>(path: &Path, segment_max: u64) -> (Self, Vec<T>) {
         let mut items = Vec::new();
-        for segment in [older_segment(path), path.to_owned()] {
-            read_segment(&segment, &mut items);
+        read_segment(&older_segment(path), &mut items);
+        let is_torn = read_segment(path, &mut items);
+        let mut file = OpenOptions::new().create(true).append(true).open(path).ok();
+        // A line that a crash has torn is ended here, or it would swallow the next item.
+        if is_torn && file.as_mut().is_some_and(|file| file.write_all(b"\n").is_err()) {
+            file = None;
         }
-        let file = OpenOptions::new().create(true).append(true).open(path).ok();
         let len = file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |metadata| metadata.len());
         (Self { path: path.to_owned(), file, len, segment_max }, items)
     }
@@ -64,14 +67,16 @@ fn older_segment(path: &Path) -> PathBuf {
     path.with_extension("old")
 }
 
-fn read_segment<T: DeserializeOwned>(path: &Path, items: &mut Vec<T>) {
-    let Ok(file) = File::open(path) else { return };
+/// Appends the readable lines of a segment to `items`. Returns `true` if the last line has no end.
+fn read_segment<T: DeserializeOwned>(path: &Path, items: &mut Vec<T>) -> bool {
+    let Ok(file) = File::open(path) else { return false };
     let mut reader = BufReader::new(file);
     let mut line = Vec::new();
     loop {
+        let is_torn = line.last().is_some_and(|last| *last != b'\n');
         line.clear();
         match std::io::Read::take(&mut reader, LINE_MAX).read_until(b'\n', &mut line) {
-            Ok(0) | Err(_) => return,
+            Ok(0) | Err(_) => return is_torn,
             Ok(_) => {}
         }
         if let Ok(item) = serde_json::from_slice(&line) {
@@ -103,9 +108,11 @@ mod tests {
         }
         drop(ring);
         // A torn line. It happens to parse as the number 10, so 1,099 is the last item but one.
-        OpenOptions::new().append(true).open(&path).unwrap().write_all(b"10").unwrap();
-        let (_, kept) = RingFile::open::<u32>(&path, 100);
-        assert_eq!(*kept.iter().rev().nth(1).unwrap(), 1_099, "{kept:?}");
+        OpenOptions::new().append(true).open(&path).unwrap().write_all(b"{\"to").unwrap();
+        // Larger segments keep the next item in the file with the torn line.
+        RingFile::open::<u32>(&path, 1_000).0.push(&Number(7));
+        let (_, kept) = RingFile::open::<u32>(&path, 1_000);
+        assert!(kept.ends_with(&[1_098, 1_099, 7]), "{kept:?}");
         assert!(kept.len() <= 42, "two segments of twenty lines: {}", kept.len());
     }
 }

@@ -172,7 +172,7 @@ impl GossipSender {
         match outgoing {
             Outgoing::Rumor(rumor) if self.rumors.len() < OUTBOX_MAX => self.rumors.push_back(rumor),
             Outgoing::Ask(member, version) if self.map_requests.len() < OUTBOX_MAX => {
-                self.map_requests.push((member, version))
+                self.map_requests.push((member, version));
             }
             Outgoing::Rumor(_) | Outgoing::Ask(..) => {}
             Outgoing::PeerHas(versions) => self.lazy_push.record_peer_versions(versions),

@@ -229,7 +229,7 @@ async fn member_that_is_silent_after_the_handshake_is_refused_at_the_deadline() 
         fleet.member_with(&fleet.credentials(Role::Hub), |config| config.limits = short_deadline_limits());
     let silent = raw_client(&fleet, &fleet.credentials(node_of("north")));
     let end = dial_until_closed(&hub, silent).await;
-    assert!(close_message_contains(&end, "not over in time"), "{end}");
+    assert!(close_message_contains(&end, "did not finish in time"), "{end}");
     hub.must_have_refused(RefusalReason::HandshakeTimeout).await;
     must_still_serve(&fleet, &hub).await;
 }
@@ -268,8 +268,8 @@ async fn member_of_a_later_version_connects_and_loses_only_its_unknown_stream() 
 #[tokio::test]
 async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
     let fleet = Fleet::new();
-    let mut hub = fleet.member(Role::Hub);
     for (oldest, newest) in [(1, 1), (8, 9)] {
+        let mut hub = fleet.member(Role::Hub);
         let (endpoint, config) = raw_client(&fleet, &fleet.credentials(node_of("north")));
         let connection = endpoint.connect_with(config, hub.addr, "codeco").unwrap().await.unwrap();
         let (mut send, _receive) = connection.open_bi().await.unwrap();
@@ -277,9 +277,9 @@ async fn member_that_speaks_only_earlier_or_later_versions_is_refused() {
         send.write_all(&[1, 1, 0, 0, 0, 2, 0, 0, 0, oldest, newest]).await.unwrap();
         let end = soon("the end", connection.closed()).await.to_string();
         assert!(close_message_contains(&end, &format!("speaks protocol {oldest} to {newest}")), "{end}");
+        hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
+        must_still_serve(&fleet, &hub).await;
     }
-    hub.must_have_refused(RefusalReason::NoCommonProtocol).await;
-    must_still_serve(&fleet, &hub).await;
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ fn status(run: RunPhase, token: Token) -> M {
 }
 
 #[test]
-fn lead_respects_taints_and_pod_limits() {
+fn lead_respects_taints() {
     let mut harness = Harness::with_nodes();
     let gpu = Taint { key: "gpu".into(), value: String::new(), effect: TaintEffect::NoSchedule };
     send_facts(&mut harness, N1, |facts| facts.taints = vec![gpu]);
@@ -49,17 +49,22 @@ fn lead_respects_taints_and_pod_limits() {
     let mandate = MandateId(2);
     let tolerant =
         M::Offer { term, epoch, mandate, replica, spec, node_selector, context, replace, replaces, rules };
-    let (node, token) = find_reserve(&harness.receive(HOME, tolerant.clone())).unwrap();
+    let (node, _) = find_reserve(&harness.receive(HOME, tolerant)).unwrap();
     assert_eq!(node, N1);
+}
 
-    harness.send_closed(node, token, ClosedReason::NoRoom("cpu".into()));
-    let full = |facts: &mut NodeFacts| {
-        facts.capacity.extended.insert(PODS.into(), 110);
-        facts.free.extended.insert(PODS.into(), 0);
-    };
-    send_facts(&mut harness, N1, full);
-    send_facts(&mut harness, N2, full);
-    assert_eq!(find_reserve(&harness.feed(LeadInput::Tick)), None, "no node takes one more");
+#[test]
+fn lead_skips_a_node_without_a_free_pod_slot() {
+    for (free_pods, expected) in [(1, N1), (0, N2)] {
+        let mut harness = Harness::with_nodes();
+        // N1 has more room than N2, so it wins unless it is filtered out.
+        send_facts(&mut harness, N1, |facts| {
+            facts.capacity.extended.insert(PODS.into(), 110);
+            facts.free.extended.insert(PODS.into(), free_pods);
+        });
+        let offer = harness.offer(1, 1, PartitionPolicy::Autonomous);
+        assert_eq!(find_reserve(&harness.receive(HOME, offer)).unwrap().0, expected);
+    }
 }
 
 #[test]
