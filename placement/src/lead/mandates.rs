@@ -237,7 +237,7 @@ impl Mandates {
         let named: usize = self.names.values().sum();
         debug_assert_eq!((stored, named), (self.len, self.len), "each mandate is stored and counted once");
         debug_assert!(
-            self.at_rest.keys().eq(self.resting.keys().filter(|app| !self.awake.contains_key(app))),
+            self.totals_at_rest.keys().eq(self.resting.keys().filter(|app| !self.awake.contains_key(app))),
             "totals are cached for just the applications that are entirely at rest"
         );
     }
