@@ -86,7 +86,12 @@ fn replica_allows_exec_resolves_its_peer_and_obeys_limits() {
     let result = stage.run(&exec("id -u; echo $MY_DB_SERVICE_PORT; echo no >&2; exit 9"));
     assert_eq!((result.code, result.stdout.as_str(), result.stderr.as_str()), (9, "4321\n5432\n", "no\n"));
     assert_eq!(stage.run(&exec("seq 200000")).ok().lines().count(), 200_000);
-    assert!(stage.run(&["exec", "shop/web", "--", "no-such"]).failed(127).contains("no-such was not found"));
+    assert!(
+        stage
+            .run(&["exec", "shop/web", "--", "no-such"])
+            .failed_with_exit_code(127)
+            .contains("no-such was not found")
+    );
     stage.await_output(
         &exec("getent hosts $MY_DB_SERVICE_HOST"),
         &stage.udp("edge-1/node-1").ip().to_string(),

@@ -293,7 +293,7 @@ impl Actor for LinksActor {
                 self.dial_failed(now, target, way, &error, state);
             }
             LinksMessage::Ended { member, stable_id, end } => {
-                self.on_disconnected(now, member, stable_id, &end, state)
+                self.on_disconnected(now, member, stable_id, &end, state);
             }
             LinksMessage::Probe { from, probe } => {
                 self.drive_membership(now, MembershipInput::Probe { from, probe }, state);

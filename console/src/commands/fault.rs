@@ -149,7 +149,7 @@ impl NetworkArgs {
         let seconds = seconds_as_u32(self.life)?;
         let make_fault = |is_cluster: bool| FaultSpec::Network {
             // The peers are the members in `--from`, or else all outside the target cluster, or else
-            // everybody.
+            // all members.
             from: match (self.from.is_empty(), is_cluster) {
                 (false, _) => FaultPeers::Members(self.from.clone()),
                 (true, true) => FaultPeers::OtherClusters,

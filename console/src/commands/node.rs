@@ -95,7 +95,7 @@ fn forget_with_retry(
         // `false` is `force`: the lease is waited out.
         match client.forget(cluster, node, false) {
             Err(failure) if began.elapsed() < wait && is_transient(&failure) => {
-                std::thread::sleep(RETRY_INTERVAL)
+                std::thread::sleep(RETRY_INTERVAL);
             }
             Err(failure) if is_transient(&failure) => {
                 let message = format!(

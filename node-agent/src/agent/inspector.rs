@@ -148,7 +148,7 @@ impl AgentInspector {
     async fn set_maintenance(&self, maintenance: Maintenance) -> Result<Vec<u8>, String> {
         let ledger = self.workloads.ledger.get().ok_or("the node's ledger does not run yet")?;
         let reply = ask(ledger, move |ledger, now, out| {
-            ledger.handle(now, LedgerInput::Maintenance(maintenance), out)
+            ledger.handle(now, LedgerInput::Maintenance(maintenance), out);
         });
         reply
             .await

@@ -177,7 +177,7 @@ impl Effects<Ledger> for LedgerEffects {
         match output {
             LedgerOutput::Start(workload) => self.send_to_workloads(WorkloadsMessage::Start(workload)),
             LedgerOutput::Stop { replica, token } => {
-                self.send_to_workloads(WorkloadsMessage::Stop(replica, token))
+                self.send_to_workloads(WorkloadsMessage::Stop(replica, token));
             }
             LedgerOutput::LeaseUntil(until) => self.send_to_workloads(WorkloadsMessage::Lease(until)),
             LedgerOutput::Note(note) => self.member.events.record(ledger_note(&self.member, note)),

@@ -162,7 +162,7 @@ impl<E: Engine> Server<E> {
                     self.feed(|supervisor, now, out| supervisor.handle_spawned(now, &slot, pid, out));
                 }
                 ContainerEvent::Running(slot) => {
-                    self.feed(|supervisor, _, out| supervisor.handle_running(&slot, out))
+                    self.feed(|supervisor, _, out| supervisor.handle_running(&slot, out));
                 }
                 ContainerEvent::Unready(slot, why) => {
                     let message = format!("container {:?}: {why}", self.container_name(&slot));
@@ -176,7 +176,7 @@ impl<E: Engine> Server<E> {
                     self.feed(|supervisor, _, out| supervisor.handle_exited(&slot, exit, out));
                 }
                 ContainerEvent::Gone(slot) => {
-                    self.feed(|supervisor, now, out| supervisor.handle_gone(now, &slot, out))
+                    self.feed(|supervisor, now, out| supervisor.handle_gone(now, &slot, out));
                 }
             }
         }

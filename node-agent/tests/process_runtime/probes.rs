@@ -38,7 +38,7 @@ async fn readiness_follows(probe: Value, failure: &str, set_healthy: impl Fn(boo
         set_healthy(is_healthy);
         match wait_for(&mut events, |event| is_readiness(&event.kind)).await.kind {
             RuntimeEventKind::Unready { message } => {
-                assert!(!is_healthy && message.contains(failure), "{message}")
+                assert!(!is_healthy && message.contains(failure), "{message}");
             }
             _ => assert!(is_healthy),
         }
@@ -87,7 +87,7 @@ async fn readiness_follows_an_http_probe() {
     let served = Arc::clone(&is_healthy);
     std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| answer(stream, &served)));
     readiness_follows(http_probe(port, "HTTP"), "status 503", |healthy| {
-        is_healthy.store(healthy, Ordering::SeqCst)
+        is_healthy.store(healthy, Ordering::SeqCst);
     })
     .await;
 }
@@ -111,7 +111,7 @@ async fn readiness_follows_an_https_probe_with_any_certificate() {
         }
     });
     readiness_follows(http_probe(port, "HTTPS"), "status 503", |healthy| {
-        is_healthy.store(healthy, Ordering::SeqCst)
+        is_healthy.store(healthy, Ordering::SeqCst);
     })
     .await;
 }

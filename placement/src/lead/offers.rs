@@ -279,7 +279,7 @@ impl Lead {
             }
             // A newer mandate is held, so the recalled one ended long ago.
             Some(held) if (held.home, held.mandate) > (epoch, mandate) => {
-                self.send(from, hand_back_message, out)
+                self.send(from, hand_back_message, out);
             }
             // An older mandate is still held, so the recalled one cannot be confirmed as returned.
             Some(_) => {}

@@ -23,7 +23,7 @@ impl Lead {
                 // Start the timer only now, so that the lead's own processing time does not count against the
                 // node.
                 Stage::Reserving(_) if m.search.reserve_sent_at.is_none() => {
-                    m.search.reserve_sent_at = Some(now)
+                    m.search.reserve_sent_at = Some(now);
                 }
                 Stage::Reserving(p)
                     if m.search.reserve_sent_at.is_some_and(|sent_at| now.since(sent_at) >= timeout) =>

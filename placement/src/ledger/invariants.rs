@@ -108,7 +108,7 @@ impl Ledger {
                 debug_assert!(
                     self.phase(replica, *token) >= Some(HeldPhase::Committed),
                     "a node confirms only a commit that it holds"
-                )
+                );
             }
             LedgerOutput::Send { message: ControlMessage::Closed { replica, token, .. }, .. } => {
                 debug_assert_eq!(self.phase(replica, *token), None, "a token reported closed is not held");

@@ -328,7 +328,7 @@ impl Ledger {
                 out.extend(stop);
             }
             OrderOutcome::Duplicate if entry.checkpoint.is_some() => {
-                self.send_checkpoints(from, Some(replica), out)
+                self.send_checkpoints(from, Some(replica), out);
             }
             OrderOutcome::Duplicate => out.extend(stop),
             OrderOutcome::Closed(slot_changed) => {

@@ -58,7 +58,7 @@ pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String>
     match demands.priority {
         Priority::BestEffort => {}
         Priority::Silver => {
-            sentences.push("qosClass Silver: placed before BestEffort, after Gold".to_owned())
+            sentences.push("qosClass Silver: placed before BestEffort, after Gold".to_owned());
         }
         Priority::Gold => sentences.push("qosClass Gold: placed before Silver and BestEffort".to_owned()),
     }

@@ -313,7 +313,7 @@ impl ActiveFault {
             (Undo::DropForwarders(forwarders), _) => drop(forwarders),
             (Undo::Restart, Fault::Kill(Process::Hub)) => lab_fleet.fleet.local.start_hub()?,
             (Undo::Restart, Fault::Kill(Process::Agent(agent))) => {
-                lab_fleet.fleet.local.start_agent(*agent)?
+                lab_fleet.fleet.local.start_agent(*agent)?;
             }
             (Undo::Continue(pid), _) => send_signal(pid, Signal::CONT),
             (Undo::RemoveBallast(path, _), _) => {

@@ -1,5 +1,5 @@
 //! The hub's side of joining: exchanges a join token and a signing request for a certificate. In this file
-//! the hub is called the issuer, and whoever presents a token its bearer.
+//! the hub is called the issuer, and the holder of a token its bearer.
 
 use std::fmt;
 use std::net::SocketAddr;

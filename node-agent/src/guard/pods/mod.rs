@@ -174,7 +174,7 @@ impl Engine for Pods {
         match self.watch.wakeup.read(&mut wakeups) {
             Ok(0) => give_up(),
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                guard_log!("the wake-up socket cannot be read: {error}")
+                guard_log!("the wake-up socket cannot be read: {error}");
             }
             _ => {}
         }

@@ -237,7 +237,7 @@ impl Supervisor {
         out: &mut Vec<Action>,
     ) {
         self.update_replica(slot, out, |replica, out| {
-            replica.handle_spawn_failed(now, slot.container, failure, out)
+            replica.handle_spawn_failed(now, slot.container, failure, out);
         });
     }
 
@@ -255,7 +255,7 @@ impl Supervisor {
     /// on another node.
     pub(crate) fn handle_not_runnable(&mut self, slot: &Slot, message: String, out: &mut Vec<Action>) {
         self.update_replica(slot, out, |replica, out| {
-            replica.handle_not_runnable(slot.container, message, out)
+            replica.handle_not_runnable(slot.container, message, out);
         });
     }
 

@@ -273,7 +273,7 @@ impl Replica {
         // A start that could not run the program is retried under every restart policy.
         match (start_error, self.workload.spec.restart) {
             (Some(start_error), _) if gives_up => {
-                self.end_with_grace(now, EndCause::Rejected(start_error), out)
+                self.end_with_grace(now, EndCause::Rejected(start_error), out);
             }
             (Some(_), _) | (None, RestartPolicy::Always) => self.restart(now, index, out),
             (None, RestartPolicy::OnFailure) if !exit.success() => self.restart(now, index, out),

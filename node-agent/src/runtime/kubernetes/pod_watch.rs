@@ -453,7 +453,7 @@ impl Shared {
                 // A refusal means that the pod is gone, or that another pod has its name.
                 match shared.delete(&namespace, &name, uid.clone()).await {
                     Err(error) if should_retry && !error.is_refusal() => {
-                        tokio::time::sleep(CLEANUP_RETRY).await
+                        tokio::time::sleep(CLEANUP_RETRY).await;
                     }
                     _ => return,
                 }

@@ -260,7 +260,7 @@ impl Elector {
                 self.feed_lead(now, vec![LeadInput::Message { from, message }], out);
             }
             ElectorInput::GossipedElectorate { term, electorate } => {
-                self.handle_gossiped_electorate(now, term, &electorate, out)
+                self.handle_gossiped_electorate(now, term, &electorate, out);
             }
             ElectorInput::Advice(advice) => {
                 lead_ticked = true;
@@ -339,7 +339,7 @@ impl Elector {
                 }
             }
             M::Taken { life: incarnation, at, pages } => {
-                self.handle_page_ack(now, from, incarnation, at, pages, out)
+                self.handle_page_ack(now, from, incarnation, at, pages, out);
             }
             M::Append { life: incarnation, at, record } => {
                 if self.check_incarnation(from, incarnation, out) && at.term.owner == from {
