@@ -66,8 +66,8 @@ impl Watch {
 }
 
 impl Drop for Watch {
-    /// Records any double run as a violation if the story is panicking. Otherwise the runner could blame the
-    /// failure on machine load and pass the story, although it never got to check its watch.
+    /// Records any double run as a violation if the story panics before it has checked its watch. The story
+    /// runner may excuse a failure on an overloaded machine (see `story/judge.rs`), but never a violation.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
         let doubles = self.so_far().doubles;
@@ -120,7 +120,8 @@ fn find_double_run(processes: &[WorkloadProcess]) -> Option<String> {
     Some(format!("{} ran under {} and under {} at the same time", one.replica, one.token, other.token))
 }
 
-/// Returns `true` if a replica, given as `APP-UID/SERVICE-INDEX`, must not run twice.
+/// Returns `true` if a replica, given as `APP-UID/SERVICE-INDEX`, must not run twice. The policy is inferred
+/// from the name: test manifests give `fence` to the service named by `FENCED`.
 fn is_fenced(replica: &str) -> bool {
     let service = replica.rsplit_once('/').and_then(|(_, name)| name.rsplit_once('-'));
     service.is_some_and(|(service, _)| service == FENCED)
@@ -140,8 +141,8 @@ mod tests {
     use super::*;
     use crate::story::panic_on_violation;
 
-    /// Set when the test runs in its own process, which it needs because a recorded violation would end the
-    /// polls of all other tests.
+    /// Set when the test runs in its own process. It needs one because `record_violation` sets a static
+    /// variable, after which every other test in the process would panic at its next poll.
     const OWN_PROCESS_VARIABLE: &str = "TEST_APART";
 
     #[test]

@@ -16,6 +16,7 @@ const SHAPE: FleetShape = FleetShape { clusters: 1, nodes: 3, lease: Lease::Long
 
 /// Waits until the fleet has settled. Returns the cluster and node of each replica, by service and index.
 fn settled(fleet: &Fleet) -> BTreeMap<(String, u32), (String, String)> {
+    // The application `rolled` has six replicas: three in each of its two services.
     fleet.settle(&[("rolled".to_owned(), 6)]).unwrap();
     let place = |r: codeco_protocol::api::ReplicaView| {
         let place = (r.cluster.unwrap().to_string(), r.node.unwrap().to_string());
@@ -73,7 +74,8 @@ fn rollout_and_drain_respect_the_disruption_budget() {
         .unwrap();
     let placed = settled(&fleet);
 
-    // Drain the node of `free-0`.
+    // Drain the node of `free-0`. `node` is its bare name. Its entry in the list of nodes gives `name`, the
+    // `CLUSTER/NODE` form for the commands.
     let node = placed[&("free".to_owned(), 0)].1.clone();
     let name = fleet.nodes().unwrap().into_iter().find(|n| n.name.as_str() == node).unwrap();
     let name = format!("{}/{}", name.cluster, name.name);
@@ -83,6 +85,7 @@ fn rollout_and_drain_respect_the_disruption_budget() {
     assert!(after.values().all(|(_, replica_node)| *replica_node != node), "{after:?}");
     fleet.codeco(&["uncordon", &name]).unwrap();
 
+    // Asserts that the watch found no fenced replica running twice.
     never("two copies of what may run once", &watch.end().doubles);
     let lines = history(&history_file).unwrap();
     for service in ["single", "free"] {

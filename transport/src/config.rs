@@ -31,8 +31,8 @@ pub struct Limits {
     /// Maximum concurrent joins, the requests of new members for a certificate. Further ones are refused, and
     /// the joining side retries. Default: 32.
     pub joins_max: usize,
-    /// Deadline for the handshake together with the hello, a connection's first exchange, or for a whole
-    /// join. Default: 5 s.
+    /// Deadline for setting up a connection, which covers the handshake and the hello (the first exchange). A
+    /// whole join has the same deadline. Default: 5 s.
     pub handshake_deadline: Duration,
     /// Idle time after which a connection is lost. The failure detector reacts much earlier; this longer
     /// timeout lets connections survive short partitions. Default: 10 s.

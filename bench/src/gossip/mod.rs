@@ -428,6 +428,7 @@ fn add_rows(report: &mut Report, nodes: usize, with_stress: bool, ours: &Figures
         if let Some(theirs) = theirs {
             report.add(&samples("serf", metric, "events", vec![figure(theirs)]));
         }
+        // The reference is a divisor, so it cannot be 0. With 1 the ratio is the count, and its bar is 0.
         report.against(&samples("codeco", metric, "events", vec![figure(ours)]), "allowed: none", 1.0);
     };
     add_count("false deaths", |figures| figures.false_deaths);

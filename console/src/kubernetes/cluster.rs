@@ -396,6 +396,7 @@ impl Cluster {
             // If kubectl exits without reading all input, its error output gives the reason.
             let _ = pipe.write_all(input.as_bytes());
         }
+        // A failure to collect the output is reported as "cannot hear".
         let output = child.wait_with_output().map_err(file(&program, "hear"))?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
@@ -463,6 +464,8 @@ impl Drop for Cluster {
         ] {
             self.kill(component);
         }
+        // Only etcd is left. `stop_all` takes a list of named processes, and a list for the names of those
+        // that it had to kill, which is not needed here.
         let mut etcd = self.running.drain(..).map(|(_, etcd)| ("etcd".to_owned(), etcd)).collect();
         stop_all(&mut etcd, &mut Vec::new());
     }

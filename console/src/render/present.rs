@@ -28,8 +28,10 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
             .map(ToString::to_string)
             .chain(replica.node.iter().map(ToString::to_string));
         let reason = match decision_by_replica.get(&(&replica.service, replica.index)) {
-            // No place was found. A replica that has a cluster shows two texts: its message and the
-            // decision's reason. Any other replica shows only the first text that is not empty.
+            // The latest decision found no place:
+            // - With a cluster, no node was found in it. The message and the decision's reason are both
+            //   shown.
+            // - Without one, no cluster was found. Only the first text that is not empty is shown.
             Some(decision)
                 if decision.chosen.is_none() && !replica.ready && replica.phase != ReplicaPhase::Finished =>
             {

@@ -21,7 +21,8 @@ const BURST_MAX: u64 = 8;
 /// Rate limiter for the updates of a member's own facts.
 #[derive(Debug, Default)]
 pub struct Pacing {
-    /// The time at which all updates sent so far would have been due without bursts.
+    /// The end of the time used up by updates. Each update uses one period, starting here or at the present,
+    /// whichever is later.
     spent_until: BootTime,
 }
 

@@ -118,11 +118,13 @@ async fn readiness_follows_an_https_probe_with_any_certificate() {
 
 #[tokio::test]
 async fn readiness_follows_a_port() {
-    // The port stays bound, and refuses connections while the socket is not listening.
+    // This socket never listens. It only keeps the port bound, so that no other test takes it.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_reuseport(true).unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap();
+    // A second socket listens on the same port while this cell owns it. Emptying the cell closes that socket,
+    // and connections are then refused.
     let listener = std::cell::Cell::new(None);
     let listening = || {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();

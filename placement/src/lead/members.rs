@@ -1,6 +1,9 @@
-//! Nodes of the cluster: enrolment, leases, reports, loss and return. The message `Fence` announces a term
-//! and asks a node for a report; it is unrelated to the `fence` policy. A copy is owed if the lead has given
-//! it up and its node must still close it. A brief is a node's short description of one copy.
+//! Nodes of the cluster: enrolment, leases, reports, loss and return.
+//!
+//! - A *report* describes a node's copies in full; a *brief* is the short description of one copy.
+//! - The message `Fence` announces a term and asks a node for a report.
+//! - A *fenced* copy has the partition policy `fence`, which is unrelated to that message.
+//! - An *owed* copy is one that the lead has given up and its node must still close.
 
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder};
@@ -66,8 +69,11 @@ impl Lead {
         }
         let reported = self.members.get(&from).and_then(|member| member.reported);
         if reported != Some(incarnation) || term_seen != self.term || self.has_adoptable_copy(from) {
-            // No lease is granted until the node has reported its copies in this term. A returning copy that
-            // is still wanted is also adopted from a report, because only a report includes its generation.
+            // A report is requested, and no lease is granted, if:
+            // - this incarnation of the node has not reported its copies in this term;
+            // - the node has not seen this term; or
+            // - the node lists a copy that the lead wants and may adopt (accept as the replica's current
+            //   copy). That takes the copy's generation, which only a report includes.
             if let Some(member) = self.members.get_mut(&from) {
                 member.reported = None;
                 member.next_fence = now + self.config.resend;
@@ -76,7 +82,9 @@ impl Lead {
             return;
         }
         if self.awaits_a_home(now, from) {
-            // The node will ask again; its current lease stays valid meanwhile.
+            // A copy on this node needs its home's permission, and the answer is pending. A grant would have
+            // to extend or revoke the copy, and either could be wrong. The node will ask again; its current
+            // lease stays valid meanwhile.
             return;
         }
         let revoke = self.reconcile_node(now, from, out);
@@ -168,7 +176,8 @@ impl Lead {
             member.last_report = Some(now);
             return;
         }
-        // The node was renamed. Replaying `Enrolled` resets the member, so its state is restored afterwards.
+        // The node was renamed. `record` journals `Enrolled` and also applies it, which resets the member. So
+        // the member is saved first, and restored with its new name.
         if let Some(facts) = facts.as_ref().filter(|facts| facts.name != member.name) {
             let (node, name) = (node, facts.name.clone());
             let saved = member.clone();
@@ -206,9 +215,9 @@ impl Lead {
         }
     }
 
-    /// Ends the attempts of older terms that a report omits. A report made in this term proves their end,
-    /// because the node now rejects orders of older terms. It proves nothing about this term's copies, even
-    /// if it comes from another incarnation, since it may have been delayed.
+    /// Ends the attempts of older terms that a report omits. A report made in this term proves their end on
+    /// this node, because it now rejects orders of older terms. It proves nothing about this term's copies,
+    /// even if it comes from another incarnation, since it may have been delayed.
     fn end_unreported_copies(
         &mut self,
         node: NodeId,
@@ -227,6 +236,7 @@ impl Lead {
             })
             .collect();
         for (replica, token) in gone {
+            // The node may be a clone of another machine, the original, which may still run the copy.
             self.wait_out_original_node(&replica);
             self.on_attempt_ended(now, &replica, token, Cause::CopyLost, out);
         }
@@ -246,9 +256,13 @@ impl Lead {
     /// Returns `true` if a copy that is being or has been replaced should stop now. A `fence` copy stops at
     /// once. Any other stops when its replacement is ready, so that one copy always serves.
     pub(super) fn should_stop(&self, replica: &ReplicaId, token: Token) -> bool {
-        // A copy without a mandate stops. Otherwise, in order: the copy needs a lease; its mandate is
-        // recalled; its replacement is ready; it belongs to another mandate; or it has never started and must
-        // not start now, because another copy may exist.
+        // A copy without a mandate stops. Any other stops if:
+        // - it needs a lease;
+        // - its mandate is recalled;
+        // - its replacement is ready;
+        // - it belongs to another mandate; or
+        // - it has not started yet, and another copy may exist: the lead's takeover is incomplete
+        //   (`!self.ready`), or the replica has an open attempt.
         self.mandates.get(replica).is_none_or(|m| {
             self.needs_lease(m, token)
                 || m.recalled
@@ -320,6 +334,7 @@ impl Lead {
     /// or may be gone. The node's answer to a repeated Commit decides this, as does a new report.
     fn recheck_unlisted(&mut self, now: BootTime, node: NodeId) {
         let Some(member) = self.members.get_mut(&node) else { return };
+        // Mandates at rest can be skipped: `update_member` wakes one whose copy vanishes from the list.
         self.mandates.for_each_awake(|replica, mandate| {
             if let Stage::Held(p) = mandate.stage
                 && p.node == node
@@ -403,6 +418,7 @@ impl Lead {
                 (!recall_waits).then(|| (replica.clone(), p.token, m.stage.may_run()))
             })
             .collect();
+        // Only awake mandates can have an outgoing copy.
         self.mandates.for_each_awake(|_, mandate| {
             // An outgoing copy (one that serves until its replacement is ready) on this node is now an
             // ordinary owed copy, which may be adopted when the node returns.
@@ -415,6 +431,7 @@ impl Lead {
             }
             if let Some(mandate) = self.mandates.get_mut(&replica) {
                 mandate.stage.on_waited_out(node);
+                // `holds` are the reasons to delay the next placement; they are unrelated to `Stage::Held`.
                 mandate.holds.on_missing_node |= may_run;
                 mandate.holds.brake_reported = false;
             }

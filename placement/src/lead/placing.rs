@@ -58,11 +58,17 @@ impl Lead {
     /// Opens an attempt for every mandate that has none and is due.
     pub(super) fn place_all(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let idle = self.mandates.awake().filter(|(_, m)| m.stage == Stage::Idle);
-        // Skipped, in order: replicas that are not due, lack their home's permission, are held by the brake
-        // or by a copy without a lease, or are finished jobs. A recalled mandate needs no permission, since
-        // it is only handed back. The tuple sets the order. Higher classes go first, in case there is not
-        // room for all. Within a class, replicas with a node selector go first, since others may be placed
-        // near them.
+        // A replica is due if:
+        // - its retry delay is over, and so is the wait for a copy that a cloned node's original may still
+        //   run;
+        // - its home permits it to run;
+        // - neither the brake nor an earlier copy that may run without a lease delays it; and
+        // - it is not a finished job.
+        // A recalled mandate is exempt from the second and the last condition, since it is only handed back.
+        //
+        // The tuple sets the order:
+        // - higher classes first, in case there is not room for all;
+        // - then replicas with a node selector first, since others may be placed near them.
         let due: BTreeSet<(Reverse<Priority>, bool, ReplicaId)> = idle
             .filter(|(_, m)| m.search.next_try.max(m.holds.clone_wait_until) <= now)
             .filter(|(_, m)| m.recalled || self.run_permission(now, m) == RunPermission::Allowed)
@@ -77,6 +83,7 @@ impl Lead {
         }
         // Earmarked nodes are those whose room is set aside for a preempting replica.
         let (scale, earmarked) = (self.score_scale(std::iter::empty()), self.earmarked_nodes(now));
+        // A cache of each node's free resources. It is built on first use, if several replicas are due.
         let (mut free_by_node, is_worth_caching) = (None, due.len() > 1);
         for (_, _, replica) in due {
             if self.mandates.get(&replica).is_some_and(|m| m.recalled) {
@@ -85,6 +92,8 @@ impl Lead {
                 free_by_node = None;
                 continue;
             }
+            // Unless it throttles the replica, `throttle_move` charges a move off a lost node to the rate
+            // limit. The limiter is saved for the refund below.
             let limiter_before = self.move_limiter;
             if !self.throttle_move(now, &replica) {
                 free_by_node = free_by_node.or_else(|| is_worth_caching.then(|| self.free_by_node()));
@@ -137,18 +146,19 @@ impl Lead {
         );
         let weighing = weighing(&m.context);
         let ranking = score::rank_nodes(&sites, &m.spec.resources, &m.node_selector, weighing, scale);
-        // A plan considers all replicas together, so its node overrides the best node for this replica alone.
+        // The rebalancer's plan considers all replicas together, so its node overrides all other choices.
         let if_feasible =
             |node| ranking.candidates.iter().find(|c| c.id == node && c.filter_reason.is_none());
         let chosen = match m.planned_node() {
             Some(node) => if_feasible(node),
             None => {
+                // The hint is the node that the bid chose. It holds only while that node's score has not
+                // risen much since (lower is better). The bid's score excludes advice, so this one does too.
                 let hint = self.bid_hints.node(now, m.home.owner, replica);
                 let hinted = hint.and_then(|(node, score_max)| {
                     if_feasible(node).filter(|c| advice::total_without_advice(c) <= score_max)
                 });
-                // In order of preference: the node that has the last copy's files, the node that the bid
-                // chose (the hint), the best score.
+                // In order of preference: the node with the last copy's files, the hint, the best score.
                 m.search.returns_to.and_then(if_feasible).or(hinted).or_else(|| ranking.best())
             }
         };
@@ -252,6 +262,7 @@ impl Lead {
             .or_else(|| self.constraint_filter(request, node, member, occupants));
         // Skip the remaining data for a node that is already filtered out.
         let facts = member.facts.as_ref().filter(|_| ruled_out.is_none());
+        // The placed copies at the other ends of the replica's channels.
         let ends = occupants.ends.iter().filter(|_| ruled_out.is_none());
         Site {
             name: member.name.to_string(),
@@ -304,12 +315,13 @@ impl Lead {
         // The node's report already accounts for outgoing copies, which serve until their replacements are
         // ready.
         for other in placed.filter(|other| !other.outgoing) {
-            // Both lists are in replica order, so walk them together. Subtract only copies that the report
-            // lacks.
+            // Both lists are in replica order, so walk them together. First skip the reported copies of
+            // earlier replicas.
             while reported.next_if(|(replica, _)| *replica < other.replica).is_some() {}
             let is_same_copy = |(replica, held): &&(&ReplicaId, &HeldBrief)| {
                 *replica == other.replica && Some(held.token) == other.token
             };
+            // If the next reported copy is not `other`, the report lacks it, so subtract it.
             if reported.peek().filter(is_same_copy).is_none() {
                 free = free.minus(&other.resources.as_replica_of(&facts.capacity));
             }
@@ -366,7 +378,10 @@ impl Lead {
         if m.stage.placement().is_none_or(|p| p.node != from) || !m.stage.on_committed(token) {
             return;
         }
-        // The answer to a repeated Commit, for a copy that the home already knows, is not reported again.
+        // The answer to a repeated Commit is not reported to the home again. It is recognised by three signs:
+        // - the home has already been told of a held copy;
+        // - no search for a node is under way; and
+        // - the cause is still `Placed`, as the first answer left it below.
         let is_recheck =
             m.reporting.accepted && m.search.idle_since.is_none() && m.search.cause == Cause::Placed;
         // After a rejection, the search state is kept until the copy is ready: see `handle_status`.
@@ -402,8 +417,10 @@ impl Lead {
         self.wait_out_unobserved_end(from, replica, token, reason);
         let current =
             self.mandates.get(replica).filter(|m| m.stage.placement().is_some_and(|p| p.token == token));
-        // A copy that ended while it still waited to start is taken as ended by a restart of its node. The
-        // next copy then prefers the same node.
+        // The end of the current copy is put down to a restart of its node, which the next copy then prefers,
+        // if:
+        // - the replica was already marked to return to this node; or
+        // - the copy was committed and still waited to start.
         let restarted = matches!(reason, ClosedReason::Stopped | ClosedReason::AlreadyClosed)
             && current.is_some_and(|m| {
                 m.search.returns_to == Some(from)
@@ -411,7 +428,11 @@ impl Lead {
             });
         let has_recent_refusal =
             self.members.get(&from).is_some_and(|member| member.free_at_refusal.is_some());
-        // In these cases the node's last report is misleading, so use the free resources from this answer.
+        // `free` becomes `Some` if it must override the node's last report, which is out of date after:
+        // - an earlier refusal, whose figure this answer updates;
+        // - a restart, because the report may still count the ended copy; or
+        // - a refusal for lack of room that the report showed as free.
+        // `free_at_refusal` stores the figure in all three cases.
         let free = (has_recent_refusal || restarted || matches!(reason, ClosedReason::NoRoom(_)))
             .then(|| self.free_before_unlisted(from, free, token));
         if let Some(member) = self.members.get_mut(&from) {
@@ -422,6 +443,7 @@ impl Lead {
         }
         // The lead had given up this copy (it was owed), and its end is now confirmed.
         if self.owed.get(&from).and_then(|list| list.get(replica)) == Some(&token) {
+            // A preempted copy that served until its replacement was ready frees its room only now.
             let preempted = self.mandates.get(replica).filter(|m| m.has_moved_away(token));
             if let Some(class) = preempted.map(|m| m.change.preemptor_class) {
                 self.on_room_freed(now, from, class);
@@ -482,7 +504,8 @@ impl Lead {
         }
         m.placed.run = RunPhase::Waiting;
         m.search.next_try = now;
-        // If the copy was preempted, its room is set aside for the preempting class.
+        // `preempt_until` is set only on a copy marked for preemption, and `take` clears that mark. The room
+        // of such a copy, on its last node, is set aside for the preempting class.
         let freed_room =
             m.change.preempt_until.take().and(m.search.last).map(|p| (p.node, m.change.preemptor_class));
         if !m.search.cause.is_deliberate_stop() {

@@ -1,5 +1,5 @@
-//! Computes the cluster's score scale: the contribution of an average replica, by which node scores are
-//! normalized.
+//! Computes the cluster's score scale: the amount that an average replica adds to the cost of the whole
+//! placement, in load, spread, delay, power and price. Node scores are expressed in that unit.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,8 @@ impl AppDemand {
             let (count, millicores) = services.entry(&replica.service).or_default();
             (*count, *millicores) = (*count + 1.0, *millicores + resources.cpu.as_f64());
             // All replicas of an application have the same channels, except briefly during an update. So read
-            // them only if they differ from the previous replica's.
+            // them only if they differ from the previous replica's, which `replace` returns as it stores
+            // these.
             if previous_channels.replace(&context.channels) != Some(&context.channels) {
                 let internal = context.channels.iter().filter(|channel| channel.to_app.is_none());
                 channels.extend(internal.map(|channel| (channel.name.as_str(), channel)));
@@ -73,8 +74,11 @@ impl Lead {
         for facts in available().filter_map(|(_, member)| member.facts.as_ref()) {
             totals.add_node(&facts.capacity, facts.power, facts.traits.cost);
         }
-        // Applications with extra replicas or awake mandates (those that may need work) are summed afresh.
-        // All others are at rest, and come from the cache.
+        // `all` gets the demand of each application from one of two sources:
+        // - `changing_demands`, summed afresh, if it has extra replicas or awake mandates (which may need
+        //   work);
+        // - `cached` otherwise.
+        // First, `changing` maps each application of the first kind to its share of `extra`.
         let mut changing: BTreeMap<AppUid, Vec<ReplicaDemand<'_>>> =
             self.mandates.apps_awake().map(|app| (app, Vec::new())).collect();
         extra.for_each(|demand| changing.entry(demand.0.app).or_default().push(demand));
@@ -84,6 +88,7 @@ impl Lead {
                 (app, AppDemand::of_replicas(replica_demands(self.mandates.of_app(app)).chain(extra)))
             })
             .collect();
+        // `changing_demands` is sorted by application, because it was collected from a `BTreeMap`.
         let is_changing = |app: &AppUid| changing_demands.binary_search_by_key(app, |(app, _)| *app).is_ok();
         let cached = self.mandates.demands_at_rest().filter(|(app, _)| !is_changing(app));
         let mut all: Vec<(AppUid, &AppDemand)> =

@@ -107,7 +107,8 @@ impl Lead {
             let internal = m.context.channels.iter().filter(|channel| channel.to_app.is_none());
             channels.extend(internal.map(|channel| ((replica.app, channel.name.as_str()), channel)));
         }
-        // The waiting replicas are those that fit nowhere in recent bids.
+        // The waiting replicas are those that fit nowhere in recent bids, and for which a search for room is
+        // due: the home keeps asking, and the retry delay is over.
         for unmet in self.unmet.due(now) {
             let Demand { replica, resources, .. } = &unmet.demand;
             let service_index =

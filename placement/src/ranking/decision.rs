@@ -68,6 +68,8 @@ pub fn describe_intents(context: &AppContext, rules: &PlaceRules) -> Vec<String>
             sentences.push(format!("{field} {level}: only nodes that declare {level} or more"));
         }
     }
+    // `apart` comes from the manifest's `appFailureTolerance`. It sets the weight of `spread`, one part of
+    // the score. `Profile` stands for `Low`, which leaves that weight to the application's profile.
     match demands.apart {
         SpreadPreference::Profile => {}
         SpreadPreference::Nodes => sentences.push(format!(

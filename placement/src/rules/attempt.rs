@@ -123,8 +123,9 @@ impl Stage {
         ends
     }
 
-    /// Adopts a `placement` that a node reports and this lead did not know of. Returns `false` if another
-    /// copy may already be running; one of the two must then be stopped.
+    /// Adopts a `placement` that a node reports and this lead did not know of. Returns `true` if it conflicts
+    /// with no other copy, even if the stage stays unchanged. Returns `false` if another copy may already be
+    /// running; one of the two must then be stopped.
     pub fn adopt(&mut self, placement: Placement) -> bool {
         match self {
             Stage::Idle | Stage::Reserving(_) => {
@@ -135,7 +136,7 @@ impl Stage {
                 *self = Stage::Held(placement);
                 true
             }
-            // The same copy, but it stays closing.
+            // A closing copy stays closing. Only a different copy is a conflict.
             Stage::Closing(p) => p.token == placement.token,
             Stage::Committing(_) | Stage::Held(_) => false,
         }

@@ -3,9 +3,10 @@
 //!
 //! The cluster counts from when it sent its last answered request; the home counts from when it last
 //! answered. So the cluster's timer always expires first, regardless of network delays, as with node leases
-//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica. That
-//! is the *allowance*, the lease its nodes may still hold if a lead dies in between, plus the *grace*, the
-//! replica's own shutdown time.
+//! ([`crate::rules::lease`]). The home also waits for the time the cluster may need to stop the replica.
+//! That time is the sum of:
+//! - the *allowance*: the lease that its nodes may still hold if a lead dies in between;
+//! - the *grace*: the replica's own shutdown time.
 
 use std::collections::VecDeque;
 
@@ -162,6 +163,7 @@ mod tests {
     #[test]
     fn answers_to_unknown_or_overtaken_requests_extend_nothing() {
         let mut cluster = ClusterContact::default();
+        // A home that has never answered gives no permission; it does not count as having just answered.
         assert_eq!(cluster.until(LIMIT), None, "never heard is not heard just now");
         cluster.try_request(BootTime(1), 1, Micros(1));
         cluster.try_request(BootTime(5), 2, Micros(1));

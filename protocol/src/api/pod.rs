@@ -80,6 +80,8 @@ impl PodSpec {
     /// Returns a pair for each init container, in order: `true` if it is a sidecar, and its requests. Invalid
     /// quantities count as zero, because the cluster's API server rejects them anyway.
     pub(super) fn init_requests(&self) -> Vec<(bool, Resources)> {
+        // `initContainers` and `overhead` are exceptions in `other`: they stay untyped and are passed on as
+        // written, but their resources are counted.
         let init_containers =
             self.other.get("initContainers").and_then(Value::as_array).into_iter().flatten();
         let requests_of = |container: &Value| {

@@ -70,6 +70,7 @@ mod tests {
         assert_eq!(alarm.set(100), Some(100));
         assert_eq!(alarm.set_no_later_than(40), Some(40));
         assert_eq!(alarm.on_event(40), (true, None));
+        // The event queued for 100 is still pending. It will queue the one for 130, so none is needed now.
         assert_eq!(alarm.set(130), None, "the event at 100 finds it");
         assert_eq!(alarm.on_event(100), (false, Some(130)));
         assert_eq!(alarm.on_event(130), (true, None));

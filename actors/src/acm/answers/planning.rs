@@ -37,10 +37,13 @@ impl MemberFleet {
         self.ensure_owned(&namespace, &name).await?;
         let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());
-        // If the home has the application already, `existing` is its generation and `deleting` flag. `begun`
-        // identifies the new plan; none is begun for an application that is being deleted.
+        // The home returns three values:
+        // - `existing`: the pair `(generation, deleting)`, if it has the application already;
+        // - `old_manifest`: the manifest of that application;
+        // - `begun`: the id of the new plan. None is begun for an application that is being deleted.
         let (existing, old_manifest, begun) = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));
+            // The stored application, which the `match` reduces to that pair.
             let existing = home.find(&spec.context.namespace, &spec.context.name);
             let old_manifest = existing.map(|(_, app)| app.spec.manifest_json.clone());
             match existing.map(|(_, app)| (app.generation, app.deleting)) {

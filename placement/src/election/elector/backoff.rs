@@ -24,8 +24,9 @@ pub(super) struct ElectionBackoff {
 }
 
 impl ElectionBackoff {
-    /// Records a vote for a new term. `lease_end` is the end of the last lease granted to the previous lead;
-    /// `lease` is a voter's lease.
+    /// Records a vote for a new term.
+    /// - `lease_end` counts as the end of the previous term: the last lease granted to its lead ends then.
+    /// - `lease` is the length of a voter's lease, the unit in which a term is measured.
     pub(super) fn on_term_start(&mut self, now: BootTime, lease_end: BootTime, lease: Micros) {
         let was_short = self.term_started.is_some() && !self.is_stable(lease_end, lease);
         self.short_terms = if was_short { self.short_terms.saturating_add(1) } else { 0 };
@@ -92,7 +93,8 @@ mod tests {
         after_short_term.on_term_end(BootTime(2_500), LEASE);
         assert_eq!(after_short_term, backoff);
         backoff.on_term_end(BootTime(2_400) + Micros(LEASE.0 * STABLE_TERM_LEASES), LEASE);
-        // A lead that steps down releases its own vote, so it appears never to have granted a lease.
+        // A lead that steps down releases its own vote, so its `lease_end` is back at `BootTime(0)`. The term
+        // would then look short, had `on_term_end` not reset the back-off.
         assert_eq!(backoff.factor(BootTime(0), LEASE), 1);
     }
 }

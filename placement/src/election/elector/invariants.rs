@@ -61,10 +61,13 @@ impl Elector {
     }
 
     fn check_role(&self) {
+        // `self.lead` is the lead's decision code. Every elector has it, but it may be in office only while
+        // this member is elected.
         debug_assert!(
             !self.lead.is_in_office() || self.elected_lead().is_some(),
             "only the lead of an elected member decides"
         );
+        // `Leader` includes a candidate, for which `leadership.elected` is still `false`.
         let RaftRole::Leader(leadership) = &self.role else { return };
         let last = leadership.quorum.last();
         debug_assert!(
