@@ -19,11 +19,11 @@ spec:
       jsonPath: .status.ready
       name: Ready
       type: string
-    - description: How it stands
+    - description: Overall status
       jsonPath: .status.status
       name: Status
       type: string
-    - description: Where its replicas are
+    - description: Clusters of its replicas
       jsonPath: .status.clusters
       name: Clusters
       type: string
@@ -78,7 +78,7 @@ spec:
                       description: Of an earlier version. Nothing reads it.
                       type: string
                     podspec:
-                      description: 'What each replica runs: a PodSpec of core/v1. What is not read here reaches the cluster untouched.'
+                      description: A PodSpec of core/v1 for each replica. Unknown fields reach the cluster unchanged.
                       properties:
                         containers:
                           items:

@@ -15,11 +15,11 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
-    - description: Whether all its nodes are ready
+    - description: True if all nodes are ready
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: What the fleet does with pods of others
+    - description: Authority over foreign pods
       jsonPath: .status.authority
       name: Authority
       type: string

@@ -97,8 +97,8 @@ pub fn codeco_app() -> Value {
     };
     let columns = json!([
         column("Ready", "string", ".status.ready", "Replicas ready, of those wanted"),
-        column("Status", "string", ".status.status", "How it stands"),
-        column("Clusters", "string", ".status.clusters", "Where its replicas are"),
+        column("Status", "string", ".status.status", "Overall status"),
+        column("Clusters", "string", ".status.clusters", "Clusters of its replicas"),
         column("Age", "date", ".metadata.creationTimestamp", "Since when it is wanted"),
     ]);
     definition(&names, &columns, &spec, &status)
@@ -117,8 +117,8 @@ pub fn edge_cluster() -> Value {
     };
     let ready = r#".status.conditions[?(@.type=="Ready")].status"#;
     let columns = json!([
-        column("Ready", "string", ready, "Whether all its nodes are ready"),
-        column("Authority", "string", ".status.authority", "What the fleet does with pods of others"),
+        column("Ready", "string", ready, "True if all nodes are ready"),
+        column("Authority", "string", ".status.authority", "Authority over foreign pods"),
         column("Lead", "string", ".status.lead", "Node whose agent decides"),
         column("Nodes", "string", ".status.nodes", "Nodes ready, of those with an agent"),
         column("CPU", "string", ".status.cpu", "Free processor"),
@@ -211,7 +211,7 @@ fn add_constraints(spec: &mut Value) {
     // The pod spec is validated by the API servers of the clusters that run the pod.
     service["podspec"] = json!({
         "type": "object",
-        "description": "What each replica runs: a PodSpec of core/v1. What is not read here reaches the cluster untouched.",
+        "description": "A PodSpec of core/v1 for each replica. Unknown fields reach the cluster unchanged.",
         "x-kubernetes-preserve-unknown-fields": true,
         "required": ["containers"],
         "properties": { "containers": {

@@ -49,7 +49,7 @@ pub struct PodSpec {
     /// Scheduler that the manifest was written for. Preserved but ignored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler_name: Option<String>,
-    /// Fields this project does not read.
+    /// All other fields, kept as written.
     #[serde(flatten)]
     pub other: Map<String, Value>,
 }
@@ -146,7 +146,7 @@ pub struct Container {
     /// Ports that the container listens on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<ContainerPort>,
-    /// Fields this project does not read.
+    /// All other fields, kept as written.
     #[serde(flatten)]
     pub other: Map<String, Value>,
 }
@@ -163,7 +163,7 @@ pub struct EnvVar {
     /// Source of the value, as in Kubernetes. Kept as written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_from: Option<Value>,
-    /// Fields this project does not read.
+    /// All other fields, kept as written.
     #[serde(flatten)]
     pub other: Map<String, Value>,
 }
@@ -179,7 +179,7 @@ pub struct ResourceDemands {
     /// Maximum resources that the container may use.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<String, String>,
-    /// Fields this project does not read.
+    /// All other fields, kept as written.
     #[serde(flatten)]
     pub other: Map<String, Value>,
 }
@@ -207,7 +207,7 @@ pub struct ContainerPort {
     /// Name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Fields this project does not read.
+    /// All other fields, kept as written.
     #[serde(flatten)]
     pub other: Map<String, Value>,
 }
