@@ -104,11 +104,11 @@ spec:
       jsonPath: .status.ready
       name: Ready
       type: string
-    - description: How it stands
+    - description: Overall status
       jsonPath: .status.status
       name: Status
       type: string
-    - description: Where its replicas are
+    - description: Clusters of its replicas
       jsonPath: .status.clusters
       name: Clusters
       type: string
@@ -129,11 +129,11 @@ spec:
           metadata:
             type: object
           spec:
-            description: What is wanted of an application.
+            description: Desired state of an application.
             properties:
               appEnergyLimit:
-                description: Per cent of the most energy of the infrastructure, 0
-                  to 100, as text.
+                description: Energy limit as a percentage of the infrastructure's
+                  maximum, 0 to 100, as a string.
                 maxLength: 3
                 nullable: true
                 type: string
@@ -142,7 +142,7 @@ spec:
                     0 to 100, such as "50"
                   rule: self.matches('^([0-9]{1,2}|100)?$')
               appFailureTolerance:
-                description: How well failures are borne.
+                description: Failures that the application should survive.
                 enum:
                 - High
                 - Medium
@@ -151,8 +151,8 @@ spec:
                 nullable: true
                 type: string
               appName:
-                description: Name under which channels of the manifest may speak of
-                  this application; the metadata's name does as well.
+                description: Name by which channels may refer to this application.
+                  `metadata.name` is also accepted.
                 nullable: true
                 type: string
               codecoapp-msspec:
@@ -167,8 +167,8 @@ spec:
                       description: Of an earlier version. Nothing reads it.
                       type: string
                     podspec:
-                      description: 'What each replica runs: a PodSpec of core/v1.
-                        What is not read here reaches the cluster untouched.'
+                      description: A PodSpec of core/v1 for each replica. Unknown
+                        fields reach the cluster unchanged.
                       properties:
                         containers:
                           items:
@@ -187,17 +187,17 @@ spec:
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     serviceChannels:
-                      description: Channels that leave this service, at most `CHANNELS_PER_SERVICE_MAX`.
+                      description: Outgoing channels of this service, at most `CHANNELS_PER_SERVICE_MAX`.
                       items:
-                        description: A directed demand for traffic to another service.
+                        description: One-way traffic requirements to another service.
                         properties:
                           advancedChannelSettings:
                             description: Bandwidth and delay.
                             nullable: true
                             properties:
                               bandwidth:
-                                description: The same under the name newer manifests
-                                  use.
+                                description: Alias of `minBandwidth`, used by newer
+                                  manifests.
                                 nullable: true
                                 type: string
                               frameSize:
@@ -205,17 +205,17 @@ spec:
                                 nullable: true
                                 type: string
                               maxDelay:
-                                description: Longest one-way delay (`10s`, `10e-3`;
-                                  seconds when bare).
+                                description: Maximum one-way delay (`10s`, `10e-3`;
+                                  seconds if no unit is given).
                                 nullable: true
                                 type: string
                               minBandwidth:
-                                description: Least bandwidth in bit/s (`5M`).
+                                description: Minimum bandwidth in bit/s (`5M`).
                                 nullable: true
                                 type: string
                               sendInterval:
-                                description: Time between two frames (seconds when
-                                  bare).
+                                description: Time between two frames (seconds if no
+                                  unit is given).
                                 nullable: true
                                 type: string
                             type: object
@@ -224,31 +224,32 @@ spec:
                               it.
                             type: string
                           channelName:
-                            description: Name, unique among the channels of its service;
-                              made of the two services if unset.
+                            description: Name, unique among the service's channels.
+                              Defaults to a name built from the two service names.
                             nullable: true
                             type: string
                           otherService:
                             description: The receiver.
                             properties:
                               appName:
-                                description: Another application; unset is this one.
+                                description: Application of the receiver. Defaults
+                                  to this application.
                                 nullable: true
                                 type: string
                               port:
-                                description: Port it listens on.
+                                description: Port that the receiver listens on.
                                 maximum: 65535
                                 minimum: 0
                                 nullable: true
                                 type: integer
                               serviceName:
-                                description: The service.
+                                description: Name of the receiving service.
                                 type: string
                             required:
                             - serviceName
                             type: object
                           serviceClass:
-                            description: Whether bandwidth is reserved.
+                            description: Bandwidth reservation class.
                             enum:
                             - BESTEFFORT
                             - ASSURED
@@ -275,7 +276,7 @@ spec:
                 - serviceName
                 x-kubernetes-list-type: map
               complianceClass:
-                description: Compliance demanded.
+                description: Required compliance level.
                 enum:
                 - High
                 - Medium
@@ -284,7 +285,7 @@ spec:
                 nullable: true
                 type: string
               performanceProfile:
-                description: What placement weighs most.
+                description: Main optimisation goal of placement.
                 enum:
                 - Greenness
                 - Resilience
@@ -295,14 +296,13 @@ spec:
                 nullable: true
                 type: string
               placement:
-                description: Replicas, where they may run, and what a partition may
-                  cost.
+                description: Replica counts, placement constraints and partition behaviour.
                 nullable: true
                 properties:
                   adoptAfter:
-                    description: How long the application's home may be silent before
-                      another member becomes its home; unset is for ever. Only where
-                      no service is fenced.
+                    description: Time for which the application's home may be unreachable
+                      before another member adopts the application. Defaults to never.
+                      Only allowed if no service uses `fence`.
                     nullable: true
                     type: string
                   clusterSelector:
@@ -312,8 +312,8 @@ spec:
                     nullable: true
                     type: object
                   coldStart:
-                    description: The start of a `fence` service after its whole cluster
-                      was off.
+                    description: Start-up behaviour of a `fence` service after its
+                      whole cluster was down.
                     enum:
                     - askHome
                     - alone
@@ -321,14 +321,15 @@ spec:
                     nullable: true
                     type: string
                   disruptionBudget:
-                    description: How many copies a change or a drain may take away
-                      at a time.
+                    description: Limit on the copies that an update or a drain may
+                      make unavailable at a time.
                     nullable: true
                     properties:
                       maxUnavailable:
-                        description: 0 to `REPLICAS_PER_SERVICE_MAX`; unset is `MAX_UNAVAILABLE_DEFAULT`.
-                          With 0 no copy is stopped before another one is ready, which
-                          services that must be stopped first (`fence`) cannot have.
+                        description: Maximum number of unavailable copies, 0 to `REPLICAS_PER_SERVICE_MAX`.
+                          Defaults to `MAX_UNAVAILABLE_DEFAULT`. With 0, no copy is
+                          stopped before its replacement is ready; this is impossible
+                          for `fence` services, which must stop first.
                         minimum: 0
                         nullable: true
                         type: integer
@@ -343,24 +344,25 @@ spec:
                     nullable: true
                     type: string
                   lostAfter:
-                    description: How long a silent cluster keeps its right to a replica;
-                      unset is for ever.
+                    description: Time for which an unreachable cluster keeps its right
+                      to run a replica. Defaults to no limit.
                     nullable: true
                     type: string
                   minReady:
-                    description: Time that a copy must have run well to count as ready;
-                      unset is a moment without a probe, and none with one.
+                    description: Time for which a copy must be healthy to count as
+                      ready. Defaults to a short delay without a probe, and to zero
+                      with one.
                     nullable: true
                     type: string
                   nodeSelector:
                     additionalProperties:
                       type: string
-                    description: Labels a node must have, beside those of the pod
-                      spec.
+                    description: Labels a node must have, in addition to the pod spec's
+                      `nodeSelector`.
                     nullable: true
                     type: object
                   onReconnect:
-                    description: Which of two copies stays.
+                    description: Selects the copy to keep if two exist after a partition.
                     enum:
                     - keepOriginal
                     - keepNewest
@@ -370,7 +372,7 @@ spec:
                     nullable: true
                     type: string
                   partitionPolicy:
-                    description: What a copy may do while cut off.
+                    description: Behaviour of a copy while its node is cut off.
                     enum:
                     - fence
                     - autonomous
@@ -378,26 +380,27 @@ spec:
                     nullable: true
                     type: string
                   replicas:
-                    description: How many copies, 0 to `REPLICAS_PER_SERVICE_MAX`;
-                      unset is `REPLICAS_DEFAULT`.
+                    description: Number of replicas, 0 to `REPLICAS_PER_SERVICE_MAX`.
+                      Defaults to `REPLICAS_DEFAULT`.
                     minimum: 0
                     nullable: true
                     type: integer
                   residency:
-                    description: Regions (`topology.kubernetes.io/region`) its copies,
-                      and so its data, may be in, at most sixteen.
+                    description: Regions (`topology.kubernetes.io/region`) allowed
+                      to hold the service's copies and therefore its data. At most
+                      16.
                     items:
                       type: string
                     nullable: true
                     type: array
                   schedule:
-                    description: Times at which a job runs, as in a crontab, in UTC.
+                    description: Schedule of a job, in cron format, in UTC.
                     nullable: true
                     type: string
                   services:
                     additionalProperties:
-                      description: Where replicas may run, and what a partition may
-                        cost.
+                      description: Placement constraints and partition behaviour of
+                        replicas.
                       properties:
                         clusterSelector:
                           additionalProperties:
@@ -406,8 +409,8 @@ spec:
                           nullable: true
                           type: object
                         coldStart:
-                          description: The start of a `fence` service after its whole
-                            cluster was off.
+                          description: Start-up behaviour of a `fence` service after
+                            its whole cluster was down.
                           enum:
                           - askHome
                           - alone
@@ -415,15 +418,16 @@ spec:
                           nullable: true
                           type: string
                         disruptionBudget:
-                          description: How many copies a change or a drain may take
-                            away at a time.
+                          description: Limit on the copies that an update or a drain
+                            may make unavailable at a time.
                           nullable: true
                           properties:
                             maxUnavailable:
-                              description: 0 to `REPLICAS_PER_SERVICE_MAX`; unset
-                                is `MAX_UNAVAILABLE_DEFAULT`. With 0 no copy is stopped
-                                before another one is ready, which services that must
-                                be stopped first (`fence`) cannot have.
+                              description: Maximum number of unavailable copies, 0
+                                to `REPLICAS_PER_SERVICE_MAX`. Defaults to `MAX_UNAVAILABLE_DEFAULT`.
+                                With 0, no copy is stopped before its replacement
+                                is ready; this is impossible for `fence` services,
+                                which must stop first.
                               minimum: 0
                               nullable: true
                               type: integer
@@ -438,25 +442,26 @@ spec:
                           nullable: true
                           type: string
                         lostAfter:
-                          description: How long a silent cluster keeps its right to
-                            a replica; unset is for ever.
+                          description: Time for which an unreachable cluster keeps
+                            its right to run a replica. Defaults to no limit.
                           nullable: true
                           type: string
                         minReady:
-                          description: Time that a copy must have run well to count
-                            as ready; unset is a moment without a probe, and none
-                            with one.
+                          description: Time for which a copy must be healthy to count
+                            as ready. Defaults to a short delay without a probe, and
+                            to zero with one.
                           nullable: true
                           type: string
                         nodeSelector:
                           additionalProperties:
                             type: string
-                          description: Labels a node must have, beside those of the
-                            pod spec.
+                          description: Labels a node must have, in addition to the
+                            pod spec's `nodeSelector`.
                           nullable: true
                           type: object
                         onReconnect:
-                          description: Which of two copies stays.
+                          description: Selects the copy to keep if two exist after
+                            a partition.
                           enum:
                           - keepOriginal
                           - keepNewest
@@ -466,7 +471,7 @@ spec:
                           nullable: true
                           type: string
                         partitionPolicy:
-                          description: What a copy may do while cut off.
+                          description: Behaviour of a copy while its node is cut off.
                           enum:
                           - fence
                           - autonomous
@@ -474,39 +479,40 @@ spec:
                           nullable: true
                           type: string
                         replicas:
-                          description: How many copies, 0 to `REPLICAS_PER_SERVICE_MAX`;
-                            unset is `REPLICAS_DEFAULT`.
+                          description: Number of replicas, 0 to `REPLICAS_PER_SERVICE_MAX`.
+                            Defaults to `REPLICAS_DEFAULT`.
                           minimum: 0
                           nullable: true
                           type: integer
                         residency:
-                          description: Regions (`topology.kubernetes.io/region`) its
-                            copies, and so its data, may be in, at most sixteen.
+                          description: Regions (`topology.kubernetes.io/region`) allowed
+                            to hold the service's copies and therefore its data. At
+                            most 16.
                           items:
                             type: string
                           nullable: true
                           type: array
                         schedule:
-                          description: Times at which a job runs, as in a crontab,
-                            in UTC.
+                          description: Schedule of a job, in cron format, in UTC.
                           nullable: true
                           type: string
                         spread:
-                          description: How close together copies may be.
+                          description: Limits on the number of copies per node, zone
+                            and cluster.
                           nullable: true
                           properties:
                             maxPerCluster:
-                              description: In one cluster.
+                              description: Maximum copies per cluster.
                               minimum: 0
                               nullable: true
                               type: integer
                             maxPerNode:
-                              description: On one node.
+                              description: Maximum copies per node.
                               minimum: 0
                               nullable: true
                               type: integer
                             maxPerZone:
-                              description: In one zone (node label `topology.kubernetes.io/zone`).
+                              description: Maximum copies per zone (node label `topology.kubernetes.io/zone`).
                               minimum: 0
                               nullable: true
                               type: integer
@@ -516,29 +522,30 @@ spec:
                             additionalProperties:
                               type: string
                             type: object
-                          description: 'Variables by place: `CLUSTER`, or with `each:
-                            node` also `CLUSTER/NODE`.'
+                          description: 'Variables per location, keyed by `CLUSTER`
+                            or, with `each: node`, also by `CLUSTER/NODE`.'
                           nullable: true
                           type: object
                       type: object
                     description: Rules by service name.
                     type: object
                   spread:
-                    description: How close together copies may be.
+                    description: Limits on the number of copies per node, zone and
+                      cluster.
                     nullable: true
                     properties:
                       maxPerCluster:
-                        description: In one cluster.
+                        description: Maximum copies per cluster.
                         minimum: 0
                         nullable: true
                         type: integer
                       maxPerNode:
-                        description: On one node.
+                        description: Maximum copies per node.
                         minimum: 0
                         nullable: true
                         type: integer
                       maxPerZone:
-                        description: In one zone (node label `topology.kubernetes.io/zone`).
+                        description: Maximum copies per zone (node label `topology.kubernetes.io/zone`).
                         minimum: 0
                         nullable: true
                         type: integer
@@ -548,8 +555,8 @@ spec:
                       additionalProperties:
                         type: string
                       type: object
-                    description: 'Variables by place: `CLUSTER`, or with `each: node`
-                      also `CLUSTER/NODE`.'
+                    description: 'Variables per location, keyed by `CLUSTER` or, with
+                      `each: node`, also by `CLUSTER/NODE`.'
                     nullable: true
                     type: object
                 type: object
@@ -563,7 +570,7 @@ spec:
                 nullable: true
                 type: string
               securityClass:
-                description: Security demanded.
+                description: Required security level.
                 enum:
                 - High
                 - Good
@@ -581,31 +588,32 @@ spec:
             properties:
               clusters:
                 default: ""
-                description: Clusters in which it has replicas, for people.
+                description: Comma-separated list of the clusters that run its replicas.
                 type: string
               conditions:
                 default: []
-                description: Conditions as Kubernetes has them.
+                description: Standard Kubernetes conditions.
                 items:
-                  description: A condition of an object of Kubernetes.
+                  description: A status condition of a Kubernetes object.
                   properties:
                     lastTransitionTime:
-                      description: Since when it is so.
+                      description: Time of the last status change.
                       type: string
                     message:
-                      description: Why, for people.
+                      description: Human-readable explanation.
                       type: string
                     observedGeneration:
-                      description: Generation of the object that it is about.
+                      description: Generation of the object that the condition refers
+                        to.
                       type: integer
                     reason:
-                      description: Why, in one word.
+                      description: Machine-readable reason, in one word.
                       type: string
                     status:
                       description: '`True` or `False`.'
                       type: string
                     type:
-                      description: What it is about, such as `Ready`.
+                      description: Condition type, such as `Ready`.
                       type: string
                   required:
                   - lastTransitionTime
@@ -617,43 +625,42 @@ spec:
                   type: object
                 type: array
               energy:
-                description: 'What it has used, for people: `12.0 kJ`. Not there where
-                  nobody knows.'
+                description: Energy used so far, such as `12.0 kJ`. Absent if unknown.
                 nullable: true
                 type: string
               errorMsg:
-                description: What is wrong, and what to do.
+                description: Description of the problem and its remedy.
                 type: string
               observedGeneration:
-                description: Generation of the object that this is about.
+                description: Generation of the object that this status describes.
                 type: integer
               placements:
                 default: []
-                description: Where each replica is.
+                description: Placement of each replica.
                 items:
-                  description: Where a replica is.
+                  description: Placement of a replica.
                   properties:
                     clusterName:
-                      description: Cluster.
+                      description: Name of the cluster.
                       type: string
                     decision:
-                      description: 'The decision that put it there: `codeco explain`
-                        tells why.'
+                      description: Id of the decision that placed the replica; `codeco
+                        explain` shows the reasons.
                       nullable: true
                       type: string
                     index:
-                      description: Number of the copy, from 0.
+                      description: Index of the replica, starting at 0.
                       minimum: 0
                       type: integer
                     nodeName:
-                      description: Node.
+                      description: Name of the node.
                       nullable: true
                       type: string
                     phase:
-                      description: How it stands.
+                      description: Phase of the replica.
                       type: string
                     serviceName:
-                      description: Service.
+                      description: Name of the service.
                       type: string
                   required:
                   - clusterName
@@ -664,10 +671,10 @@ spec:
                 type: array
               ready:
                 default: ""
-                description: 'Replicas ready, of those wanted: `2/3`.'
+                description: Ready replicas out of the desired number, such as `2/3`.
                 type: string
               status:
-                description: How it stands, in one word.
+                description: Overall state of the application.
                 enum:
                 - OK
                 - Warning

@@ -98,11 +98,11 @@ spec:
   scope: Cluster
   versions:
   - additionalPrinterColumns:
-    - description: Whether all its nodes are ready
+    - description: True if all nodes are ready
       jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - description: What the fleet does with pods of others
+    - description: Authority over foreign pods
       jsonPath: .status.authority
       name: Authority
       type: string
@@ -139,14 +139,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: What operators say.
+            description: Settings made by the cluster's operators.
             properties:
               authority:
                 default: observe
-                description: 'What the fleet may do with pods that are not its own:
-                  `observe` (nothing; `status.shadow` tells what it would have done),
-                  `place` (give nodes to pods that ask for it with their schedulerName),
-                  or `move` (end pods for more important ones, too).'
+                description: 'Authority of the fleet over pods that it does not manage:
+                  `observe` (none; `status.shadow` reports the placements it would
+                  have made), `place` (schedule pods that name it in their schedulerName),
+                  or `move` (also preempt pods for more important ones).'
                 enum:
                 - observe
                 - place
@@ -155,10 +155,10 @@ spec:
                 type: string
             type: object
           status:
-            description: How it stands, in the words of its lead.
+            description: Cluster status, as reported by its lead.
             properties:
               authority:
-                description: What the fleet does by now.
+                description: Authority currently in effect.
                 enum:
                 - observe
                 - place
@@ -166,27 +166,28 @@ spec:
                 - ""
                 type: string
               conditions:
-                description: Conditions as Kubernetes has them.
+                description: Standard Kubernetes conditions.
                 items:
-                  description: A condition of an object of Kubernetes.
+                  description: A status condition of a Kubernetes object.
                   properties:
                     lastTransitionTime:
-                      description: Since when it is so.
+                      description: Time of the last status change.
                       type: string
                     message:
-                      description: Why, for people.
+                      description: Human-readable explanation.
                       type: string
                     observedGeneration:
-                      description: Generation of the object that it is about.
+                      description: Generation of the object that the condition refers
+                        to.
                       type: integer
                     reason:
-                      description: Why, in one word.
+                      description: Machine-readable reason, in one word.
                       type: string
                     status:
                       description: '`True` or `False`.'
                       type: string
                     type:
-                      description: What it is about, such as `Ready`.
+                      description: Condition type, such as `Ready`.
                       type: string
                   required:
                   - lastTransitionTime
@@ -198,42 +199,44 @@ spec:
                   type: object
                 type: array
               cpu:
-                description: Free processor, of all that its agents offer.
+                description: Free CPU out of the total that the agents offer.
                 type: string
               lead:
-                description: Node whose agent decides.
+                description: Node whose agent is the lead.
                 type: string
               memory:
-                description: Free memory, of all that its agents offer.
+                description: Free memory out of the total that the agents offer.
                 type: string
               nodes:
-                description: 'Nodes ready, of those with an agent: `3/4`.'
+                description: Ready nodes out of all nodes with an agent, such as `3/4`.
                 type: string
               observedGeneration:
-                description: Generation of the object that was read last.
+                description: Most recent generation of the object that the lead has
+                  read.
                 type: integer
               replicas:
-                description: Replicas of the fleet in it.
+                description: Number of the fleet's replicas in this cluster.
                 minimum: 0
                 type: integer
               shadow:
-                description: What would have been, had the fleet placed the pods of
-                  others.
+                description: Expected outcome if the fleet had placed the pods that
+                  it does not manage.
                 properties:
                   dissents:
-                    description: The last disagreements about what is possible, and
-                      why.
+                    description: The most recent disagreements about feasibility,
+                      with reasons.
                     items:
                       description: A pod about which two schedulers disagree.
                       properties:
                         ours:
-                          description: Where we had put it, or why nowhere.
+                          description: CODECO's node, or its reason for choosing none.
                           type: string
                         pod:
                           description: Namespace and name.
                           type: string
                         theirs:
-                          description: Where it is, or why it is nowhere.
+                          description: The other scheduler's node, or its reason for
+                            choosing none.
                           type: string
                       required:
                       - ours
@@ -246,37 +249,38 @@ spec:
                     minimum: 0
                     type: integer
                   nodesInUse:
-                    description: Nodes on which pods run that could be elsewhere.
+                    description: Nodes that run pods which could run elsewhere.
                     minimum: 0
                     type: integer
                   nodesInUseByOurs:
-                    description: How many these were if our decisions had been followed,
-                      closely packed. All others could be switched off.
+                    description: Nodes that would be in use with CODECO's tightly
+                      packed placement. All others could be switched off.
                     minimum: 0
                     type: integer
                   otherNode:
-                    description: Pods that are on a node which we find fit, where
-                      we had chosen another one.
+                    description: Pods on a node that CODECO considers feasible, although
+                      it chose another.
                     minimum: 0
                     type: integer
                   otherReasons:
-                    description: How many of these for other reasons.
+                    description: Pods in `refusedByBoth` for which the schedulers
+                      give different reasons.
                     minimum: 0
                     type: integer
                   refusedByBoth:
-                    description: Pods for which nobody has a node.
+                    description: Pods for which neither scheduler found a node.
                     minimum: 0
                     type: integer
                   refusedByThem:
-                    description: Pods without a node for which we had one.
+                    description: Unscheduled pods for which CODECO found a node.
                     minimum: 0
                     type: integer
                   refusedByUs:
-                    description: Pods that are on a node which we had refused.
+                    description: Pods on a node that CODECO rejected.
                     minimum: 0
                     type: integer
                   sameNode:
-                    description: Pods for which we had chosen the same node.
+                    description: Pods for which CODECO chose the same node.
                     minimum: 0
                     type: integer
                 required:

@@ -140,7 +140,7 @@ fn why_not_explains_every_node(stage: &Stage) {
     }
     assert_eq!(winners, 5, "each replica is on one node");
     let ambiguous = stage.run(&["explain", APP, "--why-not", "node/node-2"]).failed_with_exit_code(2);
-    assert!(ambiguous.contains("node/node-2 names 2 nodes"), "{ambiguous}");
+    assert!(ambiguous.contains("node/node-2 matches 2 nodes"), "{ambiguous}");
     let cluster = stage.run(&["explain", APP, "--why-not", "cluster/edge-1"]).ok();
     assert_eq!(cluster.lines().filter(|line| line.starts_with("media-streaming/")).count(), 5, "{cluster}");
     stage.run(&["explain", APP, "--why-not", "node/edge-1/node-9"]).failed_with_exit_code(3);
