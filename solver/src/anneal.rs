@@ -18,6 +18,9 @@
 //! *settling*: more steps return replicas to their origin.
 //!
 //! A *transient* resource, such as disk space, stays in use on the origin too while a replica is displaced.
+//!
+//! Parallel tempering, constant thermodynamic speed, and several short runs before a long one gain nothing
+//! in our benchmarks.
 // Replica and node numbers are stored as u32, and used as usize for indexing.
 #![allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 

@@ -6,6 +6,8 @@
 //!
 //! A virtual address stands for a member that is reached through a relay. It is valid only in this process,
 //! and `is_relayed` recognises it.
+//!
+//! A relay does not answer for a member that it does not know, so such a dial fails only by its timeout.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -74,6 +74,7 @@ fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
         LogFormat::Text => builder.with_ansi(std::io::stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().flatten_event(true).init(),
     }
+    // One worker makes calls cheaper than two. Journals sync in `block_in_place`, so they do not stall it.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .max_blocking_threads(8)

@@ -82,6 +82,7 @@ fn pids() -> impl Iterator<Item = Pid> {
     entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
+/// Reads the environment in `/proc`. It appears a moment after `Command::spawn` has returned.
 fn has_marks(pid: Pid, marks: &[String]) -> bool {
     let mut environ = Vec::new();
     let Ok(file) = fs::File::open(Path::new("/proc").join(pid.to_string()).join("environ")) else {

@@ -36,6 +36,7 @@ const BACKUP_BYTES_MAX: usize = 64 << 20;
 pub struct AppRecords(pub Vec<HomeRecord>);
 
 impl WireMessage for AppRecords {
+    // Stored state fixes this number. `ElectionRecord` has it too, but neither is ever read as the other.
     const KIND: u16 = 35;
     const MAX_LEN: usize = 512 << 10;
     codeco_protocol::codec!();

@@ -5,6 +5,9 @@
 //! The planner, which optimizes all replicas of a cluster (`rebalance/terms.rs`), and the choice of a node
 //! for one replica use the same scale. Each part of a node's score is the increase of the term of the same
 //! name, in units of an average replica.
+//!
+//! Charging a node's idle power to its first replica, or scaling by the replica's own size, gains nothing in
+//! our benchmarks.
 
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
