@@ -95,7 +95,7 @@ fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
     fleet.local.kill_hub();
     let adopted = wait_for_event(&fleet, "AppAdopted", "alpha");
     let refused = wait_for_event(&fleet, "NotAdopted", "beta");
-    assert!(refused.message.contains("fenced"), "{refused:?}");
+    assert!(refused.message.contains("the policy fence"), "{refused:?}");
     let adopter = fleet.local.agents().iter().position(|agent| {
         adopted.member.ends_with(&agent.name) && adopted.member.starts_with(agent.cluster.as_str())
     });
