@@ -49,7 +49,8 @@ pub(crate) fn build() -> Result<(), String> {
     let (archive, target) = (source.path().join("source.tar"), source.path().join("target"));
     run(git().args(["archive", COMMIT, "--output"]).arg(&archive))?;
     run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&source))?;
-    run(Command::new(env!("CARGO"))
+    // The `cargo` on the path is rustup's, which pins one compiler for all dependencies.
+    run(Command::new("cargo")
         .args(["build", "--quiet", "--locked", "--package", "codeco-node-agent", "--bin", "codeco-agent"])
         .env("CARGO_TARGET_DIR", &target)
         .envs([("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")])
