@@ -4,6 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use codeco_protocol::units::{BootTime, WallTime};
+use rustix::time::{
+    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
+};
+use std::os::fd::OwnedFd;
+use std::sync::{LazyLock, OnceLock};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 use tokio::sync::Notify;
 
 /// The machine's boot clock, which also counts while suspended.
@@ -22,29 +29,94 @@ pub fn wall_now() -> WallTime {
     WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// A wake-up time that can be moved earlier while a task sleeps on it.
+/// Returns the next multiple of `period` since the process first asked. Tasks whose periods divide each other
+/// then run in one wake-up.
+pub(crate) fn next_on_grid(period: Duration) -> tokio::time::Instant {
+    static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    let elapsed = ORIGIN.elapsed();
+    let into_period = u64::try_from(elapsed.as_nanos() % period.as_nanos().max(1)).unwrap_or(0);
+    (*ORIGIN + elapsed + period - Duration::from_nanos(into_period)).into()
+}
+
+/// A wake-up time that can be moved while a task sleeps on it.
+///
+/// It uses a timer of the kernel on the boot clock. tokio's timers do not count a suspended machine's time,
+/// and wake the process once for each level of their wheel, so two or three times for a second.
 #[derive(Debug, Default)]
 pub(crate) struct Alarm {
     at: AtomicU64,
-    moved_earlier: Notify,
+    moved: Notify,
+    /// `None` if the kernel gave none; tokio's timers are used then.
+    timer: OnceLock<Option<AsyncFd<OwnedFd>>>,
 }
 
 impl Alarm {
-    /// Sets the alarm time, and wakes the sleeping task if the new time is earlier than the old one.
+    /// Sets the alarm time. A wait that has begun is only ever shortened.
     pub(crate) fn set(&self, at: BootTime) {
-        if at.0 < self.at.swap(at.0, Ordering::AcqRel) {
-            self.moved_earlier.notify_one();
+        if at.0 < self.at.fetch_min(at.0, Ordering::AcqRel) {
+            self.moved.notify_one();
         }
     }
 
-    /// Sleeps until the alarm time, but at least `min` and at most `max`. Returns `false` if the alarm was
-    /// moved earlier meanwhile.
-    pub(crate) async fn wait(&self, min: Duration, max: Duration) -> bool {
-        let due = self.at.load(Ordering::Acquire);
-        let wait = Duration::from_micros(due.saturating_sub(boot_now().0)).clamp(min, max);
-        tokio::select! {
-            () = tokio::time::sleep(wait) => true,
-            () = self.moved_earlier.notified() => false,
+    /// Sets the alarm time, also if that lengthens the wait.
+    pub(crate) fn move_to(&self, at: BootTime) {
+        if at.0 != self.at.swap(at.0, Ordering::AcqRel) {
+            self.moved.notify_one();
         }
+    }
+
+    /// Sleeps until the alarm time, but at least `min` and at most `max`. The alarm is then unset.
+    pub(crate) async fn wait(&self, min: Duration, max: Duration) {
+        let began = boot_now();
+        loop {
+            let due = BootTime(self.at.load(Ordering::Acquire)).clamp(began + min.into(), began + max.into());
+            if due <= boot_now() {
+                self.at.store(u64::MAX, Ordering::Release);
+                return;
+            }
+            tokio::select! {
+                () = self.sleep_until(due) => {}
+                () = self.moved.notified() => {}
+            }
+        }
+    }
+
+    async fn sleep_until(&self, due: BootTime) {
+        let timer = self.timer.get_or_init(|| {
+            let timer =
+                timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC);
+            AsyncFd::with_interest(timer.ok()?, Interest::READABLE).ok()
+        });
+        let wait = Duration::from_micros(due.since(boot_now()).0.max(1));
+        // Setting a timer clears its expirations, so it need not be read (timerfd_create(2)).
+        if let (Some(timer), Ok(it_value)) = (timer, Timespec::try_from(wait))
+            && let once = (Itimerspec { it_interval: Timespec::default(), it_value })
+            && timerfd_settime(timer, TimerfdTimerFlags::empty(), &once).is_ok()
+            && let Ok(mut expired) = timer.readable().await
+        {
+            return expired.clear_ready();
+        }
+        tokio::time::sleep(wait).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::units::Micros;
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(3_600);
+
+    #[tokio::test]
+    async fn alarm_keeps_the_earlier_time_unless_it_is_moved() {
+        let (alarm, began) = (Alarm::default(), boot_now());
+        alarm.move_to(began + Micros::from_millis(1));
+        alarm.move_to(began + Micros::from_millis(30));
+        alarm.set(began + LONG.into());
+        alarm.wait(Duration::ZERO, LONG).await;
+        assert!(boot_now().since(began) >= Micros::from_millis(30));
+        // The second wait is shortened while it lasts.
+        tokio::join!(alarm.wait(Duration::ZERO, LONG), async { alarm.set(boot_now()) });
     }
 }

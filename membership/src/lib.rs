@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `ring` | [`Ring`]: failure detection, and the choice of members to stay connected to |
 //! | `state` | [`OwnState`] and [`Views`]: each member writes its own facts; others hold views that carry their age |
+//! | [`sites`] | the choice of other clusters to stay connected to, and the addresses told to peers |
 //! | [`spread`] | the gossip sender of one connection, and its pacing |
 //! | [`network`] | link estimates and Vivaldi coordinates |
 //!
@@ -14,6 +15,7 @@
 
 pub mod network;
 mod ring;
+pub mod sites;
 pub mod spread;
 mod state;
 
@@ -77,6 +79,8 @@ pub enum MembershipInput {
         /// The rumor.
         rumor: Rumor,
     },
+    /// A member has left a request unanswered, so it is probed at once.
+    Doubt(MemberId),
     /// Remove a member from the membership list.
     Forget(MemberId),
     /// Time has passed.
@@ -106,6 +110,8 @@ pub enum MembershipOutput {
     Drop(MemberId),
     /// Close the connection to a member: it leads to an earlier life and gets no answers.
     CloseStale(MemberId),
+    /// Close the connection to a member and report it as lost: no probe is answered.
+    TimedOut(MemberId),
     /// A member's liveness has changed.
     Changed {
         /// The member.

@@ -76,6 +76,12 @@ impl NodeEventSubscription for Handshakes {
             Some(facade) => {
                 if session.mark_up(facade) {
                     self.0.emit(Event::Up(session.identity.clone()));
+                    // The peer may still lack our last frames of the handshake, but only until its timeout.
+                    let timeout = self.0.limits.handshake_timeout;
+                    tokio::spawn(async move {
+                        tokio::time::sleep(timeout).await;
+                        session.dismiss_actors();
+                    });
                 }
             }
             None => self.0.end(&session, DownReason::NoFacade),
@@ -83,7 +89,7 @@ impl NodeEventSubscription for Handshakes {
     }
 
     fn node_session_disconnected(&self, info: NodeServerSessionInformation) {
-        if let Some(session) = self.session(&info) {
+        if let Some(session) = self.session(&info).filter(|session| !session.is_served_alone()) {
             self.0.end(&session, DownReason::Lost);
         }
     }

@@ -37,6 +37,7 @@ pub(super) const FRAME_OVERHEAD_MAX: usize = 4 * 1024;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Handler = dyn Fn(Identity, Vec<u8>) -> BoxFuture<'static, Vec<u8>> + Send + Sync;
+type TimeoutHandler = dyn Fn(&Identity) + Send + Sync;
 
 /// A change in the state of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,6 +150,7 @@ pub(super) struct Shared {
     pub(super) limits: Limits,
     pub(super) handler: Box<Handler>,
     facade_pid: OnceLock<u64>,
+    on_timeout: OnceLock<Box<TimeoutHandler>>,
     events: mpsc::Sender<Event>,
     /// Counts sessions that come up or end.
     changes: watch::Sender<u64>,
@@ -233,6 +235,7 @@ impl Sessions {
             limits,
             handler,
             facade_pid: OnceLock::new(),
+            on_timeout: OnceLock::new(),
             events,
             changes: watch::Sender::new(0),
         });
@@ -365,6 +368,11 @@ impl Sessions {
         self.send(&session, &request)
     }
 
+    /// Sets the function that is given the peer of each call that times out. Only the first one is kept.
+    pub fn on_timeout(&self, handler: impl Fn(&Identity) + Send + Sync + 'static) {
+        self.shared.on_timeout.get_or_init(|| Box::new(handler));
+    }
+
     /// Subscribes to sessions coming up or ending.
     #[must_use]
     pub fn subscribe_changes(&self) -> watch::Receiver<u64> {
@@ -420,6 +428,9 @@ impl Sessions {
 
     fn timed_out(&self, peer: &Identity, timeout: Duration) -> CallError {
         self.shared.counters.timeouts.add_one();
+        if let Some(handler) = self.shared.on_timeout.get() {
+            handler(peer);
+        }
         CallError::Timeout { peer: peer.clone(), timeout }
     }
 

@@ -3,8 +3,12 @@
 //! ractor_cluster passes a call through four actors and a task at each end, and each step may switch threads.
 //! So incoming frames of calls between facades (the one remotely reachable actor of each process) are taken
 //! out of the stream before ractor_cluster sees them. Outgoing ones are written alongside its own.
-//! ractor_cluster handles everything else (handshake, groups, pings, starts and stops of actors), and the
-//! bytes on the wire are the same either way.
+//! ractor_cluster does the handshake, and the bytes on the wire are the same either way.
+//!
+//! ractor_cluster then pings each session every one to five seconds, which cannot be configured
+//! (`MIN_PING_LATENCY_MS` in its `node_session.rs`) and would be most of an idle member's cost. So its actors
+//! are stopped once the handshake is over, and a task here serves the stream alone. A peer that goes on
+//! pinging needs no answer: it only logs slow ones.
 
 use std::io;
 use std::pin::Pin;
@@ -13,13 +17,12 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf as _, BytesMut};
 use ractor_cluster::{BoxRead, BoxWrite, ClusterBidiStream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::cluster_wire::{self, LENGTH_LEN, Message, OWN_TAGS};
 use super::facade;
-use super::lane::Lane;
 use super::sessions::{FRAME_OVERHEAD_MAX, Shared};
-use super::table::Session;
+use super::table::{DownReason, Session};
 
 /// Maximum number of bytes per read.
 const READ_LEN: usize = 4 * 1024;
@@ -36,9 +39,9 @@ pub(super) struct QuicStream {
 
 impl ClusterBidiStream for QuicStream {
     fn split(self: Box<Self>) -> (BoxRead, BoxWrite) {
-        let lane = Arc::clone(&self.session.lane);
         // Twice the limit for calls, so that calls alone cannot crowd out ractor_cluster's own frames.
         let backlog_max = self.shared.limits.backlog_bytes_max.saturating_mul(2);
+        let writer = Writer { session: Arc::clone(&self.session), backlog_max };
         let reader = Reader {
             recv: self.recv,
             shared: self.shared,
@@ -46,8 +49,9 @@ impl ClusterBidiStream for QuicStream {
             input: BytesMut::new(),
             output: BytesMut::new(),
             chunk: Box::new([0; READ_LEN]),
+            has_overflowed: false,
         };
-        (Box::new(reader), Box::new(Writer { lane, backlog_max }))
+        (Box::new(LentReader(Some(reader))), Box::new(writer))
     }
 
     /// ractor_cluster passes this label back with every event, which identifies the session.
@@ -58,8 +62,16 @@ impl ClusterBidiStream for QuicStream {
 
 /// The writer given to ractor_cluster.
 struct Writer {
-    lane: Arc<Lane>,
+    session: Arc<Session>,
     backlog_max: u64,
+}
+
+impl Writer {
+    fn close(&self) {
+        if !self.session.is_served_alone() {
+            self.session.lane.close();
+        }
+    }
 }
 
 impl AsyncWrite for Writer {
@@ -68,7 +80,7 @@ impl AsyncWrite for Writer {
         if !cluster_wire::are_whole_frames(bytes) {
             return Poll::Ready(Err(io::Error::other("ractor_cluster wrote a part of a frame")));
         }
-        let sent = self.lane.send(bytes, self.backlog_max);
+        let sent = self.session.lane.send(bytes, self.backlog_max);
         Poll::Ready(sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into()))
     }
 
@@ -77,18 +89,37 @@ impl AsyncWrite for Writer {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.lane.close();
+        self.close();
         Poll::Ready(Ok(()))
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.lane.close();
+        self.close();
     }
 }
 
-/// The reader given to ractor_cluster.
+/// The reader given to ractor_cluster. It continues in a task of its own when ractor_cluster drops it.
+struct LentReader(Option<Reader>);
+
+impl AsyncRead for LentReader {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().0.as_mut().map_or(Poll::Ready(Ok(())), |reader| Pin::new(reader).poll_read(cx, out))
+    }
+}
+
+impl Drop for LentReader {
+    fn drop(&mut self) {
+        if let Some(reader) = self.0.take().filter(|reader| reader.session.is_served_alone())
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(reader.serve_alone());
+        }
+    }
+}
+
+/// The receiving half of a session's stream.
 struct Reader {
     recv: quinn::RecvStream,
     shared: Arc<Shared>,
@@ -98,6 +129,8 @@ struct Reader {
     /// Bytes waiting to be read by ractor_cluster.
     output: BytesMut,
     chunk: Box<[u8; READ_LEN]>,
+    /// True once the peer has announced a frame above the limit.
+    has_overflowed: bool,
 }
 
 impl AsyncRead for Reader {
@@ -125,6 +158,19 @@ impl AsyncRead for Reader {
 }
 
 impl Reader {
+    /// Serves calls until the stream or the session ends. Frames for ractor_cluster are discarded.
+    async fn serve_alone(mut self) {
+        let (shared, session) = (Arc::clone(&self.shared), Arc::clone(&self.session));
+        let mut discarded = [0; 256];
+        let serving = async {
+            while !self.has_overflowed && self.read(&mut discarded).await.is_ok_and(|count| count > 0) {}
+        };
+        tokio::select! {
+            () = serving => shared.end(&session, DownReason::Lost),
+            () = session.closed.notified() => {}
+        }
+    }
+
     /// Takes complete frames out of the input. Frames of calls are handled here; the others go to
     /// ractor_cluster.
     fn dispatch_frames(&mut self) {
@@ -132,6 +178,7 @@ impl Reader {
         while let Some(length) = cluster_wire::announced_len(&self.input) {
             if length > frame_max {
                 // ractor_cluster has the same limit, and ends the session before it reads further.
+                self.has_overflowed = true;
                 let rest = self.input.split();
                 self.output.extend_from_slice(&rest);
                 return;

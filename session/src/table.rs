@@ -2,13 +2,13 @@
 //! its only remotely reachable actor.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use codeco_protocol::ids::Identity;
 use ractor::{ActorCell, ActorRef};
 use ractor_cluster::NodeSessionMessage;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::cluster_wire::OWN_TAGS;
 use super::frame::Binding;
@@ -84,6 +84,10 @@ pub(super) struct Session {
     /// Pending calls to the peer by tag, each with the channel for its answer. Cleared when the session ends.
     calls: Mutex<HashMap<u64, oneshot::Sender<Vec<u8>>>>,
     next_tag: AtomicU64,
+    // True once ractor_cluster's actors are dismissed; their end then does not end the session.
+    is_served_alone: AtomicBool,
+    /// Tells the task that serves the stream alone that the session has ended.
+    pub(super) closed: Notify,
     phase: Mutex<Phase>,
     /// ractor_cluster's actor for it, once there is one.
     actor: Mutex<Option<ActorRef<NodeSessionMessage>>>,
@@ -109,6 +113,8 @@ impl Session {
             lane: Arc::new(lane),
             calls: Mutex::default(),
             next_tag: AtomicU64::new(OWN_TAGS),
+            is_served_alone: AtomicBool::new(false),
+            closed: Notify::new(),
             phase: Mutex::default(),
             actor: Mutex::default(),
             opened: Mutex::new(Some(opened)),
@@ -206,8 +212,21 @@ impl Session {
         self.send_outcome(Err(reason));
         lock(&self.calls).clear();
         self.lane.close();
+        self.closed.notify_one();
         self.stop_actor();
         closed
+    }
+
+    /// Stops ractor_cluster's actors for a session that is up, and keeps the session.
+    pub(super) fn dismiss_actors(&self) {
+        if self.facade_pid().is_some() {
+            self.is_served_alone.store(true, Relaxed);
+            self.stop_actor();
+        }
+    }
+
+    pub(super) fn is_served_alone(&self) -> bool {
+        self.is_served_alone.load(Relaxed)
     }
 
     fn send_outcome(&self, outcome: Result<(), DownReason>) {

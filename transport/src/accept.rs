@@ -154,15 +154,8 @@ async fn serve_member(
     let negotiated = hello::answer(connection, shared.life, deadline).await;
     let negotiated = negotiated.map_err(|e| (e.reason(), e.to_string()))?;
     // `false`: this side did not dial.
-    let peer = PeerConnection::new(
-        connection.clone(),
-        certificate,
-        negotiated,
-        false,
-        deadline,
-        shared.meter.clone(),
-    )
-    .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;
+    let peer = PeerConnection::new(connection.clone(), certificate, negotiated, false, shared)
+        .ok_or_else(|| (RefusalReason::HandshakeFailed, "TLS exports no keys".to_owned()))?;
     // If the application does not take the connection before the deadline, the caller closes it as a
     // handshake timeout.
     if deliver.send(peer).await.is_ok() {

@@ -34,11 +34,11 @@ pub struct Limits {
     /// Deadline for setting up a connection, which covers the handshake and the hello (the first exchange). A
     /// whole join has the same deadline. Default: 5 s.
     pub handshake_deadline: Duration,
-    /// Idle time after which a connection is lost. The failure detector reacts much earlier; this longer
-    /// timeout lets connections survive short partitions. Default: 10 s.
+    /// Idle time after which QUIC gives a connection up. The failure detector closes a silent one much
+    /// earlier. Default: 150 s.
     pub idle_timeout: Duration,
-    /// Idle time after which a keep-alive is sent. It is longer than the probe period, so probed connections
-    /// send none. Default: 4 s.
+    /// Idle time after which a keep-alive is sent. Probes keep NAT bindings open, but QUIC does not see those
+    /// that are pulses. Default: 60 s.
     pub keep_alive: Duration,
     /// Maximum concurrent bidirectional streams per peer. Each costs every connection 75 bytes, used or not.
     /// Default: 32.
@@ -67,8 +67,8 @@ impl Default for Limits {
             retry_from: 32,
             joins_max: 32,
             handshake_deadline: Duration::from_secs(5),
-            idle_timeout: Duration::from_secs(10),
-            keep_alive: Duration::from_secs(4),
+            idle_timeout: Duration::from_secs(150),
+            keep_alive: Duration::from_secs(60),
             streams_max: 32,
             stream_window_bytes: 64 << 10,
             receive_window_bytes: 256 << 10,

@@ -14,7 +14,10 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::close::CloseReason;
+use super::endpoint::Shared;
 use super::hello::Negotiated;
+use super::hello::PROTOCOL_FRUGAL;
+use super::pulse;
 use super::refusal::{Meter, RefusalReason};
 use super::relay::Tag;
 use super::stream::StreamKind;
@@ -27,6 +30,8 @@ const BINDING_LABEL: &[u8] = b"EXPORTER-codeco-binding-1";
 /// Exporter label for the relay tags. A tag proves that a relayed packet comes from the other end of this
 /// connection.
 const TAG_LABEL: &[u8] = b"EXPORTER-codeco-relay-1";
+/// Exporter label for the ids and keys of pulses.
+const PULSE_LABEL: &[u8] = b"EXPORTER-codeco-pulse-1";
 
 /// The way in which a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -117,6 +122,7 @@ struct Inner {
     binding: [u8; 16],
     /// Relay tags of the dialling side and of the accepting side.
     tags: (Tag, Tag),
+    pulses: Arc<pulse::Channel>,
     dialled: bool,
     // Time allowed for sending or receiving the byte that names a stream's kind.
     kind_deadline: Duration,
@@ -169,14 +175,20 @@ impl PeerConnection {
         certificate: PeerCertificate,
         negotiated: Negotiated,
         dialled: bool,
-        kind_deadline: Duration,
-        meter: Arc<Meter>,
+        shared: &Shared,
     ) -> Option<Self> {
         let mut binding = [0; 16];
         quic.export_keying_material(&mut binding, BINDING_LABEL, &[]).ok()?;
         let mut tags = ([0; 8], [0; 8]);
         quic.export_keying_material(&mut tags.0, TAG_LABEL, b"dialler").ok()?;
         quic.export_keying_material(&mut tags.1, TAG_LABEL, b"acceptor").ok()?;
+        let secret = |of_dialler: bool| {
+            let mut secret: pulse::Secret = [0; _];
+            quic.export_keying_material(&mut secret, PULSE_LABEL, &[u8::from(of_dialler)]).ok()?;
+            Some(secret)
+        };
+        let pulses = shared.pulses.open(&secret(dialled)?, &secret(!dialled)?);
+        let (kind_deadline, meter) = (shared.limits.handshake_deadline, Arc::clone(&shared.meter));
         let pending_stream = Mutex::new(None);
         let inner = Inner {
             quic,
@@ -184,6 +196,7 @@ impl PeerConnection {
             negotiated,
             binding,
             tags,
+            pulses,
             dialled,
             kind_deadline,
             meter,
@@ -286,12 +299,14 @@ impl PeerConnection {
     #[must_use]
     pub fn path(&self) -> PathSample {
         let stats = self.inner.quic.stats();
+        // An idle connection carries little but pulses, so their loss counts too.
+        let (pulses, pulses_lost) = self.inner.pulses.counts();
         PathSample {
             connection: self.stable_id(),
             smoothed: stats.path.rtt,
             acks: stats.frame_rx.acks,
-            sent: stats.path.sent_packets,
-            lost: stats.path.lost_packets,
+            sent: stats.path.sent_packets + pulses,
+            lost: stats.path.lost_packets + pulses_lost,
             mtu: stats.path.current_mtu,
         }
     }
@@ -421,6 +436,25 @@ impl PeerConnection {
     /// [`ConnectionEnd`].
     pub async fn read_datagram(&self) -> Result<Bytes, ConnectionEnd> {
         Ok(self.inner.quic.read_datagram().await?)
+    }
+
+    /// Returns `true` if the peer speaks [`PROTOCOL_FRUGAL`] or a later version.
+    #[must_use]
+    pub fn is_frugal(&self) -> bool {
+        self.protocol() >= PROTOCOL_FRUGAL
+    }
+
+    /// Sends a few bytes as a pulse: authenticated, but neither encrypted nor acknowledged. Returns `false` if
+    /// they did not leave, as for a relayed or older peer.
+    #[must_use]
+    pub fn send_pulse(&self, payload: &[u8]) -> bool {
+        let is_possible = self.is_frugal() && !self.is_relayed() && self.inner.quic.close_reason().is_none();
+        is_possible && self.inner.pulses.send(self.remote_addr(), self.local_ip(), payload)
+    }
+
+    /// The next pulse from the peer. Cancel safe. It does not return when the connection ends.
+    pub async fn read_pulse(&self) -> Vec<u8> {
+        self.inner.pulses.read().await
     }
 
     /// Closes the connection now and sends the reason. Unacknowledged data may be lost. A peer that is paused

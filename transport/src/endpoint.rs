@@ -21,6 +21,7 @@ use super::config::{Limits, TransportConfig};
 use super::connection::{PeerCertificate, PeerConnection};
 use super::hello;
 use super::impair::{ImpairError, Impairment, Impairments, Peers};
+use super::pulse::Pulses;
 use super::refusal::{Meter, RefusalReason, TransportStats};
 use super::relay::Relaying;
 use super::renew::{self, RenewError};
@@ -138,6 +139,7 @@ pub(super) struct Shared {
     // The rules of fault injection.
     pub(super) impairments: Arc<Impairments>,
     pub(super) relaying: Relaying,
+    pub(super) pulses: Arc<Pulses>,
     /// One permit per handshake under way.
     pub(super) handshakes: Arc<Semaphore>,
     /// One permit per join under way.
@@ -189,14 +191,18 @@ impl Transport {
         fill_random(&mut relay_key);
         let own_id = credentials.identity().id;
         let relaying = Relaying::new(own_id, u128::from_le_bytes(relay_key), listen.is_ipv6());
+        let pulses = Arc::new(Pulses::default());
         let filter = |socket, cid_generator| {
-            FilteredSocket::new(
+            let socket: Arc<dyn AsyncUdpSocket> = Arc::new(FilteredSocket::new(
                 socket,
                 cid_generator,
                 meter.clone(),
                 Arc::clone(&impairments),
                 relaying.clone(),
-            )
+                Arc::clone(&pulses),
+            ));
+            pulses.set_socket(&socket);
+            socket
         };
         let endpoint = open(listen, server, reset_key, filter)
             .map_err(|source| BindError::Socket { addr: listen, source })?;
@@ -216,6 +222,7 @@ impl Transport {
             quic,
             impairments,
             relaying,
+            pulses,
             handshakes,
             joins,
         });
@@ -321,7 +328,7 @@ impl Transport {
                 }
             })?;
         // `true`: this side dialled.
-        PeerConnection::new(quic, certificate, negotiated, true, deadline, shared.meter.clone())
+        PeerConnection::new(quic, certificate, negotiated, true, shared)
             .ok_or_else(|| local_error("TLS exports no keys".to_owned()))
     }
 
@@ -430,7 +437,7 @@ fn open(
     addr: SocketAddr,
     server: quinn::ServerConfig,
     reset_key: [u8; 32],
-    filter: impl FnOnce(Arc<dyn AsyncUdpSocket>, CidGenerator) -> FilteredSocket,
+    filter: impl FnOnce(Arc<dyn AsyncUdpSocket>, CidGenerator) -> Arc<dyn AsyncUdpSocket>,
 ) -> io::Result<Endpoint> {
     let cid_generator = CidGenerator::new();
     let mut config = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &reset_key)));
@@ -438,7 +445,7 @@ fn open(
     config.cid_generator(move || Box::new(cid_generator)).grease_quic_bit(false).supported_versions(vec![1]);
     let runtime = Arc::new(TokioRuntime);
     let socket = runtime.wrap_udp_socket(std::net::UdpSocket::bind(addr)?)?;
-    let socket = Arc::new(filter(socket, cid_generator));
+    let socket = filter(socket, cid_generator);
     Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)
 }
 

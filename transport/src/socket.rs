@@ -15,6 +15,7 @@ use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, ConnectionId, ConnectionIdGenerator, UdpPoller};
 
 use super::impair::Impairments;
+use super::pulse::{self, Pulses};
 use super::refusal::{Meter, RefusalReason};
 use super::relay::{self, DroppedPacket, HEADER_LEN, Incoming, RelayDrop, Relaying};
 
@@ -130,6 +131,7 @@ pub(super) struct FilteredSocket {
     meter: Arc<Meter>,
     impairments: Arc<Impairments>,
     relaying: Relaying,
+    pulses: Arc<Pulses>,
 }
 
 impl FilteredSocket {
@@ -139,8 +141,9 @@ impl FilteredSocket {
         meter: Arc<Meter>,
         impairments: Arc<Impairments>,
         relaying: Relaying,
+        pulses: Arc<Pulses>,
     ) -> Self {
-        Self { inner, cid_generator, meter, impairments, relaying }
+        Self { inner, cid_generator, meter, impairments, relaying, pulses }
     }
 
     /// Filters one receive entry, which may hold several datagrams of one sender coalesced by the kernel. The
@@ -162,6 +165,12 @@ impl FilteredSocket {
                 // If the entry is passed on for its other datagrams, quinn drops this one because it lacks
                 // the fixed bit.
                 self.receive_relayed(datagram, meta);
+                continue;
+            }
+            if datagram.first() == Some(&pulse::MARKER) {
+                if !self.pulses.receive(datagram) {
+                    self.meter.record_garbage(meta.addr);
+                }
                 continue;
             }
             let class = classify(datagram, self.cid_generator);

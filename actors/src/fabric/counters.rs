@@ -16,11 +16,14 @@ impl GossipCounters {
     pub(super) fn count_message(&self, message: &GossipMessage) {
         // The numbers are indices into `KINDS`.
         self.count(match message {
-            GossipMessage::State(_) | GossipMessage::Relay { .. } | GossipMessage::Sealed(_) => 0,
+            GossipMessage::State(_)
+            | GossipMessage::Relay { .. }
+            | GossipMessage::Sealed(_)
+            | GossipMessage::Direct(_) => 0,
             GossipMessage::Hints(_) => 1,
             GossipMessage::Offer(_) => 2,
             GossipMessage::Point(_) => 3,
-            GossipMessage::Have(_) => 5,
+            GossipMessage::Have(_) | GossipMessage::WantSites(_) => 5,
             GossipMessage::Rumors(_) => 6,
         });
     }

@@ -11,7 +11,7 @@ use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::link;
+use super::probes;
 use super::shared_state::SharedState;
 
 /// Maximum number of members with a pending echo.
@@ -66,7 +66,7 @@ impl SharedState {
         let nonce = fastrand::u32(..);
         if self.echoes.lock().unwrap_or_else(PoisonError::into_inner).try_start(member, nonce, now) {
             self.sent.count_probe();
-            link::send_on(&connection, Probe::Echo { nonce });
+            probes::send_on(&connection, Probe::Echo { nonce });
         }
     }
 

@@ -1,166 +1,163 @@
-//! Connections to other clusters, so that homes and leads reach each other without a hub.
-//!
-//! A lead, and any member that is the home of an application, keeps a connection to the lead of each known
-//! cluster. "Foreign" here means of another cluster.
-//!
-//! The addresses come from hubs, from members of the own cluster, and from members of the other cluster that
-//! may no longer lead it. They are only hints, that is, unverified pairs of member and address. A peer's
-//! certificate proves its identity, and only its own facts, sent over its own connection, show that it leads.
+//! The shell of the cores for addresses: `Directory`, which says what peers are told, and `Sites`, which chooses
+//! the other clusters to connect to. "Foreign" means of another cluster.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::PoisonError;
+use std::sync::{MutexGuard, PoisonError};
 
+use codeco_membership::View;
+use codeco_membership::sites::{Directory, Listing, Needs, SITES_HINTED, SitePeer, SitePlan, Sites};
 use codeco_protocol::gossip::{Hint, NOWHERE};
-use codeco_protocol::ids::{ClusterName, Identity, MemberId};
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::units::BootTime;
 use codeco_transport::is_relayed;
 
-use super::shared_state::SharedState;
+use super::shared_state::{SharedState, raise};
 
-/// Maximum number of clusters whose addresses are stored.
-const CLUSTERS_MAX: usize = 256;
-/// Maximum number of members stored for each cluster; the newest comes last.
-const MEMBERS_MAX: usize = 4;
-/// Maximum number of clusters to which connections are kept.
-pub(super) const CONNECTED_CLUSTERS_MAX: usize = 64;
-
-/// Addresses of members of other clusters.
-#[derive(Debug, Default)]
-pub(super) struct ForeignAddresses {
-    clusters: BTreeMap<ClusterName, Vec<(MemberId, SocketAddr)>>,
+/// The addresses that this member knows, and its home's need of other clusters.
+#[derive(Debug)]
+pub(super) struct Addresses {
+    directory: Directory,
+    /// `None` on a hub, which dials no member.
+    sites: Option<Sites>,
+    needs: Needs,
+    sites_wanted: usize,
 }
 
-impl ForeignAddresses {
-    /// Stores a hint. Returns `true` if it is new.
-    fn insert(&mut self, cluster: &ClusterName, member: MemberId, address: SocketAddr) -> bool {
-        if self.clusters.len() >= CLUSTERS_MAX && !self.clusters.contains_key(cluster) {
-            return false;
+impl Default for Addresses {
+    fn default() -> Self {
+        Self {
+            directory: Directory::default(),
+            sites: None,
+            needs: Needs::default(),
+            sites_wanted: SITES_HINTED,
         }
-        let members = self.clusters.entry(cluster.clone()).or_default();
-        if members.contains(&(member, address)) {
-            return false;
-        }
-        // The hint replaces any older one for the same member or the same address.
-        members.retain(|(other, other_address)| *other != member && *other_address != address);
-        members.push((member, address));
-        if members.len() > MEMBERS_MAX {
-            members.remove(0);
-        }
-        true
     }
 }
 
 impl SharedState {
-    /// Stores address hints about members of other clusters.
-    pub(super) fn add_foreign_hints(&self, hints: &[Hint]) {
-        let mut has_new = false;
-        let mut foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
-        for Hint { identity, address } in hints {
-            let Some(cluster) = identity.cluster() else { continue };
-            if Some(cluster) != self.own.cluster() {
-                has_new |= foreign.insert(cluster, identity.id, *address);
-            }
-        }
-        drop(foreign);
-        if has_new {
-            self.notify_address_change();
+    /// Locks the addresses. Views and connections are never locked while this lock is held.
+    fn addresses(&self) -> MutexGuard<'_, Addresses> {
+        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Wakes the gossip senders. The number is offset by one, so that 0 can stand for "nothing was sent".
+    fn notify_address_change(&self, addresses: &Addresses) {
+        raise(&self.address_changes, addresses.directory.changes() + 1);
+    }
+
+    /// Sets the number of other clusters to stay connected to. Only the first call counts.
+    pub(super) fn keep_neighbours(&self, neighbours: usize) {
+        let Some(cluster) = self.own.cluster() else { return };
+        let mut addresses = self.addresses();
+        addresses.sites_wanted =
+            addresses.sites.get_or_insert_with(|| Sites::new(cluster, neighbours)).wanted_hints(BootTime(0));
+    }
+
+    /// Records the clusters and members that this member's home needs.
+    pub fn set_needs(&self, needs: Needs) {
+        let mut addresses = self.addresses();
+        if addresses.sites.is_some() && addresses.needs != needs {
+            addresses.needs = needs;
+            self.needs_changes.send_modify(|number| *number += 1);
         }
     }
 
-    /// Returns the addresses of the leads of clusters other than `peer`'s.
-    pub(super) fn foreign_hints(&self, peer: &Identity) -> Vec<Hint> {
+    /// Updates the addresses at which peers are told to dial a member.
+    pub(super) fn update_listing(&self, member: MemberId) {
+        let listing = |view: &View| {
+            let inside = self.dialable(view, view.identity.cluster())?;
+            let is_lead = view.cluster().is_some();
+            // Other clusters dial a lead where its connection comes from, which passes its NAT.
+            let observed = self.link(member).map(|connection| connection.remote_addr());
+            let observed =
+                observed.filter(|address| is_lead && !is_relayed(*address) && !view.dials_out_only());
+            let outside = observed.or_else(|| self.dialable(view, None))?;
+            Some(Listing { identity: view.identity.clone(), inside, outside, is_lead })
+        };
+        let listing = self.with_views(|views| views.get(member).and_then(listing));
+        let mut addresses = self.addresses();
+        match listing {
+            Some(listing) => drop(addresses.directory.list(listing)),
+            None => addresses.directory.remove(member),
+        }
+        self.notify_address_change(&addresses);
+    }
+
+    /// Returns the addresses of the own cluster's members, as their facts give them.
+    pub(super) fn cluster_addresses(&self) -> Vec<Hint> {
+        let addresses = self.addresses();
+        let members =
+            self.own.cluster().into_iter().flat_map(|cluster| addresses.directory.members(cluster, 0));
+        members.map(|it| Hint { identity: it.identity.clone(), address: it.inside }).collect()
+    }
+
+    /// Stores address hints about members of other clusters.
+    pub(super) fn add_foreign_hints(&self, now: BootTime, hints: &[Hint]) {
+        let mut addresses = self.addresses();
+        let Some(sites) = &mut addresses.sites else { return };
+        if hints.iter().filter(|hint| sites.learn(now, hint)).count() > 0 {
+            addresses.directory.touch();
+            self.notify_address_change(&addresses);
+        }
+    }
+
+    /// Returns the address hints for `peer` that may have changed since the count of changes was `since`.
+    pub(super) fn hints_for(&self, peer: &Identity, since: u64, sites: usize) -> Vec<Hint> {
+        let addresses = self.addresses();
+        let mut hints = addresses.directory.hints_for(&self.own, peer, since.saturating_sub(1), sites);
+        if let Some(known) = addresses.sites.as_ref().filter(|_| peer.cluster() == self.own.cluster()) {
+            let first_hand: BTreeSet<MemberId> = hints.iter().map(|hint| hint.identity.id).collect();
+            let second_hand =
+                known.hints(sites).into_iter().filter(|hint| !first_hand.contains(&hint.identity.id));
+            // A relayed address is valid only in this process, so the hint names the member without one.
+            hints.extend(
+                second_hand
+                    .map(|it| if is_relayed(it.address) { Hint { address: NOWHERE, ..it } } else { it }),
+            );
+        }
+        hints
+    }
+
+    /// Returns the number of other clusters about which this member wants hints.
+    pub(super) fn sites_wanted(&self) -> usize {
+        self.addresses().sites_wanted
+    }
+
+    /// Decides which members of other clusters to dial and to let go. `leads` is true on a lead.
+    pub(super) fn plan_sites(&self, now: BootTime, leads: bool) -> SitePlan {
+        let Some(cluster) = self.own.cluster() else { return SitePlan::default() };
         let links = self.links();
-        let is_in_other_cluster =
-            |identity: &Identity| identity.cluster().is_some() && identity.cluster() != peer.cluster();
-        let mut hints: BTreeMap<MemberId, Hint> = self.with_views(|views| {
-            // Only a lead publishes the fact that `view.cluster()` returns.
-            let leads =
-                views.iter().filter(|view| view.cluster().is_some() && is_in_other_cluster(&view.identity));
-            leads
-                .filter_map(|view| {
-                    let id = view.identity.id;
-                    let observed = links.get(&id).map(|linked| linked.connection.remote_addr());
-                    // Prefer the address that the lead's connection comes from, unless it is relayed or the
-                    // lead declares that it cannot be dialled. Otherwise use the address that the lead
-                    // publishes.
-                    let usable = observed.filter(|observed| !is_relayed(*observed) && !view.dials_out_only());
-                    let address = usable.or_else(|| self.dialable(view, peer.cluster()))?;
-                    Some((id, Hint { identity: view.identity.clone(), address }))
+        let peers: Vec<SitePeer> = self.with_views(|views| {
+            let connections = links.values().map(|linked| &linked.connection);
+            let foreign =
+                connections.filter(|it| it.identity().cluster().is_some_and(|theirs| theirs != cluster));
+            let is_lead = |view: &View| {
+                view.cluster().is_some()
+                    && view.member().is_some_and(|fact| fact.lead == Some(view.identity.id))
+            };
+            foreign
+                .map(|it| SitePeer {
+                    identity: it.identity().clone(),
+                    is_lead: views.get(it.identity().id).is_some_and(is_lead),
+                    is_dialled: it.is_dialled(),
                 })
-                .take(CLUSTERS_MAX)
                 .collect()
         });
-        // Second-hand hints are forwarded only within the own cluster, so that a hint cannot circulate.
-        if peer.cluster() == self.own.cluster() {
-            let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
-            for (cluster, members) in &foreign.clusters {
-                if let Some((id, address)) = members.last() {
-                    let role = codeco_protocol::ids::Role::Node(cluster.clone());
-                    let identity = Identity { role, id: *id };
-                    // A relayed address is valid only in this process, so the hint names the member without
-                    // an address.
-                    let address = if is_relayed(*address) { NOWHERE } else { *address };
-                    hints.entry(*id).or_insert(Hint { identity, address });
-                }
-            }
+        let mut addresses = self.addresses();
+        let Addresses { sites: Some(sites), needs, directory, sites_wanted } = &mut *addresses else {
+            return SitePlan::default();
+        };
+        let plan = sites.plan(now, leads, needs, &peers);
+        if std::mem::replace(sites_wanted, sites.wanted_hints(now)) != *sites_wanted {
+            directory.touch();
+            self.notify_address_change(&addresses);
         }
-        hints.into_values().collect()
-    }
-
-    /// Returns the addresses to dial in clusters whose lead is not connected.
-    pub(super) fn foreign_to_dial(&self) -> Vec<(ClusterName, MemberId, SocketAddr)> {
-        let links = self.links();
-        let with_connected_lead: Vec<ClusterName> = self.with_views(|views| {
-            let is_connected_lead = |view: &&codeco_membership::View| {
-                let id = view.identity.id;
-                links.contains_key(&id) && view.member().is_some_and(|fact| fact.lead == Some(id))
-            };
-            let leads = views.iter().filter(is_connected_lead);
-            leads.filter_map(|view| view.cluster().map(|fact| fact.cluster.clone())).collect()
-        });
-        let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
-        let missing = foreign
-            .clusters
-            .iter()
-            .filter(|(cluster, _)| !with_connected_lead.contains(cluster))
-            .take(CONNECTED_CLUSTERS_MAX);
-        missing
-            .flat_map(|(cluster, members)| {
-                let absent = members.iter().filter(|(id, _)| !links.contains_key(id));
-                absent.map(|(id, address)| (cluster.clone(), *id, *address))
-            })
-            .collect()
+        plan
     }
 
     /// Returns the hinted address of a member of another cluster.
-    pub(super) fn foreign_address(&self, member: MemberId) -> Option<SocketAddr> {
-        let foreign = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut all = foreign.clusters.values().flatten();
-        all.find(|(id, _)| *id == member).map(|(_, address)| *address)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn foreign_addresses_are_bounded_and_the_newest_hint_wins() {
-        let mut foreign = ForeignAddresses::default();
-        let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-        let cluster = ClusterName::new("west").unwrap();
-        assert!(foreign.insert(&cluster, MemberId(1), at(1)));
-        assert!(!foreign.insert(&cluster, MemberId(1), at(1)), "already known");
-        assert!(foreign.insert(&cluster, MemberId(1), at(2)), "it has moved");
-        assert!(foreign.insert(&cluster, MemberId(2), at(2)), "another one is there now");
-        assert_eq!(foreign.clusters[&cluster], [(MemberId(2), at(2))]);
-        for member in 3..20 {
-            foreign.insert(&cluster, MemberId(member), at(u16::try_from(member).unwrap()));
-        }
-        assert_eq!(foreign.clusters[&cluster].len(), MEMBERS_MAX);
-        for number in 0..2 * CLUSTERS_MAX {
-            foreign.insert(&ClusterName::new(format!("c{number}")).unwrap(), MemberId(1), at(1));
-        }
-        assert_eq!(foreign.clusters.len(), CLUSTERS_MAX);
+    pub(super) fn foreign_address(&self, member: &Identity) -> Option<SocketAddr> {
+        self.addresses().sites.as_ref()?.address(member)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use codeco_membership::StateError;
 use codeco_membership::spread::sender::{GossipSender, Outgoing};
-use codeco_protocol::gossip::{GossipMessage, LIST_MAX, MapVersion, Probe, Rumor, SealedDelta};
+use codeco_protocol::gossip::{GossipMessage, LIST_MAX, MapVersion, Rumor, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire;
@@ -22,16 +22,19 @@ use tokio::task::JoinSet;
 use super::budget::Budget;
 use super::inspect::{InspectReply, InspectRequest};
 use super::links::LinksMessage;
+use super::probes::{self, ProbeLane};
 use super::shared_state::{LearnError, SharedState};
 use crate::clock::boot_now;
 use crate::supervision::ChildRef;
 
-/// A gossip stream that is silent for this long is considered hung.
+/// The gossip stream of a peer that sends heartbeats is considered hung after this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The same for other peers, which publish at least each new certificate.
+const SILENCE_MAX_FRUGAL: Duration = Duration::from_secs(400 * 86_400);
+/// Pause before hints are offered to a full mailbox again.
+const MAILBOX_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for reading or writing one frame.
 const FRAME_DEADLINE: Duration = Duration::from_secs(10);
-/// Probes accepted from one peer per second; a well-behaved peer sends only a few.
-const PROBES_PER_SECOND: u64 = 200;
 /// Gossip frames accepted from one peer per second.
 const FRAMES_PER_SECOND: u64 = 500;
 /// Rumors accepted from one peer per second. After a partition heals, each member has a rumor about every
@@ -62,10 +65,11 @@ pub(super) async fn run(
     links: ChildRef<LinksMessage>,
     outbox: mpsc::Sender<Outgoing>,
     outbox_receiver: mpsc::Receiver<Outgoing>,
+    lane: Arc<ProbeLane>,
 ) {
     let mut tasks = JoinSet::new();
     tasks.spawn(send_gossip(Arc::clone(&shared_state), Arc::clone(&connection), outbox_receiver));
-    tasks.spawn(receive_probes(Arc::clone(&shared_state), Arc::clone(&connection), links.clone()));
+    tasks.spawn(probes::receive(Arc::clone(&shared_state), Arc::clone(&connection), lane, links.clone()));
     tasks.spawn(serve_streams(Arc::clone(&shared_state), Arc::clone(&connection), links.clone(), outbox));
     if role == SessionRole::Open {
         tasks.spawn(open_session(Arc::clone(&shared_state), Arc::clone(&connection)));
@@ -98,6 +102,9 @@ async fn send_gossip(
     let mut point_changes = shared_state.subscribe_own_point();
     let Ok((mut send, _recv)) = connection.open_bi(StreamKind::Gossip).await else { return };
     let mut sender = GossipSender::new(peer.clone(), same_cluster, boot_now());
+    if !connection.is_frugal() {
+        sender = sender.for_older_peer();
+    }
     loop {
         // Any change from here on wakes the loop again.
         own_fact_changes.mark_unchanged();
@@ -116,14 +123,14 @@ async fn send_gossip(
                 return;
             }
         }
-        let wait = Duration::from_micros(sender.next_deadline().since(boot_now()).0);
+        let wait = sender.next_deadline().map(|at| Duration::from_micros(at.since(boot_now()).0));
         // The watch senders live as long as the shared state, so `changed` never fails.
         let outgoing = tokio::select! {
             _ = own_fact_changes.changed() => None,
             _ = view_changes.changed(), if sender.wakes_on_view_change() => None,
-            _ = address_changes.changed() => None,
+            _ = address_changes.changed(), if sender.wakes_on_address_change() => None,
             _ = point_changes.changed() => None,
-            () = tokio::time::sleep(wait) => None,
+            () = tokio::time::sleep(wait.unwrap_or_default()), if wait.is_some() => None,
             outgoing = outbox_receiver.recv() => match outgoing {
                 None => return,
                 some => some,
@@ -144,34 +151,6 @@ async fn write(shared_state: &SharedState, send: &mut SendStream, message: &Goss
     codeco_transport::write_frame(send, message, FRAME_DEADLINE).await.map_err(drop)?;
     shared_state.sent.count_message(message);
     Ok(())
-}
-
-/// Receives this peer's probes, within a rate limit.
-async fn receive_probes(
-    shared_state: Arc<SharedState>,
-    connection: Arc<PeerConnection>,
-    links: ChildRef<LinksMessage>,
-) {
-    let from = connection.identity().id;
-    // A budget is a token bucket; its arguments are the rate and the largest burst.
-    let mut budget = Budget::new(PROBES_PER_SECOND, 2 * PROBES_PER_SECOND, boot_now());
-    while let Ok(datagram) = connection.read_datagram().await {
-        if !budget.try_consume(boot_now(), 1) {
-            if budget.should_report() {
-                connection
-                    .record_refusal(RefusalReason::Flood, "more probes than a member sends are dropped");
-            }
-            continue;
-        }
-        match wire::decode::<Probe>(&datagram) {
-            // Reply directly, so that the peer's measurement includes no queueing in this process.
-            Ok(Probe::Echo { nonce }) => send_on(&connection, Probe::Echoed { nonce }),
-            Ok(Probe::Echoed { nonce }) => shared_state.on_echo_reply(from, nonce, boot_now()),
-            // Dropping a probe on a full mailbox is equivalent to packet loss.
-            Ok(probe) => drop(links.try_send(LinksMessage::Probe { from, probe })),
-            Err(error) => tracing::debug!(peer = %connection.identity(), %error, "datagram cannot be read"),
-        }
-    }
 }
 
 /// Serves the streams this peer opens.
@@ -234,6 +213,7 @@ async fn receive_gossip(
     let peer = connection.identity();
     let in_own_cluster =
         |other: &Identity| other.cluster().is_some() && other.cluster() == shared_state.own.cluster();
+    let silence_max = if connection.is_frugal() { SILENCE_MAX_FRUGAL } else { SILENCE_MAX };
     let mut frame_budget = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND, boot_now());
     let mut rumor_budget = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
     // The time of the last request for all facts of each owner.
@@ -247,7 +227,7 @@ async fn receive_gossip(
             }
             tokio::time::sleep(Duration::from_micros(wait.0)).await;
         }
-        let message = match codeco_transport::read_frame::<GossipMessage>(&mut recv, SILENCE_MAX).await {
+        let message = match codeco_transport::read_frame::<GossipMessage>(&mut recv, silence_max).await {
             Ok(message) => message,
             Err(error) => {
                 // A connection is useless without its gossip stream. The peer may dial again and start
@@ -323,8 +303,24 @@ async fn receive_gossip(
             }
             GossipMessage::Point(point) => shared_state.record_point(peer.id, point),
             GossipMessage::Hints(hints) => {
-                // Hints are resent, so dropping them on a full mailbox is harmless.
-                drop(links.try_send(LinksMessage::Hints { from: peer.clone(), hints }));
+                // Hints are sent once, so they wait for room in the mailbox.
+                while links
+                    .try_send(LinksMessage::Hints { from: peer.clone(), hints: hints.clone() })
+                    .is_err()
+                {
+                    tokio::time::sleep(MAILBOX_PAUSE).await;
+                }
+            }
+            GossipMessage::Direct(delta) => {
+                if let Err(error) = shared_state.learn_direct(peer.id, delta) {
+                    connection.refuse(RefusalReason::Malformed, &format!("gossip: {error}"));
+                    return;
+                }
+            }
+            GossipMessage::WantSites(count) => {
+                if outbox.try_send(Outgoing::PeerWantsSites(count as usize)).is_err() {
+                    return;
+                }
             }
             GossipMessage::Sealed(_)
             | GossipMessage::Relay { .. }
@@ -455,23 +451,6 @@ pub(super) fn send_rumor(shared_state: &SharedState, to: MemberId, rumor: Rumor)
         && linked.outbox.try_send(Outgoing::Rumor(rumor)).is_err()
     {
         tracing::debug!(?to, "rumor not sent");
-    }
-}
-
-/// Sends a probe to a member. A failure to send is treated like packet loss.
-pub(super) fn send_probe(shared_state: &SharedState, to: MemberId, probe: Probe) {
-    if let Some(connection) = shared_state.link(to) {
-        shared_state.sent.count_probe();
-        send_on(&connection, probe);
-    }
-}
-
-/// Sends a probe over the given connection.
-pub(super) fn send_on(connection: &PeerConnection, probe: Probe) {
-    if let Ok(bytes) = wire::encode(&probe)
-        && let Err(error) = connection.send_datagram(bytes.into())
-    {
-        tracing::debug!(peer = %connection.identity(), %error, "probe not sent");
     }
 }
 

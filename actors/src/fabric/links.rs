@@ -6,6 +6,7 @@
 //! compares greater.
 
 mod dialling;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,13 +18,15 @@ use codeco_protocol::gossip::{Hint, Probe, Rumor};
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::identity::ExpectedPeer;
-use codeco_transport::{CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason, is_relayed};
+use codeco_transport::{CloseReason, ConnectError, ConnectionEnd, PeerConnection, RefusalReason};
 use dialling::Target;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
+use upkeep::MissingSession;
 
 use super::link::{self, SessionRole};
+use super::probes::{self, ProbeLane};
 use super::routes::{RouteKind, Routes};
 use super::shared_state::{PeerLink, SharedState};
 use crate::clock::{Alarm, boot_now};
@@ -33,20 +36,10 @@ use codeco_membership::spread::sender::OUTBOX_MAX;
 
 /// Capacity of the actor's mailbox.
 const MAILBOX_MAX: u64 = 8_192;
-/// Interval between refreshes of live members' views, dial targets and relays.
-const REFRESH: Micros = Micros::from_millis(500);
 /// Minimum interval between ticks.
 const TICK: Duration = Duration::from_millis(75);
 /// Maximum interval between ticks.
-const TICK_MAX: Duration = Duration::from_millis(300);
-/// Time for which the actor ticks at its fastest rate after a connection has changed.
-const FAST_TICK_PERIOD: Micros = Micros::from_secs(3);
-/// Time for which a session may be missing before the member with the lower id opens it.
-const SESSION_MISSING: Micros = Micros::from_millis(300);
-/// Time for which a session may be missing before the member with the higher id opens it.
-const SESSION_MISSING_LONG: Micros = Micros::from_millis(1_500);
-/// Both delays double with each attempt, up to this many times.
-const SESSION_TRIES_MAX: u32 = 4;
+const TICK_MAX: Duration = Duration::from_secs(10);
 /// Maximum number of members to dial.
 const TARGETS_MAX: usize = 1_024;
 
@@ -82,6 +75,8 @@ pub struct LinksConfig {
     pub observer: Arc<dyn LinksObserver>,
     /// Configuration of failure detection within the cluster.
     pub membership: RingConfig,
+    /// Number of other clusters to stay connected to, as a lead or a home.
+    pub neighbours: usize,
     /// Seed of the back-off's jitter.
     pub seed: u64,
 }
@@ -141,19 +136,14 @@ pub enum LinksMessage {
         /// The addresses of other members.
         hints: Vec<Hint>,
     },
+    /// A call to a member has timed out.
+    Doubt(MemberId),
+    /// The lead, the sessions or the home's needs may have changed.
+    Changed,
     /// Time has passed.
     Tick,
     /// Panics, to test supervision.
     Panic,
-}
-
-/// A session that is needed but not open.
-#[derive(Debug, Clone, Copy)]
-struct MissingSession {
-    /// Time since which no attempt to open the session has been in progress.
-    since: BootTime,
-    /// Number of attempts so far.
-    tries: u32,
 }
 
 struct LinksActor {
@@ -167,7 +157,13 @@ struct LinksState {
     membership: Ring,
     /// Addresses of this cluster's members.
     addresses: BTreeMap<MemberId, (Identity, SocketAddr)>,
-    next_refresh: BootTime,
+    /// True if `addresses` has changed since it was saved.
+    has_new_addresses: bool,
+    // The times of the last upkeep and of the next; see `upkeep.rs`.
+    last_upkeep: BootTime,
+    next_upkeep: BootTime,
+    /// Members of other clusters whose connection was let go, with the time of that.
+    released: BTreeMap<MemberId, BootTime>,
     targets: BTreeMap<SocketAddr, Target>,
     routes: Routes,
     rng: fastrand::Rng,
@@ -175,8 +171,6 @@ struct LinksState {
     followed_lead: Option<MemberId>,
     /// Members with which a session is needed but not open.
     missing: BTreeMap<MemberId, MissingSession>,
-    /// The actor ticks at its fastest rate until then, because a connection has changed.
-    fast_tick_until: BootTime,
     tasks: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -191,6 +185,9 @@ pub fn links_child(
     let child = slot.child_ref();
     let myself = child.clone();
     let alarm = Arc::new(Alarm::default());
+    shared_state.keep_neighbours(config.neighbours);
+    let doubting = child.clone();
+    shared_state.sessions.on_timeout(move |peer| drop(doubting.try_send(LinksMessage::Doubt(peer.id))));
     let spec = ChildSpec::new("links", policy, move |context| {
         let (shared_state, alarm) = (Arc::clone(&shared_state), Arc::clone(&alarm));
         let actor = LinksActor { shared_state, config: config.clone(), myself: myself.clone(), alarm };
@@ -241,21 +238,28 @@ impl Actor for LinksActor {
         let tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(accept(Arc::clone(&self.shared_state), self.myself.clone()))),
             AbortOnDropHandle::new(tokio::spawn(tick(self.myself.clone(), Arc::clone(&self.alarm)))),
+            AbortOnDropHandle::new(tokio::spawn(watch(Arc::clone(&self.shared_state), self.myself.clone()))),
             AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.shared_state).run_paced_flush())),
         ];
         let rng = fastrand::Rng::with_seed(self.config.seed);
-        Ok(LinksState {
+        let mut state = LinksState {
             membership,
             addresses: BTreeMap::new(),
-            next_refresh: now,
+            has_new_addresses: false,
+            last_upkeep: BootTime(0),
+            next_upkeep: now,
+            released: BTreeMap::new(),
             targets,
             routes: Routes::default(),
             rng,
             followed_lead: None,
             missing: BTreeMap::new(),
-            fast_tick_until: now + FAST_TICK_PERIOD,
             tasks,
-        })
+        };
+        // Peers send each hint once, so a restarted actor takes the addresses from the members' facts.
+        self.on_hints(now, &self.shared_state.own, self.shared_state.cluster_addresses(), &mut state);
+        self.alarm.set(now);
+        Ok(state)
     }
 
     async fn handle(
@@ -266,9 +270,10 @@ impl Actor for LinksActor {
     ) -> Result<(), ActorProcessingErr> {
         let now = boot_now();
         let message = message.open();
-        // The membership core schedules its own ticks, so its messages need no fast ticking.
-        if !matches!(message, LinksMessage::Tick | LinksMessage::Probe { .. } | LinksMessage::Rumors { .. }) {
-            state.fast_tick_until = now + FAST_TICK_PERIOD;
+        // The membership core schedules its own ticks; all else may need upkeep.
+        use LinksMessage as M;
+        if !matches!(message, M::Tick | M::Probe { .. } | M::Rumors { .. } | M::Doubt(_)) {
+            state.next_upkeep = state.next_upkeep.min(self.earliest_upkeep(state));
         }
         match message {
             LinksMessage::Up(connection) => match self.refuse_if_superseded(&connection) {
@@ -317,22 +322,22 @@ impl Actor for LinksActor {
                 }
             }
             LinksMessage::Hints { from, hints } => self.on_hints(now, &from, hints, state),
+            LinksMessage::Doubt(member) => self.drive_membership(now, MembershipInput::Doubt(member), state),
+            LinksMessage::Changed => {}
             LinksMessage::Tick => {
                 self.drive_membership(now, MembershipInput::Tick, state);
-                self.refresh(now, state);
-                self.dial_due(now, state);
-                self.follow_lead(state);
-                self.find_missing_sessions(now, state);
+                self.keep_up(now, state);
             }
             LinksMessage::Panic => panic!("a fault was injected"),
         }
-        let soon = now + Micros::from(TICK);
-        // Tick at the fastest rate after a connection change; otherwise when the membership core asks for it.
-        self.alarm.set(if now < state.fast_tick_until {
-            soon
+        let next = state.membership.next_tick(now).min(state.next_upkeep);
+        // A reply postpones the tick that would have repeated its ping. A tick that is due soon stays, or a
+        // steady flow of messages would postpone it for ever.
+        if next > now + Micros::from(TICK) {
+            self.alarm.move_to(next);
         } else {
-            state.membership.next_tick(now).max(soon)
-        });
+            self.alarm.set(next);
+        }
         Ok(())
     }
 
@@ -409,10 +414,19 @@ impl LinksActor {
         let role = self.session_role(&identity, connection.is_dialled());
         let (outbox, outbox_receiver) = mpsc::channel(OUTBOX_MAX);
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());
-        let task =
-            link::run(shared_state, Arc::clone(&connection), role, myself, outbox.clone(), outbox_receiver);
+        let probes = Arc::new(ProbeLane::default());
+        let task = link::run(
+            shared_state,
+            Arc::clone(&connection),
+            role,
+            myself,
+            outbox.clone(),
+            outbox_receiver,
+            Arc::clone(&probes),
+        );
         let tasks = Arc::new(AbortOnDropHandle::new(tokio::spawn(task)));
-        let linked = PeerLink { connection: Arc::clone(&connection), outbox, tasks };
+        let linked = PeerLink { connection: Arc::clone(&connection), outbox, probes, tasks };
+        state.released.remove(&identity.id);
         if let Some(old) = self.shared_state.set_link(identity.id, Some(linked)) {
             old.connection.close(CloseReason::Duplicate);
         }
@@ -440,63 +454,6 @@ impl LinksActor {
             SessionRole::Open
         } else {
             SessionRole::Wait
-        }
-    }
-
-    /// Opens the sessions that are needed when the lead becomes known, or changes, after connections were
-    /// made.
-    fn follow_lead(&self, state: &mut LinksState) {
-        let lead = self.config.observer.lead();
-        if lead.is_none() || lead == state.followed_lead {
-            return;
-        }
-        state.followed_lead = lead;
-        for linked in self.shared_state.links().values() {
-            let identity = linked.connection.identity().clone();
-            let dialled = linked.connection.is_dialled();
-            if self.session_role(&identity, dialled) == SessionRole::Open
-                && !self.shared_state.sessions.is_up(&identity)
-            {
-                let task = link::run_session(Arc::clone(&self.shared_state), Arc::clone(&linked.connection));
-                tokio::spawn(task);
-            }
-        }
-    }
-
-    /// Opens missing sessions: those between voters, and those that were lost while their connection stayed
-    /// up. The lead, or the member with the lower id, opens a session; the other waits longer before it does.
-    fn find_missing_sessions(&self, now: BootTime, state: &mut LinksState) {
-        let lead = self.config.observer.lead();
-        let is_lead = lead == Some(self.shared_state.own.id);
-        let pinned = self.config.observer.pinned_members();
-        let links = self.shared_state.links();
-        // A session is missing if it is not up, and the peer is either a pinned member of this cluster or,
-        // for a lead, a hub.
-        let wanted = links.iter().filter(|(member, linked)| {
-            let peer = linked.connection.identity();
-            let in_own_cluster = peer.cluster() == self.shared_state.own.cluster();
-            ((in_own_cluster && pinned.contains(member)) || (is_lead && peer.is_hub()))
-                && !self.shared_state.sessions.is_up(peer)
-        });
-        let sessionless: BTreeMap<MemberId, Arc<PeerConnection>> =
-            wanted.map(|(member, linked)| (*member, Arc::clone(&linked.connection))).collect();
-        state.missing.retain(|member, _| sessionless.contains_key(member));
-        for (member, connection) in sessionless {
-            let missing = state.missing.entry(member).or_insert(MissingSession { since: now, tries: 0 });
-            if self.shared_state.sessions.is_opening(connection.identity()) {
-                // A new attempt would abort the one in progress, and be aborted by the next in turn.
-                missing.since = now;
-                continue;
-            }
-            let delay = if self.shared_state.own.id < member || is_lead {
-                SESSION_MISSING
-            } else {
-                SESSION_MISSING_LONG
-            };
-            if now.since(missing.since) >= Micros(delay.0 << missing.tries.min(SESSION_TRIES_MAX)) {
-                *missing = MissingSession { since: now, tries: missing.tries + 1 };
-                tokio::spawn(link::run_session(Arc::clone(&self.shared_state), connection));
-            }
         }
     }
 
@@ -529,6 +486,12 @@ impl LinksActor {
             }
             _ => DisconnectReason::Lost,
         };
+        let is_foreign = |cluster| self.shared_state.own.cluster().is_some_and(|own| own != cluster);
+        if disconnect_reason == DisconnectReason::Unneeded
+            && current.identity().cluster().is_some_and(is_foreign)
+        {
+            state.released.insert(member, now);
+        }
         if let ConnectionEnd::ByPeer { reason: CloseReason::Refused(reason), .. } = end {
             state.routes.refused(now, member);
             self.on_refused(&current.identity().role, *reason);
@@ -560,12 +523,11 @@ impl LinksActor {
     fn on_hints(&self, now: BootTime, from: &Identity, hints: Vec<Hint>, state: &mut LinksState) {
         let own = &self.shared_state.own;
         let hints = self.shared_state.read_hints(hints);
-        self.shared_state.add_foreign_hints(&hints);
+        self.shared_state.add_foreign_hints(now, &hints);
         if !from.is_hub() && from.cluster() != own.cluster() {
             return;
         }
-        let mut addresses_changed = false;
-        for Hint { identity, address } in hints.into_iter().take(TARGETS_MAX) {
+        for Hint { identity, address } in hints {
             let in_own_cluster = identity.cluster().is_some() && identity.cluster() == own.cluster();
             let has_room = state.addresses.len() < TARGETS_MAX || state.addresses.contains_key(&identity.id);
             if !in_own_cluster || identity == *own || !has_room || self.shared_state.is_forgotten(identity.id)
@@ -573,29 +535,11 @@ impl LinksActor {
                 continue;
             }
             let previous = state.addresses.insert(identity.id, (identity.clone(), address));
-            addresses_changed |= previous.is_none_or(|(_, before)| before != address);
-            self.drive_membership(now, MembershipInput::Discovered(identity), state);
+            if previous.is_none_or(|(_, before)| before != address) {
+                state.has_new_addresses = true;
+                self.drive_membership(now, MembershipInput::Discovered(identity), state);
+            }
         }
-        if addresses_changed {
-            let peers = state.addresses.values().map(|(_, address)| *address);
-            let peers = peers.filter(|address| !is_relayed(*address));
-            self.config.observer.on_peer_addresses(peers.collect());
-        }
-    }
-
-    /// Marks the views of live members as fresh, and keeps the lead connected even if it is not a ring
-    /// neighbour.
-    fn refresh(&self, now: BootTime, state: &mut LinksState) {
-        if state.next_refresh > now {
-            return;
-        }
-        state.next_refresh = now + REFRESH;
-        if !state.membership.is_cut_off() {
-            self.shared_state.refresh(now, state.membership.living_since().into_iter());
-        }
-        self.update_pinned_targets(now, state);
-        self.update_foreign_targets(now, state);
-        self.update_relays(now, state);
     }
 
     /// Closes a connection that the membership core no longer needs. A lead keeps all its connections, and
@@ -616,13 +560,26 @@ impl LinksActor {
         state.membership.handle(now, input, &mut out);
         for output in out {
             match output {
-                MembershipOutput::Send { to, probe } => link::send_probe(&self.shared_state, to, probe),
+                MembershipOutput::Send { to, probe } => probes::send(&self.shared_state, to, probe),
                 MembershipOutput::SendRumor { to, rumor } => link::send_rumor(&self.shared_state, to, rumor),
                 MembershipOutput::Dial(member) => self.dial(now, &member, state),
                 MembershipOutput::Drop(member) => self.release_connection(member),
                 MembershipOutput::CloseStale(member) => {
                     if let Some(connection) = self.shared_state.link(member) {
                         connection.close(CloseReason::Unneeded);
+                    }
+                }
+                MembershipOutput::TimedOut(member) => {
+                    if let Some(connection) = self.shared_state.link(member) {
+                        self.on_disconnected(
+                            now,
+                            member,
+                            connection.stable_id(),
+                            &ConnectionEnd::TimedOut,
+                            state,
+                        );
+                        connection.close(CloseReason::Dropped);
+                        state.next_upkeep = now;
                     }
                 }
                 MembershipOutput::Changed { member, liveness } => {
@@ -646,9 +603,26 @@ async fn accept(shared_state: Arc<SharedState>, myself: ChildRef<LinksMessage>) 
 
 async fn tick(myself: ChildRef<LinksMessage>, alarm: Arc<Alarm>) {
     loop {
-        if alarm.wait(TICK, TICK_MAX).await {
-            // A tick dropped on a full mailbox is made up for by the next one.
-            let _ = myself.try_send(LinksMessage::Tick);
+        alarm.wait(TICK, TICK_MAX).await;
+        // A tick dropped on a full mailbox is made up for by the next one.
+        let _ = myself.try_send(LinksMessage::Tick);
+    }
+}
+
+/// Tells the actor of changes that may call for other connections or sessions.
+async fn watch(shared_state: Arc<SharedState>, myself: ChildRef<LinksMessage>) {
+    let (mut fleet, mut needs) =
+        (shared_state.subscribe_fleet_changes(), shared_state.needs_changes.subscribe());
+    let mut sessions = shared_state.sessions.subscribe_changes();
+    loop {
+        // The watch senders live as long as the shared state, so `changed` never fails.
+        tokio::select! {
+            _ = fleet.changed() => {}
+            _ = needs.changed() => {}
+            _ = sessions.changed() => {}
         }
+        // The periodic upkeep makes up for a message that is dropped.
+        let _ = myself.try_send(LinksMessage::Changed);
+        tokio::time::sleep(TICK).await;
     }
 }

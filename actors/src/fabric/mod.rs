@@ -10,11 +10,13 @@
 
 mod budget;
 mod counters;
+mod direct;
 mod echo;
 mod foreign;
 mod inspect;
 mod link;
 mod links;
+mod probes;
 mod relays;
 mod routes;
 mod shared_state;

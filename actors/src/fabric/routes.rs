@@ -149,6 +149,16 @@ impl Routes {
         true
     }
 
+    /// Returns the time of the next direct attempt that lies ahead.
+    pub(super) fn next_upgrade(&self, now: BootTime) -> Option<BootTime> {
+        self.members
+            .values()
+            .filter_map(|route| route.upgrade)
+            .map(|(due, _)| due)
+            .filter(|due| *due > now)
+            .min()
+    }
+
     /// Removes all state of a member that was removed permanently.
     pub(super) fn forget(&mut self, member: MemberId) {
         self.members.remove(&member);

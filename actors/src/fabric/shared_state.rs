@@ -18,7 +18,7 @@ use codeco_membership::spread::pacing::Pacing;
 use codeco_membership::spread::sender::{GossipSource, Outgoing};
 use codeco_membership::{Liveness, OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, MapVersion, SealedDelta};
+use codeco_protocol::gossip::{Delta, DirectDelta, Fact, FactKey, Hint, MapVersion, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::BootTime;
 use codeco_session::Sessions;
@@ -42,6 +42,7 @@ pub struct PeerLink {
     pub connection: Arc<PeerConnection>,
     /// Queue of messages for the connection's gossip stream.
     pub(super) outbox: mpsc::Sender<Outgoing>,
+    pub(super) probes: Arc<super::probes::ProbeLane>,
     /// The connection's tasks; aborted when the last reference is dropped.
     pub tasks: Arc<tokio_util::task::AbortOnDropHandle<()>>,
 }
@@ -74,7 +75,11 @@ pub struct SharedState {
     /// Log of the changes to the fact maps of this cluster's members.
     map_change_log: Mutex<maps::MapChangeLog>,
     // Counts possible changes of the addresses at which members can be dialled.
-    address_changes: watch::Sender<u64>,
+    pub(super) address_changes: watch::Sender<u64>,
+    // Counts changes to the home's need of other clusters.
+    pub(super) needs_changes: watch::Sender<u64>,
+    // Counts the certificate facts received, which name versions of the trust list.
+    certificate_changes: watch::Sender<u64>,
     /// Counts changes to the knowledge of clusters and their members: liveness, connections, and facts that
     /// concern more than their owner.
     fleet_changes: watch::Sender<u64>,
@@ -83,12 +88,10 @@ pub struct SharedState {
     links: RwLock<Arc<BTreeMap<MemberId, PeerLink>>>,
     /// Members that relay for this one, the best first.
     relays: RwLock<Vec<MemberId>>,
-    /// Addresses of members of other clusters, learned from hints.
-    pub(super) foreign: Mutex<super::foreign::ForeignAddresses>,
+    pub(super) addresses: Mutex<super::foreign::Addresses>,
+    pub(super) direct: Mutex<super::direct::Direct>,
     /// Pending and completed round-trip measurements.
     pub(super) echoes: Mutex<super::echo::Echoes>,
-    /// True if this member is the home of any application, and so must reach all clusters.
-    is_home: AtomicBool,
     /// True if this member's home has a service with one replica per node, and so needs the list of all
     /// nodes.
     pub(crate) home_wants_nodes: AtomicBool,
@@ -107,7 +110,7 @@ pub struct SharedState {
 }
 
 /// Raises `number` to `to`. It never decreases, whatever the order of concurrent callers.
-fn raise(number: &watch::Sender<u64>, to: u64) {
+pub(super) fn raise(number: &watch::Sender<u64>, to: u64) {
     // Stores the maximum, and notifies subscribers only if the number grew.
     number.send_if_modified(|current| std::mem::replace(current, to.max(*current)) < to);
 }
@@ -158,13 +161,15 @@ impl SharedState {
             cluster_view_changes: watch::Sender::new(0),
             map_change_log: Mutex::default(),
             address_changes: watch::Sender::new(0),
+            needs_changes: watch::Sender::new(0),
+            certificate_changes: watch::Sender::new(0),
             fleet_changes: watch::Sender::new(0),
             liveness: RwLock::new(BTreeMap::new()),
             links: RwLock::default(),
             relays: RwLock::default(),
-            foreign: Mutex::default(),
+            addresses: Mutex::default(),
+            direct: Mutex::default(),
             echoes: Mutex::default(),
-            is_home: AtomicBool::new(false),
             home_wants_nodes: AtomicBool::new(false),
             own_point: watch::Sender::new(None),
             link_changes: watch::Sender::new(0),
@@ -211,7 +216,7 @@ impl SharedState {
     }
 
     /// Returns the number of known members, dead or alive.
-    fn member_count(&self) -> usize {
+    pub(super) fn member_count(&self) -> usize {
         self.liveness.read().unwrap_or_else(PoisonError::into_inner).len()
     }
 
@@ -231,11 +236,6 @@ impl SharedState {
             let latest = *written.borrow_and_update();
             raise(&self.flushed_version, latest);
         }
-    }
-
-    /// Signals that the addresses of members may have changed.
-    pub(super) fn notify_address_change(&self) {
-        self.address_changes.send_modify(|version| *version += 1);
     }
 
     /// Subscribes to the flushed version of this member's own facts.
@@ -267,7 +267,16 @@ impl SharedState {
             return Ok(());
         }
         let concerns_fleet = is_new && concerns_all(&sealed.delta);
+        let names = |is_key: fn(&str) -> bool| {
+            is_new && (sealed.delta.from == 0 || sealed.delta.facts.iter().any(|(key, ..)| is_key(key)))
+        };
+        let (names_apps, names_certificate) =
+            (names(FactKey::is_app), names(|key| key == FactKey::Certificate.text()));
+        let is_out_of_touch = !from_owner && self.link(owner.id).is_none();
         let apply = |views: &mut Views| {
+            if is_out_of_touch {
+                views.drop_direct(owner.id);
+            }
             if is_new {
                 views.apply_sealed(now, sealed, from_owner)
             } else {
@@ -277,7 +286,33 @@ impl SharedState {
                 views.apply(now, &owner, Delta { life, from, to: to.min(from), facts: Vec::new() })
             }
         };
-        self.change_view(&owner, concerns_fleet, apply).map_err(LearnError::State)
+        self.change_view(&owner, concerns_fleet, apply).map_err(LearnError::State)?;
+        if is_new {
+            self.update_listing(owner.id);
+        }
+        if names_apps {
+            self.on_apps_of(owner.id);
+        }
+        if names_certificate {
+            self.certificate_changes.send_modify(|number| *number += 1);
+        }
+        Ok(())
+    }
+
+    /// Applies facts that `owner` has sent to this member only.
+    pub(super) fn learn_direct(&self, owner: MemberId, delta: DirectDelta) -> Result<(), StateError> {
+        let names_apps = delta.replaces || delta.facts.iter().any(|(key, _)| FactKey::is_app(key));
+        self.views.write().unwrap_or_else(PoisonError::into_inner).apply_direct(owner, delta)?;
+        if names_apps {
+            self.notify_fleet_change();
+        }
+        Ok(())
+    }
+
+    /// Subscribes to changes of other members' certificates and of their versions of the trust list.
+    #[must_use]
+    pub fn subscribe_certificate_changes(&self) -> watch::Receiver<u64> {
+        self.certificate_changes.subscribe()
     }
 
     /// Returns the public key that must have signed these facts.
@@ -313,8 +348,6 @@ impl SharedState {
         apply: impl FnOnce(&mut Views) -> Result<(), StateError>,
     ) -> Result<(), StateError> {
         let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
-        let address = |views: &Views| views.get(owner.id).and_then(|view| view.member()?.address);
-        let old_address = address(&views);
         let version_of = |views: &Views| views.get(owner.id).map(View::map_version);
         let old_version = version_of(&views);
         apply(&mut views)?;
@@ -330,10 +363,6 @@ impl SharedState {
             let number =
                 self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).record(owner.id, version);
             raise(&self.cluster_view_changes, number);
-        }
-        // Address hints also name the lead of each cluster, so a fact of general interest may change them.
-        if old_address != address(&views) || (has_changed && concerns_fleet) {
-            self.notify_address_change();
         }
         Ok(())
     }
@@ -355,10 +384,16 @@ impl SharedState {
             forgotten.insert(member);
         }
         drop(forgotten);
+        self.drop_view(member);
+    }
+
+    /// Removes all that is known of a member. It may be learnt again.
+    pub(super) fn drop_view(&self, member: MemberId) {
         self.views.write().unwrap_or_else(PoisonError::into_inner).forget(member);
         self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).forget(member);
         self.liveness.write().unwrap_or_else(PoisonError::into_inner).remove(&member);
         self.points.write().unwrap_or_else(PoisonError::into_inner).remove(&member);
+        self.update_listing(member);
         self.notify_fleet_change();
     }
 
@@ -467,18 +502,8 @@ impl SharedState {
     /// Returns this member's own view, as other members see it now.
     #[must_use]
     pub fn own_view(&self, now: BootTime) -> View {
-        self.state().as_view(&self.own, now)
-    }
-
-    /// Records whether this member is the home of any application.
-    pub fn set_home(&self, home: bool) {
-        self.is_home.store(home, Ordering::Relaxed);
-    }
-
-    /// Returns `true` if this member is the home of any application.
-    #[must_use]
-    pub fn is_home(&self) -> bool {
-        self.is_home.load(Ordering::Relaxed)
+        let direct = self.direct_facts();
+        self.state().as_view(&self.own, now).with_direct(direct)
     }
 
     /// Returns the assumed liveness of a member.
@@ -537,7 +562,8 @@ impl SharedState {
         }
         self.link_changes.send_modify(|version| *version += 1);
         self.notify_fleet_change();
-        self.notify_address_change();
+        self.remove_reader(member);
+        self.update_listing(member);
         previous
     }
 
@@ -557,26 +583,6 @@ impl SharedState {
         *self.relays.write().unwrap_or_else(PoisonError::into_inner) = relays;
     }
 
-    /// Returns the address hints for `peer`: members of its own cluster, and the leads of other clusters.
-    #[must_use]
-    pub(super) fn hints_for(&self, peer: &Identity) -> Vec<Hint> {
-        let Some(cluster) = peer.cluster() else { return Vec::new() };
-        let mut hints = self.foreign_hints(peer);
-        // At most 512 members of the peer's cluster are named.
-        hints.extend(self.with_views(|views| {
-            views
-                .iter()
-                .filter(|view| view.identity.cluster() == Some(cluster) && view.identity.id != peer.id)
-                .filter_map(|view| {
-                    let address = self.dialable(view, Some(cluster))?;
-                    Some(Hint { identity: view.identity.clone(), address })
-                })
-                .take(512)
-                .collect::<Vec<_>>()
-        }));
-        hints
-    }
-
     /// The address at which others can dial us, as far as we know.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
@@ -586,7 +592,8 @@ impl SharedState {
     /// Returns this member's own fact under `key`.
     #[must_use]
     pub fn own_fact(&self, key: &FactKey) -> Option<Fact> {
-        self.state().fact(key).cloned()
+        let direct = self.direct_facts().get(&*key.text()).map(|fact| Fact::clone(fact));
+        direct.or_else(|| self.state().fact(key).cloned())
     }
 
     /// Publishes one fact of this member.
@@ -655,8 +662,11 @@ impl GossipSource for &SharedState {
         self.map_requests.lock().unwrap_or_else(PoisonError::into_inner).try_request(now, owner, peer)
     }
 
-    fn hints_for(&self, peer: &Identity, _since: u64) -> Vec<Hint> {
-        // Observed addresses change without a new version from their owners, so `_since` cannot be used.
-        SharedState::hints_for(self, peer)
+    fn hints_for(&self, peer: &Identity, since: u64, sites: usize) -> Vec<Hint> {
+        SharedState::hints_for(self, peer, since, sites)
+    }
+
+    fn sites_wanted(&self) -> usize {
+        SharedState::sites_wanted(self)
     }
 }

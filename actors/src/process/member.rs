@@ -33,6 +33,9 @@ use crate::swm::router::ControlRouter;
 /// Maximum size of a control message; the largest is the report of a full node.
 const SESSION_MESSAGE_MAX: usize = 1 << 20;
 
+/// Maximum number of connections, and of sessions. A hub has one for each node, and a lead for each of its own.
+const PEERS_MAX: usize = 16_384;
+
 /// Configuration of a member.
 #[derive(Debug, Clone)]
 pub struct MemberConfig {
@@ -139,7 +142,7 @@ impl Member {
         transport_config.join = join;
         transport_config.refusals = Some(refusal_sender);
         transport_config.faults = config.faults;
-        transport_config.limits = Limits::default();
+        transport_config.limits = Limits { connections_max: PEERS_MAX, ..Limits::default() };
         transport_config.life = config.began.0;
         let transport = Transport::bind(transport_config, credentials)?;
         let own = transport.identity();
@@ -152,6 +155,7 @@ impl Member {
         let limits = codeco_session::Limits {
             message_bytes_max: SESSION_MESSAGE_MAX,
             backlog_bytes_max: 4 << 20,
+            sessions_max: PEERS_MAX,
             ..codeco_session::Limits::default()
         };
         let (sessions, session_events) = Sessions::start(&own, limits, move |from, batch| {

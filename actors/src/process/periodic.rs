@@ -1,14 +1,20 @@
 //! An actor that runs one task repeatedly: the shell of components that only poll and publish.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 
+use crate::clock::next_on_grid;
 use crate::mailbox::Tracked;
 use crate::supervision::{ChildRef, ChildSpec, Policy};
+
+/// Time without a change after which a task that is triggered by changes rests.
+const REST_AFTER: Duration = Duration::from_secs(15);
+/// Interval between the runs of a resting task. All share it, so they cost one wake-up.
+const REST_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Messages of a periodic actor.
 #[derive(Debug)]
@@ -53,7 +59,7 @@ impl Actor for Periodic {
 pub struct IntervalBounds {
     /// Minimum interval between runs.
     pub min: Duration,
-    /// Longest wait for a change before the task runs anyway.
+    /// Longest wait for a change before the task runs anyway, until it rests.
     pub max: Duration,
 }
 
@@ -97,16 +103,29 @@ fn run_on_change(
     let (spec, child) = periodic_spec(name, policy, work);
     let ticker_ref = child.clone();
     tokio::spawn(async move {
+        let (mut changed_at, mut is_change) = (Instant::now(), true);
         loop {
             for trigger in &mut triggers {
                 trigger.mark_unchanged();
             }
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticker_ref.try_send(PeriodicMessage::Tick);
-            tokio::time::sleep(intervals.min).await;
+            if is_change {
+                tokio::time::sleep(intervals.min).await;
+            }
+            let interval = if changed_at.elapsed() < REST_AFTER {
+                intervals.max
+            } else {
+                intervals.max.max(REST_INTERVAL)
+            };
             let changes = triggers.iter_mut().map(|trigger| Box::pin(trigger.changed()));
             // The watch senders live as long as the process, so only a change or the timeout ends the wait.
-            let _ = tokio::time::timeout(intervals.max, futures::future::select_all(changes)).await;
+            is_change = tokio::time::timeout_at(next_on_grid(interval), futures::future::select_all(changes))
+                .await
+                .is_ok();
+            if is_change {
+                changed_at = Instant::now();
+            }
         }
     });
     (spec, child)
@@ -121,10 +140,8 @@ fn repeat(
     let (spec, child) = periodic_spec(name, policy, work);
     let ticker_ref = child.clone();
     tokio::spawn(async move {
-        let mut ticks = tokio::time::interval(period);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
-            ticks.tick().await;
+            tokio::time::sleep_until(next_on_grid(period)).await;
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticker_ref.try_send(PeriodicMessage::Tick);
         }

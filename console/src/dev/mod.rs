@@ -45,7 +45,7 @@ enum Runtime {
 #[derive(Debug, Args)]
 pub(crate) struct DevCommand {
     /// Number of edge clusters [default: 2, or 3 with --kubernetes].
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=250))]
     clusters: Option<u32>,
     /// Number of nodes per cluster. At least three are needed to elect a new lead.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]

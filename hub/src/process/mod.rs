@@ -255,8 +255,15 @@ fn build_supervision_tree(
         Arc::new(observer::HubObserver { member: Arc::clone(member) });
     // A hub is given no addresses to dial.
     let (hubs, peers, relays) = (Vec::new(), Vec::new(), Vec::new());
-    let links_config =
-        LinksConfig { hubs, peers, relays, observer: links_observer, membership: config.membership, seed };
+    let links_config = LinksConfig {
+        hubs,
+        peers,
+        relays,
+        observer: links_observer,
+        membership: config.membership,
+        neighbours: 0,
+        seed,
+    };
     let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, policy);
 
     let (home, home_ref) = home_child(&config.state, member, seed, policy);

@@ -19,7 +19,9 @@ const REDIAL_MAX: Micros = Micros::from_secs(60);
 const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
 /// A member with fewer connections than this also dials unmet members: those whose life is still unknown.
-const CONTACTS: usize = 8;
+const CONTACTS: usize = 3;
+/// Time for which members must have stopped arriving before an outgrown graph is rebuilt.
+const ARRIVALS_PAUSE: Micros = Micros::from_millis(500);
 
 impl Ring {
     /// Adds a discovered member of our cluster. Its life is not known yet.
@@ -60,12 +62,15 @@ impl Ring {
             if !self.outsiders.contains_key(&member) && self.outsiders.len() >= OUTSIDERS_MAX {
                 return;
             }
+            let pace = self.outsider_pace(&identity, Micros(0));
             let outsider = self.outsiders.entry(member).or_insert_with(|| Outsider {
                 identity,
                 liveness: Liveness::Dead,
                 edge: Edge::new(now),
+                wish: Micros(0),
             });
-            outsider.edge = outsider.edge.renewed(now);
+            (outsider.edge, outsider.wish) = (outsider.edge.renewed(now), Micros(0));
+            outsider.edge.probe_state.set_pace(pace);
             self.record_contact(now, member, out);
             return;
         }
@@ -73,9 +78,11 @@ impl Ring {
         let dead = self.dead_lists();
         // Randomise the first ping. A starting member opens all its connections at once; if its eight
         // observers probed in step, they would detect its failure up to a period later.
-        let first_ping = now + Micros(self.fast_path.rng.u64(0..=self.period().0));
+        let first_ping = now + Micros(self.fast_path.rng.u64(0..=self.config.watch.0));
         let Some(index) = self.members.find(member) else { return };
         self.edges.connect(index, member, now);
+        let pace = self.pace_of(now, index);
+        self.edges.get_mut(index, now).probe_state.set_pace(pace);
         self.record_contact(now, member, out);
         self.edges.get_mut(index, now).probe_state.next_ping = first_ping;
         // Send our life, the dead members and the active votes; the peer does the same.
@@ -161,7 +168,7 @@ impl Ring {
         }
         let edge = self.edges.get_mut(index, now);
         let wait = Micros((REDIAL.0 << edge.dials.min(8)).min(REDIAL_MAX.0));
-        edge.next_dial = now + wait;
+        (edge.next_dial, edge.dialled_at) = (now + wait, None);
         edge.dials = edge.dials.saturating_add(1);
         if is_neighbour {
             edge.probe_state.awaiting.get_or_insert(now);
@@ -368,7 +375,7 @@ impl Ring {
         if self.is_view_settled(now) {
             self.settle_view();
             self.drop_unneeded_connections(out);
-        } else if self.is_graph_outgrown() {
+        } else if self.is_graph_outgrown(now) {
             // Surplus connections are dropped only once the view is stable, because the graph changes with
             // every new member.
             self.rebuild_graph();
@@ -410,10 +417,15 @@ impl Ring {
         if missing_contacts == 0 || self.members.unmet().is_empty() {
             return neighbours.filter(is_due).collect();
         }
-        let unmet: Vec<u32> =
-            self.members.unmet().iter().copied().filter(is_due).take(missing_contacts).collect();
+        // Dials that began a moment ago count as contacts, or a busy member would dial more with every tick.
+        let unmet = self.members.unmet().iter().copied();
+        let under_way =
+            unmet.clone().filter(|index| self.edges.is_dialling(*index, now, DIAL_IN_TURN)).count();
         due.extend(neighbours.filter(is_due));
-        due.extend(unmet);
+        // Each member begins at another place, so that not all dial the same few.
+        let (earlier, later): (Vec<u32>, Vec<u32>) =
+            unmet.filter(is_due).partition(|index| self.members.id(*index) < self.own.id);
+        due.extend(later.into_iter().chain(earlier).take(missing_contacts.saturating_sub(under_way)));
         due.sort_unstable();
         due.dedup();
         due
@@ -429,9 +441,14 @@ impl Ring {
 
     /// Returns `true` if this member has just learnt of most of the cluster. Its graph, built from the first
     /// few members, then names the wrong neighbours.
-    fn is_graph_outgrown(&self) -> bool {
-        self.unsettled.is_some()
-            && (self.graph.len() <= 2 || self.members.living_count() >= 2 * self.graph.len())
+    ///
+    /// A large graph waits for a pause, because each arrival changes neighbours and each neighbour costs a
+    /// handshake.
+    fn is_graph_outgrown(&self, now: BootTime) -> bool {
+        let Some((_, last_change)) = self.unsettled else { return false };
+        let living = self.members.living_count();
+        let may_rebuild = living <= self.config.mesh_max || now.since(last_change) >= ARRIVALS_PAUSE;
+        may_rebuild && (self.graph.len() <= 2 || living >= 2 * self.graph.len())
     }
 
     /// Drops connections that are no longer in the graph. The peer does the same, or redials if its graph
@@ -450,7 +467,8 @@ impl Ring {
     }
 
     fn dial(&mut self, now: BootTime, index: u32, out: &mut Vec<MembershipOutput>) {
-        let dials_first = self.own.id < self.members.id(index);
+        // A member that is no neighbour has no reason to dial us.
+        let dials_first = self.own.id < self.members.id(index) || !self.is_neighbour(index);
         let edge = self.edges.get_mut(index, now);
         if !dials_first && edge.dials == 0 {
             // The peer should dial first; wait for it once.
@@ -463,7 +481,8 @@ impl Ring {
 
     fn dial_now(&mut self, now: BootTime, index: u32, out: &mut Vec<MembershipOutput>) {
         // Do not dial again until the outcome is reported.
-        self.edges.get_mut(index, now).next_dial = now + REDIAL_MAX;
+        let edge = self.edges.get_mut(index, now);
+        (edge.next_dial, edge.dialled_at) = (now + REDIAL_MAX, Some(now));
         out.push(MembershipOutput::Dial(self.identity(index)));
     }
 

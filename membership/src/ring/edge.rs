@@ -30,6 +30,8 @@ pub(super) struct Edge {
     pub(super) stale_since: Option<BootTime>,
     pub(super) probe_state: ProbeState,
     pub(super) next_dial: BootTime,
+    /// Start of the dial that is under way.
+    pub(super) dialled_at: Option<BootTime>,
     // Back-off counter of the dials since the last connection.
     pub(super) dials: u32,
     /// Time since which the peer's view has differed from ours, or time of the last list exchange.
@@ -50,6 +52,7 @@ impl Edge {
             stale_since: None,
             probe_state: ProbeState::new(now),
             next_dial: now,
+            dialled_at: None,
             dials: 0,
             differs_since: None,
             syncs: 0,
@@ -170,6 +173,11 @@ impl Edges {
     /// Returns `true` if the member is not connected and its redial delay has passed.
     pub(super) fn is_due(&self, index: u32, now: BootTime) -> bool {
         self.get(index).is_none_or(|edge| !edge.connected && edge.next_dial <= now)
+    }
+
+    /// Returns `true` if a dial of the member is under way, and began less than `span` ago.
+    pub(super) fn is_dialling(&self, index: u32, now: BootTime, span: Micros) -> bool {
+        self.get(index).and_then(|edge| edge.dialled_at).is_some_and(|since| now.since(since) < span)
     }
 
     pub(super) fn connect(&mut self, index: u32, id: MemberId, now: BootTime) {

@@ -31,7 +31,6 @@ pub(super) struct FastPath {
 pub(super) struct FastPathParams {
     /// Time at which the full path must run again.
     pub(super) until: BootTime,
-    pub(super) own: MemberId,
     /// Digest of the membership view.
     pub(super) view: u32,
     pub(super) timing: ProbeTiming,
@@ -40,16 +39,6 @@ pub(super) struct FastPathParams {
     /// A gap between ticks longer than this means that the process has stalled; see
     /// [`super::RingConfig::late`].
     pub(super) late: Micros,
-}
-
-impl FastPathParams {
-    /// Returns the time of the next tick: the earliest of the connections' deadlines, but at most half of
-    /// `late` and at least half of `retry` from now.
-    pub(super) fn next_tick(&self, now: BootTime, deadlines: impl Iterator<Item = BootTime>) -> BootTime {
-        deadlines
-            .fold(now + Micros(self.late.0 / 2), BootTime::min)
-            .max(now + Micros(self.timing.retry.0 / 2))
-    }
 }
 
 impl FastPath {
@@ -77,18 +66,26 @@ impl FastPath {
         self.contacts.drain(..).map(|(_, state)| state)
     }
 
-    /// Returns `None` if the fast path is inactive.
-    pub(super) fn next_tick(&self, now: BootTime) -> Option<BootTime> {
+    /// Returns the earliest deadline; `None` if the fast path is inactive.
+    pub(super) fn next_deadline(&self, now: BootTime) -> Option<BootTime> {
         let params = self.params.as_ref()?;
         let deadlines = self.contacts.iter().map(|(_, state)| state.next_deadline(now, params.window));
-        Some(params.next_tick(now, deadlines))
+        Some(deadlines.fold(params.until, BootTime::min))
+    }
+
+    /// Keeps the wait for the next deadline from counting as a stall: the fast path asks for no other ticks.
+    pub(super) fn discount_wait(&mut self, now: BootTime) {
+        if let Some(deadline) = self.next_deadline(now) {
+            self.last_tick = self.last_tick.max(deadline.min(now));
+        }
     }
 
     /// Handles a tick. Returns `false` if the full path must handle it instead.
     pub(super) fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) -> bool {
-        let Some(FastPathParams { own, view, timing, late, until, .. }) = self.params else {
+        let Some(FastPathParams { view, timing, late, until, .. }) = self.params else {
             return false;
         };
+        self.discount_wait(now);
         // The full path takes over at its deadline, after a stall of this process, and while a reply is
         // outstanding.
         if now >= until
@@ -99,9 +96,8 @@ impl FastPath {
         }
         self.last_tick = now;
         for (id, state) in &mut self.contacts {
-            // `own < *id` tells whether this member has the lower id of the pair. `reverse_path_ok` is the
-            // ping's claim that the peer's packets reach us.
-            if let Some(reverse_path_ok) = state.poll_ping(now, own < *id, &timing) {
+            // `reverse_path_ok` is the ping's claim that the peer's packets reach us.
+            if let Some(reverse_path_ok) = state.poll_ping(now, &timing) {
                 self.sequence = self.sequence.wrapping_add(1);
                 let probe = Probe::Ping { sequence: self.sequence, reverse_path_ok, view };
                 out.push(MembershipOutput::Send { to: *id, probe });
@@ -118,18 +114,20 @@ impl FastPath {
         probe: Probe,
         out: &mut Vec<MembershipOutput>,
     ) -> bool {
-        let Some(FastPathParams { own, view, timing, .. }) = self.params else { return false };
+        let Some(FastPathParams { view, timing, .. }) = self.params else { return false };
         let Some(index) = self.contacts.iter().position(|(id, _)| *id == from) else { return false };
         // An outsider's digest covers another cluster, so it is not compared.
         let agrees = |theirs| theirs == view || index >= self.peers;
         match probe {
             Probe::Ping { sequence, reverse_path_ok: true, view: theirs } if agrees(theirs) => {
                 out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
+                let request = self.contacts[index].1.request_to_slow_down(now, &timing);
+                out.extend(request.map(|probe| MembershipOutput::Send { to: from, probe }));
             }
             Probe::Pong { view: theirs, .. } if agrees(theirs) => {}
             _ => return false,
         }
-        self.contacts[index].1.record_contact(now, own < from, &timing, &mut self.rng);
+        self.contacts[index].1.record_contact(now, &mut self.rng);
         true
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct Graph {
     /// Offset of each member's neighbours in `adjacency`, plus a final end offset.
     starts: Vec<u32>,
     adjacency: Vec<u32>,
+    /// Each member's predecessor and successor on the first ring.
+    watchers: Vec<[u32; 2]>,
 }
 
 /// Result of a reachability search from one member.
@@ -40,22 +42,26 @@ impl Graph {
     /// Equal member sets give equal graphs.
     pub(super) fn build(roster: &Roster, members: &BitSet, rings: u64, mesh_max: usize) -> Self {
         let all: Vec<u32> = members.iter().collect();
+        let order_on = |ring: u64| {
+            let mut order: Vec<(u64, u32)> =
+                all.iter().map(|member| (ring_position(roster.id(*member), ring), *member)).collect();
+            // Order by position on the ring; the id breaks ties.
+            order.sort_unstable_by(|(a, x), (b, y)| a.cmp(b).then_with(|| roster.id(*x).cmp(&roster.id(*y))));
+            // Each member with its successor.
+            (0..order.len()).map(move |position| (order[position].1, order[(position + 1) % order.len()].1))
+        };
+        let mut watchers = vec![[u32::MAX; 2]; roster.len()];
+        for (member, next) in order_on(0) {
+            watchers[member as usize][1] = next;
+            watchers[next as usize][0] = member;
+        }
         // Stays empty for a full mesh.
         let mut ring_neighbours: Vec<Vec<u32>> = Vec::new();
         if all.len() > mesh_max {
             ring_neighbours = vec![Vec::new(); roster.len()];
-            for ring in 0..rings {
-                let mut order: Vec<(u64, u32)> =
-                    all.iter().map(|member| (ring_position(roster.id(*member), ring), *member)).collect();
-                // Order by position on the ring; the id breaks ties.
-                order.sort_unstable_by(|(a, x), (b, y)| {
-                    a.cmp(b).then_with(|| roster.id(*x).cmp(&roster.id(*y)))
-                });
-                for (position, (_, member)) in order.iter().enumerate() {
-                    let (_, next) = order[(position + 1) % order.len()];
-                    ring_neighbours[*member as usize].push(next);
-                    ring_neighbours[next as usize].push(*member);
-                }
+            for (member, next) in (0..rings).flat_map(order_on) {
+                ring_neighbours[member as usize].push(next);
+                ring_neighbours[next as usize].push(member);
             }
         }
         let (mut starts, mut adjacency) = (Vec::with_capacity(roster.len() + 1), Vec::new());
@@ -73,7 +79,7 @@ impl Graph {
         }
         starts.push(end(&adjacency));
         adjacency.shrink_to_fit();
-        Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, adjacency }
+        Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, adjacency, watchers }
     }
 
     /// Returns `true` if this graph was built from the same members and parameters.
@@ -99,6 +105,11 @@ impl Graph {
     /// Returns the member's neighbours, sorted; empty if it is not in the graph.
     pub(super) fn neighbours(&self, index: u32) -> &[u32] {
         &self.adjacency[self.range(index)]
+    }
+
+    /// Returns the member's neighbours on the first ring.
+    pub(super) fn watchers(&self, index: u32) -> &[u32] {
+        self.watchers.get(index as usize).map_or(&[], |pair| pair)
     }
 
     /// Returns the position of the edge from `a` to `b` in `adjacency`.
@@ -246,7 +257,7 @@ pub(super) fn halves(member: MemberId) -> [u64; 2] {
 }
 
 /// The SplitMix64 mixing function.
-pub(super) fn mix(value: u64) -> u64 {
+pub(crate) fn mix(value: u64) -> u64 {
     let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

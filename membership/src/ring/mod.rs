@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `members`, `roster` | the membership list, with indices in place of ids |
 //! | `graph` | the monitoring topology |
-//! | `probe_state` | probe timing of one connection |
+//! | `pace`, `probe_state` | the probe period of each connection, and its timing |
 //! | `edge` | other state of one connection |
 //! | `probing` | probing all connections; detecting that this member is cut off |
 //! | `fast_path` | probing in the steady state |
@@ -33,6 +33,7 @@ mod health;
 #[cfg(debug_assertions)]
 mod invariants;
 mod members;
+mod pace;
 mod probe_state;
 mod probing;
 mod roster;
@@ -48,6 +49,7 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use edge::{Edge, Edges};
 use fast_path::{FastPath, FastPathParams};
+pub(crate) use graph::mix;
 use graph::{Graph, Reachability};
 use health::LocalHealth;
 use members::{Members, counts_as_living, member_hash};
@@ -57,8 +59,10 @@ use votes::Votes;
 /// Maximum number of members in a cluster. Each costs every other member about 100 bytes: 16 for its entry,
 /// 16 for its id, up to 16 in the id index, and about 50 for its neighbours in the graph.
 pub const MEMBERS_MAX: usize = 16_384;
+/// Longest time between two ticks on the full path.
+const FAST_PATH_MAX: Micros = Micros::from_secs(60);
 /// Maximum number of outsiders.
-const OUTSIDERS_MAX: usize = 4_096;
+const OUTSIDERS_MAX: usize = 16_384;
 
 /// Failure detector settings. `rings` and `mesh_max` must be equal on all members of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,8 +71,13 @@ pub struct RingConfig {
     pub rings: u64,
     /// Clusters up to this size use a full mesh.
     pub mesh_max: usize,
-    /// Probe period of one edge, for up to eight edges. With more edges, each is probed less often.
+    /// Probe period of a neighbour while the cluster is on alert, and of each of a few outsiders.
     pub period: Micros,
+    /// Probe period of the two neighbours on the first ring.
+    pub watch: Micros,
+    /// Probe period of all other connections. It is below the 30 s after which Linux forgets an idle UDP
+    /// flow (`nf_conntrack_udp_timeout`), as many NATs do.
+    pub rest: Micros,
     /// Probe timeout: an observer votes against a member whose reply is overdue by this long.
     pub window: Micros,
     /// Interval between probes while a reply is outstanding.
@@ -93,9 +102,11 @@ impl RingConfig {
             rings: 4,
             mesh_max: 16,
             period: Micros::from_millis(1_000),
-            window: Micros::from_millis(1_000),
+            watch: Micros::from_millis(700),
+            rest: Micros::from_secs(20),
+            window: Micros::from_millis(900),
             retry: Micros::from_millis(150),
-            grace: Micros::from_millis(1_200),
+            grace: Micros::from_millis(1_150),
             settle: Micros::from_secs(3),
             revive: Micros::from_secs(2),
             late: Micros::from_millis(600),
@@ -107,6 +118,7 @@ impl RingConfig {
     pub const fn metered() -> Self {
         Self {
             period: Micros::from_millis(3_000),
+            watch: Micros::from_millis(3_000),
             window: Micros::from_millis(1_300),
             retry: Micros::from_millis(250),
             grace: Micros::from_millis(1_500),
@@ -135,6 +147,8 @@ struct Outsider {
     identity: Identity,
     liveness: Liveness,
     edge: Edge,
+    /// The probe period that it has asked for.
+    wish: Micros,
 }
 
 impl Outsider {
@@ -182,6 +196,10 @@ pub struct Ring {
     health: LocalHealth,
     /// Earliest time at which all edges may be probed at once again.
     next_probe_all: BootTime,
+    /// End of the time in which all neighbours are probed often.
+    alert_until: BootTime,
+    /// Number of connected outsiders other than hubs, at the last tick.
+    connected_outsiders: u64,
     fast_path: FastPath,
 }
 
@@ -246,6 +264,8 @@ impl Ring {
             next_redial: now,
             health: LocalHealth::new(now),
             next_probe_all: now,
+            alert_until: now,
+            connected_outsiders: 0,
             fast_path: FastPath::new(fastrand::Rng::with_seed(seed), now),
         }
     }
@@ -270,6 +290,7 @@ impl Ring {
         if is_handled {
             return;
         }
+        self.fast_path.discount_wait(now);
         self.exit_fast_path();
         #[cfg(debug_assertions)]
         let before = self.before_step(&input);
@@ -282,6 +303,7 @@ impl Ring {
             MembershipInput::DialFailed(member) => self.on_dial_failed(now, member),
             MembershipInput::Probe { from, probe } => self.on_probe(now, from, probe, out),
             MembershipInput::Rumor { from, rumor } => self.on_rumor(now, from, &rumor, out),
+            MembershipInput::Doubt(member) => self.on_doubt(now, member, out),
             MembershipInput::Forget(member) => self.forget(member),
             MembershipInput::Tick => self.tick(now, out),
         }
@@ -305,6 +327,7 @@ impl Ring {
             }
             edge.decay_false_alarms(now);
         }
+        self.update_paces(now);
         self.probe(now, out);
         self.detect_isolation(now, out);
         self.update_outsiders(now, out);
@@ -314,13 +337,15 @@ impl Ring {
         }
         self.maintain_connections(now, out);
         if self.is_steady() {
-            self.enter_fast_path();
+            self.enter_fast_path(now);
         }
     }
 
     /// Hands probing over to [`FastPath`].
-    fn enter_fast_path(&mut self) {
-        let params = self.fast_path_params();
+    fn enter_fast_path(&mut self, now: BootTime) {
+        // The graph may have changed in this tick.
+        self.update_paces(now);
+        let params = self.fast_path_params(now);
         let peers = self.edges.iter().map(|(index, edge)| (self.members.id(index), edge.probe_state));
         let outsiders = self.outsiders.iter().filter(|(_, outsider)| outsider.edge.connected);
         let outsiders = outsiders.map(|(id, outsider)| (*id, outsider.edge.probe_state));
@@ -337,10 +362,17 @@ impl Ring {
         }
     }
 
-    fn fast_path_params(&self) -> FastPathParams {
-        let until = self.health.next_change().map_or(self.next_redial, |at| at.min(self.next_redial));
-        let (own, view, late) = (self.own.id, self.view_digest(), self.config.late);
-        FastPathParams { until, own, view, timing: self.probe_timing(), window: self.window(), late }
+    fn fast_path_params(&self, now: BootTime) -> FastPathParams {
+        let Self { members, refuted, .. } = self;
+        let must_redial = !(members.dead().is_empty() && members.unmet().is_empty() && refuted.is_empty());
+        let timers = [
+            self.health.next_change(),
+            must_redial.then_some(self.next_redial),
+            Some(self.alert_until).filter(|until| *until > now),
+        ];
+        let until = timers.into_iter().flatten().fold(now + FAST_PATH_MAX, BootTime::min);
+        let (view, late) = (self.view_digest(), self.config.late);
+        FastPathParams { until, view, timing: self.probe_timing(), window: self.window(), late }
     }
 
     /// Returns `true` if a suspicion, an accusation or a resulting change is waiting on a timer.
@@ -399,18 +431,20 @@ impl Ring {
     /// Returns the time at which [`MembershipInput::Tick`] is next due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        if let Some(at) = self.fast_path.next_tick(now) {
-            return at;
+        // Ticks keep a distance, so that close deadlines share one.
+        let soonest = now + Micros(self.config.retry.0 / 2);
+        if let Some(at) = self.fast_path.next_deadline(now) {
+            return at.max(soonest);
         }
-        let (params, window) = (self.fast_path_params(), self.window());
-        // Poll at the highest rate: `next_tick` turns a deadline of `now` into its minimum delay.
         if self.has_pending_timers() {
-            return params.next_tick(now, std::iter::once(now));
+            return soonest;
         }
         let edges = self.edges.iter().map(|(_, edge)| edge);
         let edges = edges.chain(self.outsiders.values().map(|outsider| &outsider.edge));
-        let connected = edges.filter(|edge| edge.connected);
-        params.next_tick(now, connected.map(|edge| edge.next_deadline(now, window)))
+        let deadlines =
+            edges.filter(|edge| edge.connected).map(|edge| edge.next_deadline(now, self.window()));
+        // The full path ticks regularly, because a late tick is its sign of a stall.
+        deadlines.fold(self.fast_path.last_tick + Micros(self.config.late.0 / 2), BootTime::min).max(soonest)
     }
 
     /// Returns the liveness of a cluster member or outsider, or `None` if it is unknown.
@@ -484,6 +518,7 @@ impl Ring {
         }
         let (was_living, is_living) = (counts_as_living(before), counts_as_living(liveness));
         self.members.set_liveness(index, liveness);
+        self.raise_alert(now);
         if !is_living {
             self.accused.remove(&index);
             self.unreachable.remove(&index);

@@ -1,27 +1,26 @@
 //! Probe state of one connection: the last sign of life and the time of the next ping. One ping per period
 //! serves both ends: the active end sends it, and the passive end pings only if none has arrived.
 
+use codeco_protocol::gossip::Probe;
 use codeco_protocol::units::{BootTime, Micros};
 
-/// The current probe intervals, common to all connections of a member.
+/// The current probe intervals that are common to all connections of a member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ProbeTiming {
-    /// Interval between pings on one connection.
-    pub(super) period: Micros,
-    /// A ping due within this time is sent at once, because a separate wake-up would cost more than the ping.
-    pub(super) soon: Micros,
     /// Interval between pings while a reply is outstanding.
     pub(super) retry: Micros,
-    /// A peer counts as recently responsive for `period` plus this long.
+    /// A peer counts as recently responsive for its period plus this long.
     pub(super) window: Micros,
 }
 
-impl ProbeTiming {
-    /// Returns the time that the passive end waits after a sign of life before it sends its own ping: just
-    /// over 1.1 periods.
-    fn passive_timeout(&self) -> Micros {
-        Micros(self.period.0 + self.period.0 / 10 + 1)
-    }
+/// The schedule of one connection's pings; see `pace.rs`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Pace {
+    /// Interval between pings.
+    pub(super) period: Micros,
+    /// The shortest interval that this member wishes the peer to keep; zero if it has no wish.
+    pub(super) wish: Micros,
+    pub(super) is_active_end: bool,
 }
 
 /// Probe state of one connection.
@@ -32,25 +31,36 @@ pub(super) struct ProbeState {
     /// Time since which a reply is outstanding.
     pub(super) awaiting: Option<BootTime>,
     pub(super) next_ping: BootTime,
+    pace: Pace,
 }
 
 impl ProbeState {
     pub(super) fn new(now: BootTime) -> Self {
-        Self { last_contact: now, awaiting: None, next_ping: now }
+        Self { last_contact: now, awaiting: None, next_ping: now, pace: Pace::default() }
+    }
+
+    /// Changes the schedule. A shorter period applies at once, a longer one after the next sign of life.
+    pub(super) fn set_pace(&mut self, pace: Pace) {
+        if pace.period < self.pace.period {
+            self.next_ping = self.next_ping.min(self.last_contact + pace.period);
+        }
+        self.pace = pace;
+    }
+
+    /// Returns a tenth of the period. The active end may ping this much early, because a wake-up of its own
+    /// would cost more than the ping. The passive end waits this much longer.
+    fn slack(&self) -> Micros {
+        Micros(self.pace.period.0 / 10 + 1)
     }
 
     /// Returns `Some` if a ping is due now; the value is `true` if the peer was recently responsive.
-    pub(super) fn poll_ping(
-        &mut self,
-        now: BootTime,
-        is_active_end: bool,
-        timing: &ProbeTiming,
-    ) -> Option<bool> {
-        let lookahead = if is_active_end && self.awaiting.is_none() { timing.soon } else { Micros(0) };
+    pub(super) fn poll_ping(&mut self, now: BootTime, timing: &ProbeTiming) -> Option<bool> {
+        let Pace { period, is_active_end, .. } = self.pace;
+        let lookahead = if is_active_end && self.awaiting.is_none() { self.slack() } else { Micros(0) };
         if self.next_ping > now + lookahead {
             return None;
         }
-        let overdue_at = self.last_contact + timing.passive_timeout();
+        let overdue_at = self.last_contact + period + self.slack();
         if self.awaiting.is_none() && !is_active_end && now < overdue_at {
             // Check again when the peer's ping is overdue.
             self.next_ping = overdue_at;
@@ -58,25 +68,28 @@ impl ProbeState {
         }
         self.awaiting.get_or_insert(now);
         self.next_ping = now + timing.retry;
-        Some(now.since(self.last_contact) <= Micros(timing.period.0 + timing.window.0))
+        Some(now <= overdue_at + timing.window)
+    }
+
+    /// Returns a request to slow down, if a ping that arrives now is much earlier than this member wishes.
+    pub(super) fn request_to_slow_down(&self, now: BootTime, timing: &ProbeTiming) -> Option<Probe> {
+        let since = now.since(self.last_contact);
+        // A ping soon after the last one repeats it, and says nothing about the peer's period.
+        let is_early = since.0 > 2 * timing.retry.0 && since.0 < self.pace.wish.0 * 7 / 10;
+        let period_ms = u32::try_from(self.pace.wish.0 / 1_000).unwrap_or(u32::MAX);
+        is_early.then_some(Probe::Pace { period_ms })
     }
 
     /// Records a sign of life and schedules the next ping.
-    pub(super) fn record_contact(
-        &mut self,
-        now: BootTime,
-        is_active_end: bool,
-        timing: &ProbeTiming,
-        rng: &mut fastrand::Rng,
-    ) {
+    pub(super) fn record_contact(&mut self, now: BootTime, rng: &mut fastrand::Rng) {
+        let Pace { period, is_active_end, .. } = self.pace;
         let was_awaiting = self.awaiting.take().is_some();
         self.last_contact = now;
         if !is_active_end {
-            self.next_ping = now + timing.passive_timeout();
-        } else if was_awaiting || self.next_ping <= now + timing.soon {
-            // Wait 88 to 108 % of a period, or connections opened together would be probed in step forever.
-            // The range extends beyond one period to make up for pings that are sent early.
-            self.next_ping = now + Micros(rng.u64(timing.period.0 * 22 / 25..=timing.period.0 * 27 / 25));
+            self.next_ping = now + period + self.slack();
+        } else if was_awaiting || self.next_ping <= now + self.slack() {
+            // Wait 90 to 104 % of a period, or connections opened together would be probed in step forever.
+            self.next_ping = now + Micros(rng.u64(period.0 * 9 / 10..=period.0 * 26 / 25));
         }
     }
 

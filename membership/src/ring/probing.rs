@@ -6,46 +6,37 @@ use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::probe_state::ProbeTiming;
-use super::{Edge, Ring, RingConfig, counts_as_living};
+use super::{Edge, Ring, counts_as_living};
 use crate::{Liveness, MembershipOutput};
 
-/// Number of edges up to which the configured period applies. With more, each is probed less often, so that a
-/// member's traffic stays constant.
-const EDGES_REFERENCE: u64 = 8;
+/// Time without a reply after which a connection is given up. It lets connections survive short partitions.
+const SILENCE_MAX: Micros = Micros::from_secs(10);
 
 impl Ring {
-    /// Returns the probe period per edge for the current number of edges.
-    pub(super) fn period(&self) -> Micros {
-        let connected = self.edges.connected() as u64;
-        Micros(self.config.period.0 * connected.max(EDGES_REFERENCE) / EDGES_REFERENCE)
-    }
-
     pub(super) fn probe_timing(&self) -> ProbeTiming {
-        let RingConfig { retry, window, .. } = self.config;
-        // `soon` is the time by which a ping may be sent early. It equals the configured `retry`, which only
-        // the field `retry` stretches under overload.
-        ProbeTiming { period: self.period(), soon: retry, retry: self.health.scale(retry), window }
+        ProbeTiming { retry: self.health.scale(self.config.retry), window: self.config.window }
     }
 
-    /// Sends the pings that are due.
+    /// Sends the pings that are due, and gives up connections that stay silent.
     pub(super) fn probe(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let (own, timing, view) = (self.own.id, self.probe_timing(), self.view_digest());
+        let (timing, view) = (self.probe_timing(), self.view_digest());
         let mut sequence = self.fast_path.sequence;
         // The id is passed as a function, because looking it up is likely a cache miss and is needed only for
-        // edges that may be due.
+        // edges that are due.
         let mut ping_if_due = |id: &dyn Fn() -> MemberId, edge: &mut Edge| {
-            if !edge.connected || edge.probe_state.next_ping > now + timing.soon {
+            if !edge.connected {
                 return;
             }
-            let to = id();
-            // The member with the lower id is the active end, which sends the regular pings.
-            if let Some(reverse_path_ok) = edge.probe_state.poll_ping(now, own < to, &timing) {
-                sequence = sequence.wrapping_add(1);
-                out.push(MembershipOutput::Send {
-                    to,
-                    probe: Probe::Ping { sequence, reverse_path_ok, view },
-                });
+            let Some(reverse_path_ok) = edge.probe_state.poll_ping(now, &timing) else { return };
+            if edge.probe_state.awaiting.is_some_and(|since| now.since(since) >= SILENCE_MAX) {
+                out.push(MembershipOutput::TimedOut(id()));
+                return;
             }
+            sequence = sequence.wrapping_add(1);
+            out.push(MembershipOutput::Send {
+                to: id(),
+                probe: Probe::Ping { sequence, reverse_path_ok, view },
+            });
         };
         for (index, edge) in self.edges.iter_mut() {
             ping_if_due(&|| self.members.id(index), edge);
@@ -54,6 +45,14 @@ impl Ring {
             ping_if_due(&|| *member, &mut outsider.edge);
         }
         self.fast_path.sequence = sequence;
+    }
+
+    /// Probes a connected member at once.
+    pub(super) fn on_doubt(&mut self, now: BootTime, member: MemberId, out: &mut Vec<MembershipOutput>) {
+        if let Some(edge) = self.edge_mut(member, now) {
+            edge.probe_now(now);
+            self.probe(now, out);
+        }
     }
 
     pub(super) fn on_probe(
@@ -67,12 +66,17 @@ impl Ring {
         let (is_sign_of_life, peer_view) = match probe {
             Probe::Ping { sequence, reverse_path_ok, view: peer_view } => {
                 out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence, view } });
+                let state =
+                    self.outsiders.get(&from).filter(|_| reverse_path_ok).map(|it| it.edge.probe_state);
+                let request = state.and_then(|state| state.request_to_slow_down(now, &self.probe_timing()));
+                out.extend(request.map(|probe| MembershipOutput::Send { to: from, probe }));
                 // A ping from a peer that does not receive from us proves only one direction of the link.
                 (reverse_path_ok, peer_view)
             }
             Probe::Pong { view: peer_view, .. } => (true, peer_view),
             // Echoes measure latency and carry no view digest.
             Probe::Echo { .. } | Probe::Echoed { .. } => return,
+            Probe::Pace { period_ms } => return self.on_pace(from, period_ms),
         };
         // An outsider's digest covers another cluster, so it is not compared.
         let differs = peer_view != view && !self.outsiders.contains_key(&from);
@@ -105,7 +109,6 @@ impl Ring {
             self.cut_off = None;
             out.push(MembershipOutput::CutOff(false));
         }
-        let (is_active_end, timing) = (self.own.id < from, self.probe_timing());
         // Look up the peer first, because the code below borrows more than the edge.
         let index = self.peer_index(from);
         let edge = match index {
@@ -113,7 +116,7 @@ impl Ring {
             None => &mut self.outsiders.get_mut(&from)?.edge,
         };
         edge.stale_since = None;
-        edge.probe_state.record_contact(now, is_active_end, &timing, &mut self.fast_path.rng);
+        edge.probe_state.record_contact(now, &mut self.fast_path.rng);
         Some(edge)
     }
 
@@ -160,6 +163,7 @@ impl Ring {
         }
         let window = self.window();
         let dead_after = Micros(window.0 + self.config.grace.0);
+        let mut new_suspects = 0;
         for outsider in self.outsiders.values_mut() {
             let verdict = match outsider.liveness {
                 Liveness::Alive if outsider.edge.is_silent(now, window) => Liveness::Suspect,
@@ -169,6 +173,10 @@ impl Ring {
             outsider.liveness = verdict;
             let member = outsider.identity.clone();
             out.push(MembershipOutput::Changed { member, liveness: verdict });
+            new_suspects += usize::from(verdict == Liveness::Suspect);
+        }
+        for _ in 0..new_suspects {
+            self.sample_outsiders(now);
         }
     }
 }

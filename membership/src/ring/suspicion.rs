@@ -100,6 +100,10 @@ impl Ring {
         if had_false_alarm {
             self.health.record_slowness(now);
         }
+        if changed_votes.iter().any(|(.., active)| *active) {
+            // This member may be the one that is cut off, and must know before it declares a death.
+            self.probe_all_edges(now);
+        }
         for (index, life, active) in changed_votes {
             let vote = self.own_votes.entry(index).or_default();
             vote.number += 1;
@@ -123,6 +127,7 @@ impl Ring {
             return;
         }
         self.next_probe_all = now + self.window();
+        self.sample_outsiders(now);
         let recent = self.config.retry;
         for (_, edge) in
             self.edges.iter_mut().filter(|(_, edge)| now.since(edge.probe_state.last_contact) > recent)

@@ -5,15 +5,20 @@
 //! request ([`LazyPush`]). A hint tells the peer another member's address.
 //!
 //! Changes are delayed briefly so that they can be batched, and rumors do not wait for facts. An idle stream
-//! sends a periodic heartbeat.
+//! is silent, except to a peer that is older than protocol 3: that one expects a heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
+use super::direct::DirectUpdate;
+use crate::sites::SITES_HINTED;
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{GossipMessage, Hint, LIST_MAX, MapVersion, Rumor, SealedDelta};
+use codeco_protocol::gossip::{
+    DirectDelta, Fact, GossipMessage, Hint, LIST_MAX, MapVersion, Rumor, SealedDelta,
+};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
+use std::sync::Arc;
 
 use super::lazy_push::LazyPush;
 
@@ -36,6 +41,10 @@ const OFFER_PAUSE_PER_MAP: Micros = Micros::from_millis(5);
 const OFFER_PAUSE_MAX: Micros = Micros::from_millis(500);
 /// Number of heartbeats between complete lists of address hints.
 const HINTS_EVERY: u32 = 3;
+/// Number of other clusters about which a peer older than protocol 3 gets hints: all that it can store.
+const SITES_HINTED_TO_OLDER: usize = 256;
+/// Maximum number of direct facts in one message.
+const DIRECT_FACTS_PER_FRAME: usize = 256;
 /// Pause between checks for changed address hints, per hint. `HINTS_PAUSE_MAX` is the upper bound.
 const PAUSE_PER_HINT: Micros = Micros::from_millis(10);
 const HINTS_PAUSE_MAX: Micros = Micros::from_millis(500);
@@ -76,8 +85,13 @@ pub trait GossipSource {
     /// records the request in that case.
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool;
     /// Returns address hints for `peer`: at least those that may have changed since [`Self::address_changes`]
-    /// was `since`.
-    fn hints_for(&self, peer: &Identity, since: u64) -> Vec<Hint>;
+    /// was `since`. They name at most `sites` other clusters.
+    fn hints_for(&self, peer: &Identity, since: u64, sites: usize) -> Vec<Hint>;
+
+    /// Returns the number of other clusters about which this member wants hints.
+    fn sites_wanted(&self) -> usize {
+        SITES_HINTED
+    }
 }
 
 /// An input queued for the sender of a gossip stream.
@@ -93,6 +107,10 @@ pub enum Outgoing {
     PeerAsks(Vec<(MemberId, MapVersion)>),
     /// Requests a map from the peer, from the given local version on.
     Ask(MemberId, MapVersion),
+    /// Direct facts, to be sent.
+    Direct(DirectUpdate),
+    /// The peer wants hints about this many other clusters.
+    PeerWantsSites(usize),
 }
 
 /// This member's own facts cannot be signed, so they cannot be sent.
@@ -132,6 +150,16 @@ pub struct GossipSender {
     next_rumors_at: BootTime,
     heartbeats: u32,
     next_heartbeat_at: BootTime,
+    /// True if the peer speaks protocol 3 or later.
+    is_frugal: bool,
+    /// The life of the own facts that were sent.
+    life: u64,
+    // Direct facts that wait to be sent, and whether they replace all earlier ones.
+    direct: BTreeMap<String, Option<Arc<Fact>>>,
+    direct_replaces: bool,
+    /// The number of other clusters that the peer wants hints about, and the number that it was asked for.
+    sites_for_peer: usize,
+    sites_asked: usize,
 }
 
 impl GossipSender {
@@ -164,7 +192,19 @@ impl GossipSender {
             next_rumors_at: now,
             heartbeats: 0,
             next_heartbeat_at: now + HEARTBEAT,
+            is_frugal: true,
+            life: 0,
+            direct: BTreeMap::new(),
+            direct_replaces: false,
+            sites_for_peer: SITES_HINTED,
+            sites_asked: SITES_HINTED,
         }
+    }
+
+    /// Adapts the sender to a peer that is older than protocol 3.
+    #[must_use]
+    pub fn for_older_peer(self) -> Self {
+        Self { is_frugal: false, sites_for_peer: SITES_HINTED_TO_OLDER, ..self }
     }
 
     /// Handles a queued input.
@@ -175,6 +215,15 @@ impl GossipSender {
                 self.map_requests.push((member, version));
             }
             Outgoing::Rumor(_) | Outgoing::Ask(..) => {}
+            Outgoing::Direct(DirectUpdate { replaces, facts }) => {
+                if replaces {
+                    (self.direct, self.direct_replaces) = (BTreeMap::new(), true);
+                }
+                self.direct.extend(facts);
+            }
+            Outgoing::PeerWantsSites(count) => {
+                (self.sites_for_peer, self.hints_due) = (count, true);
+            }
             Outgoing::PeerHas(versions) => self.lazy_push.record_peer_versions(versions),
             Outgoing::PeerAsks(versions) => {
                 self.lazy_push.on_request(versions);
@@ -202,7 +251,7 @@ impl GossipSender {
             // No maps are forwarded until the peer has sent its own versions.
             messages.push(GossipMessage::Offer(source.map_versions()));
         }
-        if now >= self.next_heartbeat_at {
+        if !self.is_frugal && now >= self.next_heartbeat_at {
             self.heartbeats = self.heartbeats.wrapping_add(1);
             // Observed addresses change without a new version from their owners, so check the hints too.
             (self.own_due, self.hints_due) = (true, true);
@@ -213,7 +262,12 @@ impl GossipSender {
             self.next_heartbeat_at = now + HEARTBEAT;
         }
         self.push_own_facts(now, source, &mut messages)?;
+        self.push_direct_facts(&mut messages);
         self.push_forwarded_maps(now, source, &mut messages);
+        let sites = source.sites_wanted();
+        if self.is_frugal && std::mem::replace(&mut self.sites_asked, sites) != sites {
+            messages.push(GossipMessage::WantSites(u32::try_from(sites).unwrap_or(u32::MAX)));
+        }
         self.push_hints(now, source, &mut messages);
         let point = source.point();
         if point.is_some() && point != self.sent_point {
@@ -234,9 +288,10 @@ impl GossipSender {
         Ok(messages)
     }
 
-    /// Returns the time at which [`Self::poll_messages`] is next due, unless an input arrives earlier.
+    /// Returns the time at which [`Self::poll_messages`] is next due, unless an input arrives earlier; `None` at
+    /// rest.
     #[must_use]
-    pub fn next_deadline(&self) -> BootTime {
+    pub fn next_deadline(&self) -> Option<BootTime> {
         let has_queued = !(self.rumors.is_empty() && self.map_requests.is_empty());
         let times = [
             self.send_own_at,
@@ -244,8 +299,24 @@ impl GossipSender {
             self.hints_due.then_some(self.next_hints_at),
             has_queued.then_some(self.next_rumors_at),
             self.lazy_push.next_request_at(),
+            (!self.is_frugal).then_some(self.next_heartbeat_at),
+            (self.direct_replaces || !self.direct.is_empty()).then_some(BootTime(0)),
         ];
-        times.into_iter().flatten().fold(self.next_heartbeat_at, BootTime::min)
+        times.into_iter().flatten().min()
+    }
+
+    /// Returns `true` if a change of [`GossipSource::address_changes`] must wake this sender now.
+    #[must_use]
+    pub fn wakes_on_address_change(&self) -> bool {
+        !self.hints_due
+    }
+
+    fn push_direct_facts(&mut self, messages: &mut Vec<GossipMessage>) {
+        while self.direct_replaces || !self.direct.is_empty() {
+            let facts = std::iter::from_fn(|| self.direct.pop_first()).take(DIRECT_FACTS_PER_FRAME).collect();
+            let replaces = std::mem::take(&mut self.direct_replaces);
+            messages.push(GossipMessage::Direct(DirectDelta { life: self.life, replaces, facts }));
+        }
     }
 
     /// Returns `true` if a change of [`GossipSource::cluster_view_changes`] must wake this sender now.
@@ -272,7 +343,7 @@ impl GossipSender {
         // A delta has a size limit, so reaching `target` may take several.
         while self.own_due || self.sent_version < target {
             let sealed = source.sealed(self.sent_version).ok_or(Unsigned)?;
-            self.sent_version = sealed.delta.to;
+            (self.life, self.sent_version) = (sealed.delta.life, sealed.delta.to);
             messages.push(GossipMessage::Sealed(sealed));
             self.own_due = false;
             self.next_heartbeat_at = now + HEARTBEAT;
@@ -357,8 +428,8 @@ impl GossipSender {
         }
     }
 
-    /// Sends new hints, at a limited rate. All hints are resent periodically, in case one was dropped on a
-    /// full mailbox.
+    /// Sends new hints, at a limited rate. An older peer gets all again periodically, because it drops them
+    /// on a full mailbox.
     fn push_hints(&mut self, now: BootTime, source: &impl GossipSource, messages: &mut Vec<GossipMessage>) {
         let address_changes = source.address_changes();
         if address_changes != self.address_changes {
@@ -368,14 +439,12 @@ impl GossipSender {
         if !self.hints_due || now < self.next_hints_at {
             return;
         }
-        let mut hints = source.hints_for(&self.peer, self.hinted_at_change);
+        let mut hints = source.hints_for(&self.peer, self.hinted_at_change, self.sites_for_peer);
         self.hinted_at_change = address_changes;
         let pause = Micros(PAUSE_PER_HINT.0.saturating_mul(hints.len() as u64).min(HINTS_PAUSE_MAX.0));
         (self.hints_due, self.next_hints_at) = (false, now + pause);
         // Keep only the hints whose address differs from the one last sent, and remember them.
         hints.retain(|hint| self.hinted.insert(hint.identity.id, hint.address) != Some(hint.address));
-        if !hints.is_empty() {
-            messages.push(GossipMessage::Hints(hints));
-        }
+        messages.extend(hints.chunks(LIST_MAX).map(|hints| GossipMessage::Hints(hints.to_vec())));
     }
 }

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use seal::entry_checksum;
 pub use seal::{SealError, Sign, Signer, verify};
 
-use codeco_protocol::gossip::{Delta, Fact, MapVersion, Seal, SealedDelta};
+use crate::spread::direct::{DIRECT_FACTS_MAX, FactMap};
+use codeco_protocol::gossip::{Delta, DirectDelta, Fact, MapVersion, Seal, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -236,7 +237,7 @@ impl OwnState {
     /// Returns this map as other members would see it now.
     #[must_use]
     pub fn as_view(&self, identity: &Identity, now: BootTime) -> View {
-        View { identity: identity.clone(), fresh_at: now, map: self.map.clone() }
+        View { identity: identity.clone(), fresh_at: now, map: self.map.clone(), direct: FactMap::default() }
     }
 
     /// Returns the current version.
@@ -327,18 +328,29 @@ pub struct View {
     /// Last time at which the member was known to be alive. The facts count as fresh as of this time.
     pub fresh_at: BootTime,
     map: Map,
+    /// The facts that the member has sent to this one only. They are newer than signed ones of the same key.
+    direct: FactMap,
 }
 
 impl View {
-    /// Iterates over the member's facts, by key.
+    /// Iterates over the member's facts: the signed ones by key, then the direct ones.
     pub fn facts(&self) -> impl Iterator<Item = (&str, &Fact)> {
-        self.map.facts.iter().map(|(key, (_, fact))| (key.as_str(), &**fact))
+        let signed = self.map.facts.iter().filter(|(key, _)| !self.direct.contains_key(*key));
+        let all = signed.map(|(key, (_, fact))| (key, fact)).chain(self.direct.iter());
+        all.map(|(key, fact)| (key.as_str(), &**fact))
     }
 
     /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
-        self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
+        let key = &*key.text();
+        self.direct.get(key).or_else(|| self.map.facts.get(key).map(|(_, fact)| fact)).map(|fact| &**fact)
+    }
+
+    /// Adds the owner's direct facts to its own view.
+    #[must_use]
+    pub fn with_direct(self, direct: FactMap) -> Self {
+        Self { direct, ..self }
     }
 
     /// Returns the known life and version of the map.
@@ -457,7 +469,11 @@ impl Views {
             // Freshness is unknown, so use the oldest possible time.
             fresh_at: BootTime(0).min(now),
             map: Map::default(),
+            direct: FactMap::default(),
         });
+        if delta.life != local.life {
+            view.direct = FactMap::default();
+        }
         #[cfg(debug_assertions)]
         let before = view.map.latest;
         view.map.apply(delta, seals);
@@ -469,6 +485,42 @@ impl Views {
             self.cluster_publishers.remove(&member);
         }
         Ok(())
+    }
+
+    /// Applies direct facts. They are ignored unless the view is of the same life.
+    ///
+    /// # Errors
+    /// [`StateError::TooMuch`]; the changes before the offending one are applied.
+    pub fn apply_direct(&mut self, member: MemberId, delta: DirectDelta) -> Result<(), StateError> {
+        let view = self.views.get_mut(&member).filter(|view| view.map.latest.life == delta.life);
+        let Some(view) = view else { return Ok(()) };
+        if delta.replaces {
+            view.direct = FactMap::default();
+        }
+        let facts = Arc::make_mut(&mut view.direct);
+        for (key, fact) in delta.facts {
+            // Other kinds decide about leads and trust, and must reach all peers alike.
+            let is_direct_kind = |fact: &Fact| matches!(fact, Fact::App(_) | Fact::Load(_) | Fact::Energy(_));
+            match fact {
+                None => drop(facts.remove(&key)),
+                Some(fact) if !is_direct_kind(&fact) || !FactKey::may_be_direct(&key) => {}
+                Some(_)
+                    if key.len() > KEY_LEN_MAX
+                        || (facts.len() >= DIRECT_FACTS_MAX && !facts.contains_key(&key)) =>
+                {
+                    return Err(StateError::TooMuch { member, what: "direct facts" });
+                }
+                Some(fact) => drop(facts.insert(key, fact)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops a member's direct facts, which would hide newer signed ones that others forward.
+    pub fn drop_direct(&mut self, member: MemberId) {
+        if let Some(view) = self.views.get_mut(&member).filter(|view| !view.direct.is_empty()) {
+            view.direct = FactMap::default();
+        }
     }
 
     /// Marks a view as fresh if it belongs to the life that began at `started` (0 matches any life). A view

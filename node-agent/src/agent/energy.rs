@@ -396,7 +396,7 @@ pub(super) fn energy_child(
             let shared = Arc::clone(&energy);
             let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
             if let Some(fact) = sampling.await.map_err(|e| e.to_string())? {
-                member.shared_state.publish_fact(&FactKey::Energy, Fact::Energy(Box::new(fact)));
+                member.shared_state.publish_sample(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }
             let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).reported_range;
             if let Some((idle, full)) = range {

@@ -123,7 +123,7 @@ fn load_child(
             // uncontended.
             let changed = recorder.lock().unwrap_or_else(PoisonError::into_inner).sample(wall_now(), &member);
             if let Some(fact) = changed {
-                member.shared_state.publish_fact(&FactKey::Load, Fact::Load(Box::new(fact)));
+                member.shared_state.publish_sample(&FactKey::Load, Fact::Load(Box::new(fact)));
             }
             Ok(())
         }

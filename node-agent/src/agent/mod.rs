@@ -29,8 +29,8 @@ use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_chil
 use codeco_actors::mdm::{HostScanner, SCAN_SECONDS};
 use codeco_actors::netma::{NetworkUpdate, netma_child};
 use codeco_actors::process::{
-    Faults, Member, MemberConfig, MemberError, PeriodicMessage, Samples, panic_by, periodic_child,
-    report_supervision, serve_health,
+    Faults, IntervalBounds, Member, MemberConfig, MemberError, PeriodicMessage, Samples, change_driven_child,
+    panic_by, periodic_child, report_supervision, serve_health,
 };
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::{CoreMessage, core_child};
@@ -112,7 +112,7 @@ pub struct Helpers {
 }
 
 /// Interval between rounds of the Meta Data Manager (MDM).
-const MDM_PERIOD: Duration = Duration::from_secs(5);
+const MDM_PERIOD: Duration = Duration::from_secs(10);
 
 type RuntimeEvents = mpsc::Receiver<RuntimeEvent>;
 
@@ -347,6 +347,7 @@ fn build_supervision_tree(
         relays: config.relays.clone(),
         observer: Arc::clone(&watcher) as Arc<dyn LinksObserver>,
         membership: config.membership,
+        neighbours: config.neighbours,
         seed,
     };
     let (links, links_ref) = links_child(Arc::clone(&member.shared_state), links_config, policy);
@@ -520,7 +521,12 @@ fn identity_child(
     policy: Policy,
 ) -> Periodic {
     let (renewals, member, watcher) = (Arc::clone(renewals), Arc::clone(member), Arc::clone(watcher));
-    periodic_child("identity", policy, Duration::from_secs(1), move || {
+    let intervals = IntervalBounds { min: Duration::from_millis(250), max: Duration::from_secs(1) };
+    let triggers = vec![
+        member.shared_state.subscribe_fleet_changes(),
+        member.shared_state.subscribe_certificate_changes(),
+    ];
+    change_driven_child("identity", policy, intervals, triggers, move || {
         let (renewals, member, watcher) = (Arc::clone(&renewals), Arc::clone(&member), Arc::clone(&watcher));
         async move {
             let lead = watcher.lead();

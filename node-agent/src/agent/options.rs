@@ -13,6 +13,7 @@ use codeco_actors::process::{
     text_or_number,
 };
 use codeco_membership::RingConfig;
+use codeco_membership::sites::{NEIGHBOURS_DEFAULT, NEIGHBOURS_MAX};
 use codeco_placement::lead::MOVES_PER_SECOND;
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::api::{Quantity as _, milli_bandwidth_warning};
@@ -185,6 +186,10 @@ pub struct AgentOptions {
     /// the same on all members of a cluster [default: lan].
     #[arg(long, env = "CODECO_PROFILE")]
     pub profile: Option<MembershipProfile>,
+    /// Number of other clusters to which this node stays connected while it leads or is a home. It also
+    /// connects to those that its applications need [default: 8].
+    #[arg(long, env = "CODECO_NEIGHBOURS")]
+    pub neighbours: Option<usize>,
     /// Load forecasting mode: `off` disables measuring and forecasting, and `shadow` makes forecasts without
     /// using them [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
@@ -263,6 +268,8 @@ pub struct AgentConfig {
     pub moves_per_second: u64,
     /// Maximum number of automatic rebalancing moves per hour.
     pub moves_per_hour: u32,
+    /// Number of other clusters to stay connected to.
+    pub neighbours: usize,
     /// Interval between rebalancing checks.
     pub rebalance_every: Micros,
     /// True if replicas are stopped when the agent stops.
@@ -325,6 +332,14 @@ impl AgentOptions {
         if moves_per_hour > 100_000 {
             return Err(invalid_value("moves-per-hour", &moves_per_hour.to_string(), "0 to 100000"));
         }
+        let neighbours = self.neighbours.unwrap_or(NEIGHBOURS_DEFAULT);
+        if !(2..=NEIGHBOURS_MAX).contains(&neighbours) {
+            return Err(invalid_value(
+                "neighbours",
+                &neighbours.to_string(),
+                &format!("2 to {NEIGHBOURS_MAX}"),
+            ));
+        }
         let rebalance_ms = self.rebalance_ms.unwrap_or(REBALANCE_MS);
         if !(100..=86_400_000).contains(&rebalance_ms) {
             return Err(invalid_value("rebalance-ms", &rebalance_ms.to_string(), "100 to 86400000"));
@@ -361,6 +376,7 @@ impl AgentOptions {
             lease: LeaseConfig { duration, drift_ppm: 10_000, margin },
             moves_per_second,
             moves_per_hour,
+            neighbours,
             rebalance_every: Micros::from_millis(rebalance_ms),
             stop_workloads_on_exit: self.stop_workloads_on_exit,
             membership: self.profile.unwrap_or_default().config(),

@@ -172,7 +172,7 @@ impl Renewals {
         }
     }
 
-    /// Renews the certificate and the issuer if they are due. Call once a second. `may_hold_issuer` is `true`
+    /// Renews the certificate and the issuer if they are due. Call every few seconds. `may_hold_issuer` is `true`
     /// on the lead.
     pub(super) async fn tick(
         &self,

@@ -52,3 +52,15 @@ pub struct SealedDelta {
     /// A seal for each fact, in the same order.
     pub seals: Vec<Seal>,
 }
+
+/// Changes to the facts that an owner sends to one peer only. They are never forwarded, so the connection
+/// authenticates them and they need no seals.
+#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+pub struct DirectDelta {
+    /// The owner's life.
+    pub life: u64,
+    /// True if all direct facts that were sent before are withdrawn.
+    pub replaces: bool,
+    /// The changes, as (key, fact). The fact is `None` if it was removed.
+    pub facts: Vec<(String, Option<Arc<Fact>>)>,
+}

@@ -86,6 +86,18 @@ fact_keys! {
 impl FactKey {
     /// The facts that a member withdraws when it stops leading.
     pub const OF_A_LEAD: [Self; 3] = [Self::Cluster, Self::Electorate, Self::Brake];
+
+    /// Returns `true` if a received key is that of an application.
+    #[must_use]
+    pub fn is_app(key: &str) -> bool {
+        key.starts_with("app/")
+    }
+
+    /// Returns `true` if the fact of a received key may be sent to single peers.
+    #[must_use]
+    pub fn may_be_direct(key: &str) -> bool {
+        Self::is_app(key) || key == Self::Load.text() || key == Self::Energy.text()
+    }
 }
 
 #[cfg(test)]

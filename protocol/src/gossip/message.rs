@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bincode::{Decode, Encode};
 
-use super::{Delta, MapVersion, SealedDelta};
+use super::{Delta, DirectDelta, MapVersion, SealedDelta};
 use crate::coordinate::Coordinate;
 use crate::ids::{Identity, MemberId};
 use crate::wire::WireMessage;
@@ -49,6 +49,11 @@ pub enum Probe {
     Echoed {
         /// Nonce of the echo.
         nonce: u32,
+    },
+    /// Asks a peer outside the sender's cluster to ping less often. Since protocol 3.
+    Pace {
+        /// The shortest interval between pings that the sender wishes, in milliseconds.
+        period_ms: u32,
     },
 }
 
@@ -153,6 +158,10 @@ pub enum GossipMessage {
     /// The sender's versions of these cluster members' maps. A receiver that is behind may request the newer
     /// entries.
     Offer(Vec<(MemberId, MapVersion)>),
+    /// Facts of the sender that only this receiver needs. Since protocol 3.
+    Direct(DirectDelta),
+    /// The number of other clusters about which the sender wants hints. Since protocol 3.
+    WantSites(u32),
 }
 
 impl WireMessage for GossipMessage {

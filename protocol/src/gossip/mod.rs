@@ -10,7 +10,7 @@ mod key;
 mod learning;
 mod message;
 
-pub use delta::{Delta, MapVersion, Seal, SealedDelta};
+pub use delta::{Delta, DirectDelta, MapVersion, Seal, SealedDelta};
 pub use energy::{APPS_METERED_MAX, AppEnergy, EnergyFact, EnergySource};
 pub use facts::{
     BrakeFact, CertificateFact, ClusterFact, ElectorateFact, Fact, HOST_ITEMS_MAX, HostFact, MemberFact,

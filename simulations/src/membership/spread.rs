@@ -148,7 +148,7 @@ impl GossipSource for SpreadMember {
         self.requests.try_request(now, owner, peer)
     }
 
-    fn hints_for(&self, _peer: &Identity, _since: u64) -> Vec<Hint> {
+    fn hints_for(&self, _peer: &Identity, _since: u64, _sites: usize) -> Vec<Hint> {
         Vec::new()
     }
 }
@@ -299,8 +299,9 @@ impl Spread {
             let event = Event::Receive { to: connection.to, from: at, message: Box::new(message) };
             self.queue.push(connection.last_arrival.0, event);
         }
-        let next = connection.sender.next_deadline().max(now + SEND_INTERVAL_MIN);
-        self.schedule_send(at, stream, next);
+        if let Some(next) = connection.sender.next_deadline() {
+            self.schedule_send(at, stream, next.max(now + SEND_INTERVAL_MIN));
+        }
     }
 
     fn receive(&mut self, to: usize, from: usize, message: GossipMessage) {

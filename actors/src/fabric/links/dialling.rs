@@ -8,10 +8,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_protocol::gossip::Hint;
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::identity::ExpectedPeer;
-use codeco_transport::{Backoff, BackoffBounds, ConnectError, is_relayed};
+use codeco_transport::{Backoff, BackoffBounds, CloseReason, ConnectError, is_relayed};
 
 use super::super::relays::DialAttempt;
 use super::super::routes::{RouteKind, Routes};
@@ -19,6 +20,8 @@ use super::{LinksActor, LinksMessage, LinksState};
 
 /// Once there are this many connections within the cluster, saved addresses are no longer dialled.
 const CONTACTS: usize = 4;
+/// Interval between checks of the back-off after a refusal.
+const REFUSED_POLL: Micros = Micros::from_millis(500);
 
 /// An address to dial, with its back-off state.
 #[derive(Debug)]
@@ -73,7 +76,7 @@ impl LinksActor {
             let identity = linked.connection.identity();
             let member = identity.id;
             let known = state.addresses.get(&member).map(|(_, address)| *address);
-            let address = known.or_else(|| self.shared_state.foreign_address(member));
+            let address = known.or_else(|| self.shared_state.foreign_address(identity));
             if let Some(address) = address.filter(|address| !is_relayed(*address))
                 && state.routes.upgrade_due(now, member)
             {
@@ -86,17 +89,21 @@ impl LinksActor {
         }
     }
 
-    /// Updates the targets in other clusters. Leads and homes of applications connect to the leads of other
-    /// clusters.
-    pub(super) fn update_foreign_targets(&self, now: BootTime, state: &mut LinksState) {
+    /// Updates the targets in other clusters, and closes the connections to them that are not needed. Returns
+    /// `true` if this should soon be done again.
+    pub(super) fn update_foreign_targets(&self, now: BootTime, state: &mut LinksState) -> bool {
         let cluster = self.shared_state.own.cluster();
         let is_foreign = |expected: &ExpectedPeer| matches!(expected, ExpectedPeer::NodeOf(target_cluster) if Some(target_cluster) != cluster);
         let is_lead = self.config.observer.lead() == Some(self.shared_state.own.id);
-        let needs_foreign = cluster.is_some() && (is_lead || self.shared_state.is_home());
-        let to_dial = if needs_foreign { self.shared_state.foreign_to_dial() } else { Vec::new() };
-        let to_target = |(cluster, member, address)| (address, (ExpectedPeer::NodeOf(cluster), member));
+        let plan = self.shared_state.plan_sites(now, is_lead);
+        for connection in plan.release.into_iter().filter_map(|member| self.shared_state.link(member)) {
+            connection.close(CloseReason::Unneeded);
+        }
+        let to_target = |Hint { identity, address }| {
+            Some((address, (ExpectedPeer::NodeOf(identity.cluster()?.clone()), identity.id)))
+        };
         let wanted: BTreeMap<SocketAddr, (ExpectedPeer, MemberId)> =
-            to_dial.into_iter().map(to_target).collect();
+            plan.dial.into_iter().filter_map(to_target).collect();
         let is_being_dialled = |target: &Target| target.dialling;
         // A target stays if it is not foreign, is being dialled, or is still wanted for the same cluster.
         state.targets.retain(|address, target| {
@@ -107,6 +114,7 @@ impl LinksActor {
             let target = state.targets.entry(address).or_insert_with(|| Target::new(expected, now));
             (target.pinned, target.hinted_member) = (true, Some(member));
         }
+        plan.is_busy
     }
 
     /// Makes the pinned members of this cluster targets, at their current addresses.
@@ -129,8 +137,10 @@ impl LinksActor {
         }
     }
 
-    /// Dials every target that is not connected and whose back-off has ended.
-    pub(super) fn dial_due(&self, now: BootTime, state: &mut LinksState) {
+    /// Dials every target that is not connected and whose back-off has ended. Returns the time at which the
+    /// next one may be due.
+    pub(super) fn dial_due(&self, now: BootTime, state: &mut LinksState) -> Option<BootTime> {
+        let mut next_dial: Option<BootTime> = None;
         let links = self.shared_state.links();
         let cluster = self.shared_state.own.cluster();
         // Dials in progress count too, so that one tick does not dial all saved addresses.
@@ -146,7 +156,13 @@ impl LinksActor {
             // Besides `next_dial`, which follows failed dials, `routes` has a back-off for a member that
             // answered here and then refused this one.
             let is_backing_off = target.last_member.is_some_and(|member| routes.is_backing_off(now, member));
-            if connected || target.dialling || target.next_dial > now || is_unneeded || is_backing_off {
+            if connected || target.dialling || is_unneeded {
+                continue;
+            }
+            if target.next_dial > now || is_backing_off {
+                let due =
+                    if is_backing_off { target.next_dial.max(now + REFUSED_POLL) } else { target.next_dial };
+                next_dial = Some(next_dial.map_or(due, |next| next.min(due)));
                 continue;
             }
             let attempt = self.attempt(routes, target.expected_member(), *address, target.expected.clone());
@@ -166,6 +182,7 @@ impl LinksActor {
                 }
             });
         }
+        next_dial
     }
 
     /// Chooses the next attempt to reach the member expected at `address`.
