@@ -198,6 +198,7 @@ impl Member {
         if member.dial_out_only {
             member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
+        member.shared_state.publish_fact(&FactKey::Frugal, Fact::Dialable(true));
         // An empty change publishes the initial fact.
         member.update(|_| {});
         Ok(Arc::new(member))

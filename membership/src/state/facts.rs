@@ -21,6 +21,12 @@ impl View {
         matches!(self.fact(&FactKey::Dialable), Some(Fact::Dialable(false)))
     }
 
+    /// Returns `true` if the member may rest, and lets its peers rest.
+    #[must_use]
+    pub fn is_frugal(&self) -> bool {
+        self.fact(&FactKey::Frugal).is_some()
+    }
+
     /// Returns the cluster's summary, if the member is the lead.
     #[must_use]
     pub fn cluster(&self) -> Option<&gossip::ClusterFact> {

@@ -63,6 +63,8 @@ fact_keys! {
     ApiTokens = "api-tokens", Fleet;
     /// Set to `false` by a member that other clusters cannot dial.
     Dialable = "dialable", Member;
+    /// Set by a member that may rest, and lets its peers rest.
+    Frugal = "frugal", Fleet;
     /// Properties of a node's host.
     Host = "host", Member;
     /// A node's load.
