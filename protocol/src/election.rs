@@ -111,4 +111,19 @@ pub enum ElectionMessage {
         /// Position of the last persisted record.
         last: Position,
     },
+    /// Lead → voter: follows an `Ask`, and proposes to stop renewing the lease. It goes only to members that
+    /// publish the fact `frugal`, because others cannot decode it.
+    Rest {
+        /// Nonce of that `Ask`.
+        nonce: u64,
+        /// The term held.
+        term: Term,
+    },
+    /// Voter → lead: it does not run for election while its failure detector sees the lead alive.
+    Resting {
+        /// Nonce of the proposal.
+        nonce: u64,
+        /// Term of the proposal.
+        term: Term,
+    },
 }

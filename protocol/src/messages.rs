@@ -267,7 +267,7 @@ pub enum ControlMessage {
         nonce: u64,
         /// The lead's term.
         term: Term,
-        /// Lease duration, counted by the node from its request.
+        /// Lease duration, counted by the node from its request. Zero tells a frugal node that it may rest.
         duration: Micros,
         /// Tokens that the lease does not cover. The node must stop and close them before the lease takes
         /// effect.
