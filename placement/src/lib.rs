@@ -6,6 +6,7 @@
 //! | [`ledger`] | a node: promises its own resources |
 //! | [`lead`], [`election`] | a cluster's lead: chooses nodes; and its election |
 //! | [`home`] | an application's owner: chooses clusters |
+//! | [`presence`] | the failure detector's view, which lets idle nodes and leads rest |
 //! | [`ranking`] | filters and scores |
 //! | [`rebalance`] | better places for all replicas of a cluster together |
 //! | [`pods`] | nodes for foreign pods |
@@ -24,6 +25,7 @@ pub mod home;
 pub mod lead;
 pub mod ledger;
 pub mod pods;
+pub mod presence;
 pub mod ranking;
 pub mod rebalance;
 pub mod rules;

@@ -8,6 +8,7 @@
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::rest::NodeRest;
 use super::{Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::ranking::score;
 use crate::rules::attempt::Stage;
@@ -41,6 +42,16 @@ impl Member {
         self.last_report
             .map_or(self.lease.last_answer(), |reported_at| reported_at.max(self.lease.last_answer()))
     }
+
+    /// Returns `true` if the node is lost, or has been silent for half the wait-out time and does not rest.
+    fn is_missing(&self, now: BootTime, wait_out: Micros) -> bool {
+        let is_excused = match self.rest {
+            NodeRest::Awake => false,
+            NodeRest::Resting { .. } => true,
+            NodeRest::Called { missing_at, .. } => now < missing_at,
+        };
+        self.lost || (!is_excused && now.since(self.last_contact()).0 >= wait_out.0 / 2)
+    }
 }
 
 impl Mandate {
@@ -60,8 +71,7 @@ impl Lead {
     /// node is lost, any node that has been silent for half the wait-out time also counts as missing.
     pub(super) fn update_brake(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wait_out = self.config.lease.wait_out();
-        let is_missing =
-            |member: &Member| member.lost || now.since(member.last_contact()).0 >= wait_out.0 / 2;
+        let is_missing = |member: &Member| member.is_missing(now, wait_out);
         // `BRAKE_WINDOW` is the time within which losses count as one failure.
         let is_long_lost = |member: &Member| {
             member.lost && member.lost_since.is_some_and(|since| now.since(since) >= BRAKE_WINDOW)
@@ -154,15 +164,11 @@ impl Lead {
         if !self.brake.release() {
             return Err(BrakeError::NotEngaged);
         }
-        // A node is missing by the same rule as in `update_brake`.
-        let missing_after = Micros(self.config.lease.wait_out().0 / 2);
+        let wait_out = self.config.lease.wait_out();
         let missing: Vec<NodeId> = self
             .members
             .iter()
-            .filter(|(node, m)| {
-                !self.excluded_from_brake.contains(node)
-                    && (m.lost || now.since(m.last_contact()) >= missing_after)
-            })
+            .filter(|(node, m)| !self.excluded_from_brake.contains(node) && m.is_missing(now, wait_out))
             .map(|(node, _)| *node)
             .collect();
         for node in missing {

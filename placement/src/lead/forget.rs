@@ -47,8 +47,9 @@ impl Lead {
         let name = member.name.clone();
         if !member.lost {
             let silence = member.last_report.map(|reported_at| now.since(reported_at));
-            // A node that has reported within half a lease is alive.
-            if let Some(since) = silence.filter(|since| since.0 < self.config.lease.duration.0 / 2) {
+            // A node that rests, or has reported within half a lease, is alive.
+            let is_alive = |since: &Micros| member.is_resting() || since.0 < self.config.lease.duration.0 / 2;
+            if let Some(since) = silence.filter(is_alive) {
                 return Err(ForgetError::StillAlive(since));
             }
             if !forced {

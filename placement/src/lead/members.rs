@@ -8,10 +8,11 @@
 use codeco_protocol::ids::{Incarnation, NodeId, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder};
 use codeco_protocol::token::{Term, Token};
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::contact::RunPermission;
+use super::rest::NodeRest;
 use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, NODES_MAX};
 use crate::rules::attempt::Stage;
 use crate::rules::lease::LeadLease;
@@ -64,6 +65,7 @@ impl Lead {
             self.request_new_term(term_seen, out);
             return;
         }
+        let is_routine = self.is_routine(from, facts.as_ref(), order.life);
         if has_facts {
             self.update_member(now, from, facts, held, order, out);
         }
@@ -88,8 +90,11 @@ impl Lead {
             return;
         }
         let revoke = self.reconcile_node(now, from, out);
+        let rest = self.rest_for(from, order.life).filter(|_| is_routine && revoke.is_empty());
         let Some(member) = self.members.get_mut(&from) else { return };
         member.lease.on_grant_sent(now);
+        member.rest = rest.unwrap_or_default();
+        self.next_loss_check = self.next_loss_check.min(member.lease.waited_out_at(&self.config.lease));
         if std::mem::take(&mut member.lost) {
             out.push(LeadOutput::Note(LeadNote::NodeBack(member.name.clone())));
         }
@@ -97,7 +102,7 @@ impl Lead {
         let grant = ControlMessage::LeaseGrant {
             nonce,
             term: self.term,
-            duration: self.config.lease.duration,
+            duration: if rest.is_some() { Micros(0) } else { self.config.lease.duration },
             revoke,
         };
         self.send(from, grant, out);
@@ -360,6 +365,8 @@ impl Lead {
             .members
             .iter()
             .filter(|(_, member)| member.reported.is_none() && member.next_fence <= now)
+            // A lost node that the failure detector misses too asks by itself when it is back.
+            .filter(|(node, member)| !(member.lost && self.presence.is_gone(**node)))
             .map(|(node, _)| *node)
             .collect();
         for node in due {
@@ -372,11 +379,13 @@ impl Lead {
 
     /// Marks as lost the members whose lease has certainly expired.
     pub(super) fn detect_lost_nodes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
+        self.call_resting_nodes(now, out);
         let lost: Vec<NodeId> = self
             .members
             .iter()
             .filter(|_| now >= self.inherited_leases_end)
             .filter(|(_, member)| !member.lost && member.lease.is_waited_out(now, &self.config.lease))
+            .filter(|(_, member)| member.lost_at(&self.config.lease).is_some_and(|at| at <= now))
             // A node that has just reported is alive and about to request a lease.
             .filter(|(_, member)| {
                 let silence = member.last_report.map(|reported_at| now.since(reported_at));
@@ -392,6 +401,7 @@ impl Lead {
             }
             let Some(member) = self.members.get_mut(&node) else { continue };
             member.lost = true;
+            member.rest = NodeRest::Awake;
             member.lost_since = Some(now);
             member.next_fence = now + self.config.resend;
             out.push(LeadOutput::Note(LeadNote::NodeLost(member.name.clone())));
@@ -399,7 +409,7 @@ impl Lead {
         }
         let config = self.config.lease;
         let present = self.members.values().filter(|member| !member.lost);
-        let next = present.map(|member| member.lease.waited_out_at(&config)).min();
+        let next = present.filter_map(|member| member.lost_at(&config)).min();
         self.next_loss_check = next.unwrap_or(now + config.wait_out()).max(self.inherited_leases_end);
         self.update_brake(now, out);
     }

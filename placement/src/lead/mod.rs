@@ -34,6 +34,7 @@ mod placing;
 mod preempt;
 mod record;
 mod replace;
+mod rest;
 mod retries;
 mod score_scale;
 mod state;
@@ -49,6 +50,7 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
+use crate::presence::Presence;
 use crate::ranking::advice::Advice;
 use crate::rules::attempt::Stage;
 use crate::rules::brake::{Brake, StepLimiter};
@@ -139,6 +141,7 @@ pub struct Lead {
     inherited_leases_end: BootTime,
     /// The next round of reminders to homes: its time, and the mandates to skip.
     reminders: (BootTime, usize),
+    presence: Presence,
 }
 
 impl Lead {
@@ -177,6 +180,7 @@ impl Lead {
             longest_lease: markers::LongestLease::default(),
             inherited_leases_end: BootTime(0),
             reminders: (BootTime(0), 0),
+            presence: Presence::default(),
         };
         for record in records {
             lead.replay(record);
@@ -277,6 +281,7 @@ impl Lead {
         for member in self.members.values_mut() {
             member.lease = LeadLease::assumed(now);
             member.reported = None;
+            member.rest = rest::NodeRest::Awake;
             member.next_fence = now;
             // Even a node lost in an earlier term must report or be waited out again before this lead may
             // decide.

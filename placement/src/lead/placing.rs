@@ -274,7 +274,11 @@ impl Lead {
             copies: occupants.copies_on(node),
             partners: ends.map(|end| end.partner_from(node, member)).collect(),
             bid: None,
-            age: member.last_report.map_or(Micros(u64::MAX), |reported_at| now.since(reported_at)),
+            // A resting node reports each change at once, so its last report is current.
+            age: match member.last_report {
+                Some(_) if member.is_resting() => Micros(0),
+                reported_at => reported_at.map_or(Micros(u64::MAX), |reported_at| now.since(reported_at)),
+            },
             free,
             expected_power: facts.and_then(|f| power_of(f, request.resources.cpu)),
             cost: facts.and_then(|f| cost_of(f, request.resources.cpu)),

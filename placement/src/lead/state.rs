@@ -13,6 +13,7 @@ use codeco_protocol::workload::{ChannelSpec, WorkloadSpec};
 use super::cause::Cause;
 use super::handover::StoredCheckpoint;
 use super::replace;
+use super::rest::NodeRest;
 use crate::rules::attempt::{Placement, Stage};
 use crate::rules::lease::LeadLease;
 
@@ -43,6 +44,7 @@ pub struct Member {
     pub order: ReportOrder,
     // The time at which `Fence`, the request for a report, is next sent.
     pub(super) next_fence: BootTime,
+    pub(super) rest: NodeRest,
 }
 
 /// A mandate of this cluster: the home's offer, the stage of the open attempt, and the lead's working state
@@ -197,6 +199,7 @@ impl Member {
             lost_since: None,
             order: Default::default(),
             next_fence: now,
+            rest: NodeRest::Awake,
         }
     }
 }

@@ -60,6 +60,11 @@ pub(super) struct Transfers {
 }
 
 impl Transfers {
+    /// Returns `true` if no move waits for its start.
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// The copies whose planned moves have not begun.
     pub(super) fn copies(&self) -> impl Iterator<Item = Token> {
         self.waiting.iter().map(|transfer| transfer.token)

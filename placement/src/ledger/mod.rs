@@ -12,6 +12,7 @@ mod invariants;
 mod orders;
 mod record;
 mod recover;
+mod rest;
 mod runtime_events;
 
 use std::collections::BTreeMap;
@@ -28,10 +29,12 @@ use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, MilliWatts};
 use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 
+use crate::presence::Presence;
 use crate::rules::lease::{LeaseConfig, NodeLease};
 use crate::rules::slot::Slot;
 
 pub use record::{LedgerRecord, Maintenance};
+pub(crate) use rest::same_but_for_measurements;
 
 /// Maximum number of replicas that a node remembers, held or closed. Orders for further replicas are not
 /// answered.
@@ -123,6 +126,8 @@ pub enum LedgerInput {
         /// The status.
         fact: RuntimeFact,
     },
+    /// The failure detector's view of the cluster. Without it the node never rests.
+    Presence(Presence),
 }
 
 /// An effect for the shell to carry out, in order.
@@ -248,6 +253,7 @@ pub struct Ledger {
     earlier_life_ends: Option<BootTime>,
     /// The other member that owns this journal, and the incarnation that starts once its copies have ended.
     former_owner: Option<(NodeId, Incarnation)>,
+    rest: rest::Rest,
 }
 
 impl Ledger {
@@ -257,6 +263,7 @@ impl Ledger {
         let before = self.before_step(&input, out);
         // A node whose capacity has shrunk keeps its copies, so it may already be overcommitted.
         let was_overcommitted = cfg!(debug_assertions) && !self.is_within_capacity();
+        self.note_news(&input);
         match input {
             // No order is obeyed while another member's copies are being stopped.
             LedgerInput::Message { .. } if self.former_owner.is_some() => {}
@@ -276,9 +283,11 @@ impl Ledger {
             LedgerInput::Capacity { capacity, foreign } => {
                 self.capacity = capacity;
                 self.foreign = foreign;
+                self.wake_if_changed(now, out);
                 // Skip the check below: the new capacity may be less than what is allocated.
                 return;
             }
+            LedgerInput::Presence(presence) => self.set_presence(presence),
             LedgerInput::Taints(taints) => self.set_taints(now, taints, out),
             LedgerInput::RoundTrips(list) => self.round_trips = list,
             LedgerInput::Coordinate(coordinate) => self.coordinate = Some(coordinate),
@@ -293,6 +302,7 @@ impl Ledger {
                 self.reopen_if_empty(out);
             }
         }
+        self.wake_if_changed(now, out);
         debug_assert!(was_overcommitted || self.is_within_capacity(), "I1: allocations fit the capacity");
         #[cfg(debug_assertions)]
         self.check_step(now, &before, out);
@@ -335,7 +345,7 @@ impl Ledger {
             self.close_token(&replica, token, out);
         }
         self.close_vanished(now, out);
-        if !self.lease.is_valid(now) && !self.lease_ended_noted {
+        if !self.is_in_touch(now) && !self.lease_ended_noted {
             self.lease_ended_noted = true;
             out.push(LedgerOutput::Note(LedgerNote::LeaseEnded));
         }
@@ -349,6 +359,8 @@ impl Ledger {
         self.next_lease_request = now + Micros(self.granted_duration.0 / 3);
         let Some(lead) = self.lead.filter(|_| self.former_owner.is_none()) else { return };
         let nonce = self.lease.start_request(now);
+        self.rest.on_request(nonce);
+        self.expect_answer(now);
         let (term_seen, incarnation, held) = (self.term, self.incarnation, self.held_briefs());
         let facts = self.facts_to_send(now, nonce);
         let order = self.next_report_order();
@@ -369,7 +381,9 @@ impl Ledger {
         let facts = self.facts();
         let resend_after = Micros(self.config.lease.duration.0.saturating_mul(FACTS_EVERY_LEASES));
         let lead_has_them = self.facts_acked.as_ref().is_some_and(|(term, acked_at, acked)| {
-            *term == self.term && now.since(*acked_at) < resend_after && *acked == facts
+            let age = now.since(*acked_at);
+            *term == self.term
+                && ((age < resend_after && *acked == facts) || self.may_omit_at_rest(acked, age, &facts))
         });
         if lead_has_them {
             return None;

@@ -124,20 +124,27 @@ impl Ledger {
             self.handle_close(from, term, &replica, token, out);
         }
         let duration = duration.min(self.config.lease.duration);
-        if !self.lease.on_granted(nonce, duration) {
+        // A grant of zero duration needs no majority behind it, so it admits no incarnation.
+        let allows_rest = duration == Micros(0);
+        if (allows_rest && !self.admitted) || !self.lease.on_granted(nonce, duration) {
             return;
         }
-        self.granted_duration = duration.max(REQUEST_LEASE_MIN);
-        self.next_lease_request = self.next_lease_request.min(now + Micros(self.granted_duration.0 / 3));
-        self.begin_to_wait_out(now, duration, out);
         if self.facts_in_flight.as_ref().is_some_and(|(sent_nonce, _)| *sent_nonce == nonce) {
             self.facts_acked = self.facts_in_flight.take().map(|(_, facts)| (term, now, facts));
         }
+        self.lease_ended_noted = false;
+        if allows_rest {
+            self.on_rest_allowed(now, nonce);
+            return;
+        }
+        self.rest.on_lease();
+        self.granted_duration = duration.max(REQUEST_LEASE_MIN);
+        self.next_lease_request = self.next_lease_request.min(now + Micros(self.granted_duration.0 / 3));
+        self.begin_to_wait_out(now, duration, out);
         if !self.admitted {
             self.admitted = true;
             out.push(LedgerOutput::Journal(LedgerRecord::Admitted));
         }
-        self.lease_ended_noted = false;
         out.push(LedgerOutput::LeaseUntil(self.lease.until()));
         self.start_runnable(now, out);
     }

@@ -28,6 +28,7 @@ impl Ledger {
             granted_duration: config.lease.duration,
             earlier_life_ends: None,
             former_owner: None,
+            rest: super::rest::Rest::default(),
             facts_in_flight: None,
             facts_acked: None,
             config,

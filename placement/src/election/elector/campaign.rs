@@ -58,6 +58,7 @@ impl Elector {
         } else {
             self.not_before.max(self.voter_state.bound_until())
         };
+        let earliest = earliest.max(self.rest.until());
         // A single voter has no competitor, so it needs no random delay.
         Some(if electorate.majority() == 1 {
             earliest
@@ -206,6 +207,11 @@ impl Elector {
     ) {
         let VoteRequest { nonce, term, last, pre_vote: is_pre_vote } = request;
         let (from, lease, incarnation) = (term.owner, self.lease(), self.incarnation);
+        if is_pre_vote && self.defends_rest(now, from) {
+            let promised = self.voter_state.promised();
+            self.send(from, ElectionMessage::Refused { life: incarnation, promised }, out);
+            return;
+        }
         // A leader whose lease has expired normally waits a grace period for late answers. It yields to
         // another candidate at once.
         let own_lease_expired = matches!(&self.role, RaftRole::Leader(leadership) if leadership.elected && now >= leadership.quorum.lease_until());
@@ -246,6 +252,9 @@ impl Elector {
             self.step_down(now, "voted for another lead", out);
             self.backoff.on_term_start(now, previous_lease_end, lease.duration);
             self.randomize_election_delay();
+        }
+        if !is_pre_vote {
+            self.rest.on_granted(term, nonce);
         }
         // This member becomes `warm` once it follows a lead and has records of that lead's term.
         self.warm |= !is_pre_vote && self.voter_state.last().term == term;

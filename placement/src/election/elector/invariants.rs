@@ -22,6 +22,10 @@ impl Elector {
         self.check_voter(&before.voter, out);
         self.check_role();
         let is_of_lead = |output: &ElectorOutput| match output {
+            // An allowance to rest promises nothing.
+            ElectorOutput::Send { message: ControlMessage::LeaseGrant { duration, revoke, .. }, .. } => {
+                duration.0 > 0 || !revoke.is_empty()
+            }
             ElectorOutput::Send { message, .. } => !matches!(message, ControlMessage::Election(_)),
             _ => false,
         };

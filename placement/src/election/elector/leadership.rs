@@ -15,6 +15,7 @@ use super::super::electorate::{Electorate, Voter};
 use super::super::quorum::QuorumTracker;
 use super::record::{ElectionRecord, Entry};
 use super::replication::FollowerProgress;
+use super::rest::LeadRest;
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole};
 use crate::lead::{Lead, LeadInput, LeadOutput};
 use crate::rules::lease::LeaseConfig;
@@ -50,6 +51,7 @@ pub(super) struct Leadership {
     /// The position of the last record at the start of the candidacy; `initial_lease` is based on the records
     /// up to there.
     pub(super) candidacy_position: Option<Position>,
+    pub(super) rest: LeadRest,
 }
 
 impl Leadership {
@@ -76,6 +78,7 @@ impl Leadership {
             next_send: now,
             initial_lease: lease.duration,
             candidacy_position: None,
+            rest: LeadRest::default(),
         }
     }
 
@@ -96,6 +99,11 @@ impl Leadership {
             && self.quorum.electorate().quorum_value(certainly_bound_until).is_some_and(|until| now < until)
     }
 
+    /// Returns `true` if outputs of the lead wait for a majority.
+    pub(super) fn holds_back(&self) -> bool {
+        !self.held_back.is_empty()
+    }
+
     /// Makes the next heartbeat due at once, for a voter that has just caught up.
     pub(super) fn heartbeat_now(&mut self, now: BootTime) {
         self.next_heartbeat = self.next_heartbeat.min(now);
@@ -111,6 +119,15 @@ impl Elector {
     /// Runs the timers of a candidate or leader. `lead_ticked` is `true` if the lead has just checked its own
     /// timers.
     pub(super) fn tick_leadership(&mut self, now: BootTime, lead_ticked: bool, out: &mut Vec<ElectorOutput>) {
+        let mut lead_ticked = lead_ticked;
+        if self.is_resting() {
+            if !std::mem::replace(&mut lead_ticked, true) {
+                self.feed_lead(now, vec![LeadInput::Tick], out);
+            }
+            if self.update_rest(now) {
+                return;
+            }
+        }
         self.revert_failed_addition(now, out);
         let RaftRole::Leader(leadership) = &self.role else { return };
         if !leadership.elected && leadership.candidacy_deadline <= now {
@@ -125,7 +142,7 @@ impl Elector {
         let extra_grace =
             lease.0.saturating_mul(self.backoff.factor(leadership.quorum.lease_until(), lease) - 1);
         let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(extra_grace));
-        let grace_is_over = leadership.elected && now >= leadership.quorum.lease_until() + grace;
+        let grace_is_over = leadership.elected && now >= leadership.decides_until() + grace;
         if grace_is_over {
             self.step_down(now, "a majority of the voters does not answer", out);
             self.withdraw(now);
@@ -144,6 +161,7 @@ impl Elector {
         self.reconfigure(now, out);
         self.replicate(now, out);
         self.release_committed_outputs(now, out);
+        self.update_rest(now);
     }
 
     /// Requests votes or, once elected, lease renewals. It asks three times per lease, so that two lost
@@ -160,10 +178,11 @@ impl Elector {
             let nonce = leadership.quorum.start_request(now, me);
             leadership.quorum.on_granted(me, nonce, lease.duration);
         }
-        let mut messages = Vec::new();
+        let (mut messages, mut renewals) = (Vec::new(), Vec::new());
         for (member, follower) in &leadership.followers {
             let Some(incarnation) = follower.incarnation else { continue };
             let nonce = leadership.quorum.start_request(now, Self::as_voter(*member, incarnation));
+            renewals.push((*member, nonce));
             messages.push((
                 *member,
                 ElectionMessage::Ask { life: incarnation, nonce, term, last, pre_vote: false },
@@ -172,6 +191,7 @@ impl Elector {
         for (to, message) in messages {
             self.send(to, message, out);
         }
+        self.propose_rest(now, renewals, out);
     }
 
     /// Handles a vote or a lease renewal. `last` is the position of the voter's last record.
@@ -247,7 +267,8 @@ impl Elector {
             return;
         }
         let mut outputs = Vec::new();
-        self.lead.set_own_lease(leadership.quorum.lease_until());
+        self.lead.set_own_lease(leadership.decides_until());
+        self.lead.set_presence(self.presence.clone());
         self.lead.handle_all(now, inputs, &mut outputs);
         self.handle_lead_outputs(now, outputs, out);
     }
@@ -257,9 +278,13 @@ impl Elector {
     fn handle_lead_outputs(&mut self, now: BootTime, outputs: Vec<LeadOutput>, out: &mut Vec<ElectorOutput>) {
         let mut term_to_exceed = None;
         for output in outputs {
+            let allows_rest = output.allows_rest();
             match output {
                 LeadOutput::Journal(record) => self.append(Entry::Lead(record), out),
                 LeadOutput::NeedsTerm(above) => term_to_exceed = Some(above),
+                LeadOutput::Send { to, message } if allows_rest => {
+                    out.push(ElectorOutput::Send { to, message })
+                }
                 other => {
                     if let RaftRole::Leader(leadership) = &mut self.role {
                         leadership.held_back.push_back((leadership.quorum.last().sequence, other));
@@ -284,8 +309,12 @@ impl Elector {
         out: &mut Vec<ElectorOutput>,
         command: impl FnOnce(&mut Lead, BootTime, &mut Vec<LeadOutput>) -> T,
     ) -> Option<T> {
-        if !self.is_leading(now) {
+        if !self.is_in_charge(now) {
             return None;
+        }
+        self.excuse_rest(now);
+        if let RaftRole::Leader(leadership) = &self.role {
+            self.lead.set_own_lease(leadership.decides_until());
         }
         #[cfg(debug_assertions)]
         let before = self.before_step(out);

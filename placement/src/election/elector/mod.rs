@@ -16,6 +16,7 @@ mod leadership;
 mod reconfigure;
 mod record;
 mod replication;
+mod rest;
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::electorate::{Electorate, Voter, VoterRole};
 use super::voter::VoterState;
 use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
+use crate::presence::Presence;
 use crate::ranking::advice::Advice;
 use crate::rules::Rule;
 use crate::rules::lease::LeaseConfig;
@@ -119,6 +121,8 @@ pub enum ElectorInput {
     Clock(codeco_protocol::units::WallTime),
     /// Time has passed.
     Tick,
+    /// The failure detector's view of the cluster. Without it neither the election nor any node rests.
+    Presence(Presence),
 }
 
 /// An effect for the shell to carry out, in order.
@@ -198,6 +202,8 @@ pub struct Elector {
     /// True if this life of the process has led, or has followed a lead and held its records. Until then, the
     /// member knows only what its own disk says.
     warm: bool,
+    presence: Presence,
+    rest: rest::VoterRest,
 }
 
 impl Elector {
@@ -239,6 +245,8 @@ impl Elector {
             out_of_order: BTreeMap::new(),
             removed_in_version: None,
             warm: false,
+            presence: Presence::default(),
+            rest: rest::VoterRest::default(),
             config,
         };
         Ok((elector, out))
@@ -248,6 +256,7 @@ impl Elector {
     pub fn handle(&mut self, now: BootTime, input: ElectorInput, out: &mut Vec<ElectorOutput>) {
         #[cfg(debug_assertions)]
         let before = self.before_step(out);
+        self.excuse_rest(now);
         // A lead that has just handled an input has also checked its timers, so it needs no tick.
         let mut lead_ticked = false;
         match input {
@@ -271,6 +280,7 @@ impl Elector {
                 self.feed_lead(now, vec![LeadInput::Clock(wall)], out);
             }
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
+            ElectorInput::Presence(presence) => self.set_presence(now, presence),
             ElectorInput::Tick => {}
         }
         self.tick_role(now, lead_ticked, out);
@@ -295,6 +305,7 @@ impl Elector {
         if !to_lead.is_empty() {
             #[cfg(debug_assertions)]
             let before = self.before_step(out);
+            self.excuse_rest(now);
             self.feed_lead(now, to_lead, out);
             self.tick_role(now, true, out);
             #[cfg(debug_assertions)]
@@ -347,6 +358,8 @@ impl Elector {
                 }
             }
             M::Stored { life: incarnation, last } => self.handle_stored(now, from, incarnation, last, out),
+            M::Rest { nonce, term } => self.handle_rest(now, from, (term, nonce), out),
+            M::Resting { nonce, term } => self.handle_resting(from, (term, nonce)),
         }
     }
 
@@ -508,11 +521,13 @@ impl Elector {
     /// Returns the time at which the next [`ElectorInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        let idle_tick = now + Micros::from_secs(1);
+        let idle_tick = now + self.presence.interval().max(Micros::from_secs(1));
         let next = match &self.role {
             RaftRole::Follower => self.election_deadline().unwrap_or(idle_tick),
             RaftRole::PreCandidate(pre_vote) => pre_vote.next_send.min(pre_vote.deadline),
-            RaftRole::Leader(leadership) => leadership.next_tick().min(self.lead.next_tick(now)),
+            RaftRole::Leader(leadership) => {
+                leadership.rest.until.unwrap_or_else(|| leadership.next_tick().min(self.lead.next_tick(now)))
+            }
         };
         // The lower limit prevents a busy loop on an overdue timer.
         next.max(now + Micros::from_millis(2))

@@ -1,0 +1,99 @@
+//! The failure detector's view of a cluster, which stands in for leases while there is nothing to protect.
+//!
+//! Asking for a lease less often, declaring a node lost later and running for election later are always safe.
+//! So presence affects liveness only: it may be late or wrong, and no rule in [`crate::rules`] reads it.
+//! Without it nothing rests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use codeco_membership::{Liveness, Views};
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::units::Micros;
+
+/// Default time between two reports of a resting node, and between two renewals of a resting lead.
+pub const REST_INTERVAL: Micros = Micros::from_secs(10);
+/// The same on metered links.
+pub const REST_INTERVAL_METERED: Micros = Micros::from_secs(30);
+/// Intervals of silence after which the failure detector is not believed: the process may live while its
+/// core or its session is broken.
+const SILENT_INTERVALS_MAX: u64 = 2;
+
+/// The state of one member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Seen {
+    /// Alive in the given life of its process, and able to rest.
+    Alive(u64),
+    /// Suspect or dead: it has been silent for the detector's timeout.
+    Silent,
+    /// It has announced its departure.
+    Left,
+}
+
+/// The members of a cluster, this one included. Those that are alive but cannot rest are left out.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub struct Presence {
+    interval: Micros,
+    members: Arc<BTreeMap<MemberId, Seen>>,
+}
+
+impl Presence {
+    /// Creates a presence under which resting members report every `interval`.
+    #[must_use]
+    pub fn new(interval: Micros, members: impl IntoIterator<Item = (MemberId, Seen)>) -> Self {
+        Self { interval, members: Arc::new(members.into_iter().collect()) }
+    }
+
+    /// Derives the presence of `own`'s cluster from the failure detector and gossip. A member that is cut off
+    /// hears no rumors, so all others count as silent.
+    #[must_use]
+    pub fn observed(
+        interval: Micros,
+        own: &Identity,
+        members: Vec<(Identity, Liveness)>,
+        views: &Views,
+        is_cut_off: bool,
+    ) -> Self {
+        let peers = members.into_iter().filter(|(member, _)| member.cluster() == own.cluster());
+        let peers = peers.filter_map(|(member, liveness)| {
+            let seen = match liveness {
+                Liveness::Left => Seen::Left,
+                Liveness::Alive if !is_cut_off => {
+                    Seen::Alive(views.get(member.id).filter(|view| view.is_frugal())?.map_version().life)
+                }
+                _ => Seen::Silent,
+            };
+            Some((member.id, seen))
+        });
+        // A core never outlives its own process, so any life will do.
+        Self::new(interval, peers.chain([(own.id, Seen::Alive(0))]))
+    }
+
+    pub(crate) fn interval(&self) -> Micros {
+        self.interval
+    }
+
+    /// Returns the longest silence of a resting member.
+    pub(crate) fn silence_max(&self) -> Micros {
+        Micros(self.interval.0.saturating_mul(SILENT_INTERVALS_MAX))
+    }
+
+    pub(crate) fn of(&self, member: MemberId) -> Option<Seen> {
+        self.members.get(&member).copied()
+    }
+
+    /// Returns the life of a member that is alive and able to rest.
+    pub(crate) fn life_of(&self, member: MemberId) -> Option<u64> {
+        match self.of(member)? {
+            Seen::Alive(life) => Some(life),
+            Seen::Silent | Seen::Left => None,
+        }
+    }
+
+    pub(crate) fn is_gone(&self, member: MemberId) -> bool {
+        matches!(self.of(member), Some(Seen::Silent | Seen::Left))
+    }
+}
+
+#[cfg(test)]
+mod tests;
