@@ -43,6 +43,8 @@ pub struct LeadDigest {
     // The electorate's version.
     electorate: Option<u64>,
     braked: bool,
+    // A lead that begins to rest may take no further step soon.
+    resting: bool,
 }
 
 impl LeadDigest {
@@ -57,6 +59,7 @@ impl LeadDigest {
             mandates: lead.mandates().count(),
             electorate: elector.electorate().map(Electorate::version),
             braked: lead.brake().is_some(),
+            resting: elector.is_resting(),
         }
     }
 }
@@ -100,7 +103,7 @@ pub fn electorate_fact(lead: &Lead, elector: &Elector, now: BootTime) -> Option<
         member: voter.member,
         life: voter.incarnation,
         witness: role == VoterRole::Witness,
-        answers: elector.granted_until(voter) > now,
+        answers: elector.is_supported_by(voter, now),
     });
     Some(ElectorateFact { term: lead.term(), version: electorate.version(), voters: voters.collect() })
 }
