@@ -7,6 +7,7 @@ mod exec;
 mod inspector;
 mod load;
 mod options;
+mod presence;
 mod rapl;
 mod rebalancing;
 mod renewal;
@@ -412,7 +413,8 @@ fn build_supervision_tree(
 
     let (mdm, mdm_ref) = mdm_child(config, member, workloads, &ledger_ref, policy);
     let (netma, netma_ref) = netma(member, &ledger_ref, config.membership.period, policy);
-    let (follow, _) = watch::follow_lead(&watcher, member, &ledger_ref, &elector_ref, policy);
+    let presence = presence::PresenceFeed::new(config, member);
+    let (follow, _) = watch::follow_lead(&watcher, member, presence, &ledger_ref, &elector_ref, policy);
     let (identity, _) = identity_child(renewals, member, &watcher, policy);
     faults = faults
         .with("mdm", panic_by(&mdm_ref, || PeriodicMessage::Panic))

@@ -33,6 +33,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use futures::FutureExt as _;
 
 use super::options::AgentConfig;
+use super::presence::PresenceFeed;
 use super::rebalancing::PLAN_WITHIN;
 use super::watch::ElectorStatus;
 use super::workloads::{Workloads, WorkloadsMessage, capacity_inputs};
@@ -57,10 +58,11 @@ pub(super) fn restore_ledger(
         first_nonce: 0,
     };
     let (capacity, workloads) = (config.capacity.clone(), Arc::clone(workloads));
+    let presence = PresenceFeed::new(config, member);
     Arc::new(move || {
         let (path, workloads, find_lead) = (path.clone(), Arc::clone(&workloads), Arc::clone(&find_lead));
         let mut ledger_config = ledger_config.clone();
-        let capacity = capacity.clone();
+        let (capacity, presence) = (capacity.clone(), Arc::clone(&presence));
         async move {
             // Nonces number the requests. Deriving the first from the time since boot sets it apart from
             // those of earlier lives.
@@ -71,6 +73,7 @@ pub(super) fn restore_ledger(
                 workloads.reported_capacity().unwrap_or(NodeCapacity { capacity, ..NodeCapacity::default() });
             let mut inputs = Vec::from(capacity_inputs(node_capacity));
             inputs.extend(workloads.startup_inputs(&ledger).await?);
+            inputs.push(LedgerInput::Presence(presence.current()));
             inputs.extend(find_lead().map(LedgerInput::LeadIs));
             Ok(RestoredCore { core: ledger, journal: opened.journal, outputs, inputs })
         }
@@ -97,8 +100,9 @@ pub(super) fn restore_elector(
     lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     // The seed mixes the upper half of the member id with the time since boot.
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
+    let presence = PresenceFeed::new(config, member);
     Arc::new(move || {
-        let (path, lead_config) = (path.clone(), lead_config.clone());
+        let (path, lead_config, presence) = (path.clone(), lead_config.clone(), Arc::clone(&presence));
         async move {
             let opened = open(path).await?;
             // Nonces number the requests. Deriving the first from the time since boot sets it apart from
@@ -108,7 +112,8 @@ pub(super) fn restore_elector(
             let (core, outputs) =
                 Elector::recover(elector_config, &opened.records, Incarnation::random(), boot_now())
                     .map_err(|e| format!("{ELECTION_JOURNAL}: {e}"))?;
-            Ok(RestoredCore { core, journal: opened.journal, outputs, inputs: vec![ElectorInput::Tick] })
+            let inputs = vec![ElectorInput::Presence(presence.current()), ElectorInput::Tick];
+            Ok(RestoredCore { core, journal: opened.journal, outputs, inputs })
         }
         .boxed()
     })
@@ -186,7 +191,7 @@ impl Effects<Ledger> for LedgerEffects {
     }
 
     fn observe(&self, ledger: &Ledger) {
-        let ready = ledger.is_admitted() && ledger.lease_until() > boot_now();
+        let ready = ledger.is_admitted() && ledger.is_in_touch(boot_now());
         if ready {
             self.member.readiness.met("lease");
         } else {
@@ -294,7 +299,7 @@ pub(super) struct ElectorEffects {
 }
 
 /// Interval for publishing values that are not in the digest, such as free resources. Computing them scans
-/// every node, and the lead receives several messages per node each second.
+/// every node, and a busy lead receives several messages per node each second.
 const FULL_PUBLISH_INTERVAL: Micros = Micros::from_millis(250);
 
 impl Effects<Elector> for ElectorEffects {
@@ -321,8 +326,8 @@ impl Effects<Elector> for ElectorEffects {
             self.member.shared_state.notify_fleet_change();
         }
         match elected {
-            // This node is the lead, and its lease as lead is valid.
-            Some(lead) if elector.is_leading(now) => {
+            // This node is the lead, and its lease as lead is valid or it rests.
+            Some(lead) if elector.is_in_charge(now) => {
                 if lead.needs_drain_plan(now) {
                     self.drained.send_replace(now.0);
                 }

@@ -21,6 +21,7 @@ use codeco_protocol::token::Term;
 use futures::FutureExt as _;
 
 use super::options::AgentConfig;
+use super::presence::PresenceFeed;
 
 /// Maximum number of remembered peer addresses.
 const PEERS_MAX: usize = 1_024;
@@ -190,6 +191,7 @@ impl LinksObserver for AgentWatcher {
 pub(super) fn follow_lead(
     watcher: &Arc<AgentWatcher>,
     member: &Arc<Member>,
+    presence: Arc<PresenceFeed>,
     ledger: &ChildRef<CoreMessage<Ledger>>,
     elector: &ChildRef<CoreMessage<Elector>>,
     policy: Policy,
@@ -200,6 +202,7 @@ pub(super) fn follow_lead(
     let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
     let triggers = vec![member.shared_state.subscribe_fleet_changes()];
     change_driven_child("follow-lead", policy, interval, triggers, move || {
+        presence.update(&ledger, &elector);
         let (watcher, member) = (Arc::clone(&watcher), Arc::clone(&member));
         let (ledger, elector, last_sent) = (ledger.clone(), elector.clone(), Arc::clone(&last_sent));
         async move {

@@ -1,0 +1,51 @@
+//! Passes the failure detector's view of the cluster to the ledger and the elector, so that they may rest.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use codeco_actors::process::{Member, MembershipProfile};
+use codeco_actors::supervision::ChildRef;
+use codeco_actors::swm::actor::CoreMessage;
+use codeco_placement::election::elector::{Elector, ElectorInput};
+use codeco_placement::ledger::{Ledger, LedgerInput};
+use codeco_placement::presence::{Presence, REST_INTERVAL, REST_INTERVAL_METERED};
+use codeco_protocol::units::Micros;
+
+use super::options::AgentConfig;
+
+/// The source of this member's presence.
+pub(super) struct PresenceFeed {
+    member: Arc<Member>,
+    interval: Micros,
+    /// The presence that both cores have received.
+    sent: Mutex<Presence>,
+}
+
+impl PresenceFeed {
+    pub(super) fn new(config: &AgentConfig, member: &Arc<Member>) -> Arc<Self> {
+        let is_metered = config.membership.period == MembershipProfile::Metered.config().period;
+        let interval = if is_metered { REST_INTERVAL_METERED } else { REST_INTERVAL };
+        Arc::new(Self { member: Arc::clone(member), interval, sent: Mutex::default() })
+    }
+
+    /// Returns the current presence. A core that starts takes it from here.
+    pub(super) fn current(&self) -> Presence {
+        let state = &self.member.shared_state;
+        let (members, is_cut_off) = (state.members(), self.member.fact().cut_off);
+        state.with_views(|views| Presence::observed(self.interval, &state.own, members, views, is_cut_off))
+    }
+
+    /// Sends the presence if it has changed. A failed send is repeated in the next call.
+    pub(super) fn update(
+        &self,
+        ledger: &ChildRef<CoreMessage<Ledger>>,
+        elector: &ChildRef<CoreMessage<Elector>>,
+    ) {
+        let presence = self.current();
+        let mut sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        if *sent != presence {
+            let to_ledger = ledger.try_send(CoreMessage::Input(LedgerInput::Presence(presence.clone())));
+            let to_elector = elector.try_send(CoreMessage::Input(ElectorInput::Presence(presence.clone())));
+            *sent = if to_ledger.is_ok() && to_elector.is_ok() { presence } else { Presence::default() };
+        }
+    }
+}
