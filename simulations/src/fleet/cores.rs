@@ -5,6 +5,7 @@
 mod elector;
 mod home;
 mod ledger;
+mod presence;
 
 use codeco_protocol::units::BootTime;
 

@@ -8,6 +8,7 @@ use codeco_placement::election::elector::{ElectionRecord, Elector, ElectorInput,
 use codeco_placement::home::{Home, HomeConfig, HomeInput};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
+use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, Incarnation};
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::units::BootTime;
@@ -41,7 +42,7 @@ impl World {
         }
         self.orphan_links(host);
         let Some(process) = self.machines[host].process.take() else { return Ok(()) };
-        let was_leading = process.elector.as_ref().is_some_and(|elector| elector.is_leading(clock));
+        let was_leading = process.elector.as_ref().is_some_and(|elector| elector.is_in_charge(clock));
         self.counts.crashes += 1;
         self.counts.lead_crashes += u64::from(was_leading);
         self.counts.hub_crashes += u64::from(self.machines[host].node.is_none());
@@ -142,6 +143,7 @@ impl World {
             .network
             .measured
             .then(|| SimNetworkMonitor::new(machine.identity.id, self.ring.period, clock));
+        process.knowledge.publish_fact(clock, &FactKey::Frugal, Fact::Dialable(true));
         self.machines[host].process = Some(Box::new(process));
         self.note(host, format_args!("starts"));
         self.publish_member(host);
@@ -176,8 +178,9 @@ impl World {
         match core {
             Core::Ledger => self.start_ledger(host),
             Core::Elector => self.start_elector(host),
-            Core::Home => self.start_home(host),
-        }
+            Core::Home => return self.start_home(host),
+        }?;
+        self.feed_presence(host, true)
     }
 
     fn start_ledger(&mut self, host: usize) -> Result<(), Violation> {

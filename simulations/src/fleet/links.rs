@@ -81,6 +81,7 @@ impl World {
                     process.cut_off = cut_off;
                     process.fact.cut_off = cut_off;
                 }
+                self.mark_views_changed(host);
                 self.publish_member(host);
             }
         }

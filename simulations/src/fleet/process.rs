@@ -363,6 +363,8 @@ pub(crate) struct Process {
     pub(crate) electorate: Option<(Term, u64)>,
     /// The value of `change_count` at the last reconciliation.
     pub(crate) reconciled_count: u64,
+    /// The presence last passed to the cores.
+    pub(crate) presence: codeco_placement::presence::Presence,
     pub(crate) fact: MemberFact,
     // The digest of the cluster facts last published as lead, and the time of that.
     pub(crate) lead_digest: Option<(BootTime, LeadDigest)>,
@@ -416,6 +418,7 @@ impl Process {
             term: None,
             electorate: None,
             reconciled_count: 0,
+            presence: Default::default(),
             fact,
             lead_digest: None,
             apps: BTreeMap::new(),

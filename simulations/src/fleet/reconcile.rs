@@ -66,6 +66,9 @@ impl World {
                 self.feed_elector(host, ElectorInput::GossipedElectorate { term, electorate })?;
             }
         }
+        if views_changed {
+            self.feed_presence(host, false)?;
+        }
         self.dial_required_peers(host);
         let Some(process) = &self.machines[host].process else { return Ok(()) };
         if process.is_home() {

@@ -51,6 +51,7 @@ impl World {
         let waiting = elector.elected_lead().map(BrakeOracle::before_step).unwrap_or_default();
         let term_before = elector.elected_lead().map(codeco_placement::lead::Lead::term);
         let was_leading = elector.is_leading(now);
+        let was_resting = elector.is_resting();
         let was_ready = elector.lead().is_ready();
         let clone_before =
             replayed.as_ref().and_then(|input| crate::engine::replay::clone_before_step(elector, now, input));
@@ -66,7 +67,8 @@ impl World {
         let mut out = Vec::new();
         elector.handle_all(now, inputs, &mut out);
         // A plain lease renewal changes nothing that is checked here.
-        let is_plain_renewal = only_renewals && out.iter().all(is_plain_grant);
+        let is_plain_renewal =
+            only_renewals && out.iter().all(is_plain_grant) && elector.is_resting() == was_resting;
         if let Some(lead) = elector.elected_lead().filter(|_| !is_plain_renewal) {
             check_links(lead)?;
             // The brake check also enforces the limit on moves per second, which needs these three values.
@@ -211,7 +213,7 @@ impl World {
             }
             return;
         };
-        if !elector.is_leading(now) {
+        if !elector.is_in_charge(now) {
             return;
         }
         // The digest summarises the lead's state, to detect changes.

@@ -184,7 +184,7 @@ impl World {
         let now = self.read_clock(host);
         let Some(process) = &mut self.machines[host].process else { return };
         let Some(ledger) = &process.ledger else { return };
-        let ready = ledger.is_admitted() && ledger.lease_until() > now;
+        let ready = ledger.is_admitted() && ledger.is_in_touch(now);
         let term = ledger.term();
         let is_unchanged = process.fact.term == term && process.fact.not_ready.is_none() == ready;
         if is_routine && is_unchanged && process.fact.node.is_some() {

@@ -94,7 +94,7 @@ impl World {
     pub(crate) fn lead_of(&self, cluster: usize) -> Option<(usize, &Lead)> {
         let leading = self.nodes_of(cluster).filter_map(|host| {
             let elector = self.machines[host].process.as_ref()?.elector.as_ref()?;
-            let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(host)))?;
+            let lead = elector.elected_lead().filter(|_| elector.is_in_charge(self.read_clock(host)))?;
             Some((host, lead))
         });
         leading.max_by_key(|(_, lead)| lead.term())
