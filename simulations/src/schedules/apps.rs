@@ -151,8 +151,12 @@ impl World {
         let profiles = [Profile::Balanced, Profile::Resilience, Profile::Greenness, Profile::Cost];
         // Two applications in three are `fence`. Each has one or two services, and one service in four needs
         // an SSD.
-        let partition =
-            if self.rng.u8(0..3) < 2 { PartitionPolicy::Fence } else { PartitionPolicy::Autonomous };
+        let avoids_fence = self.detector.as_ref().is_some_and(|detector| detector.avoids_fence);
+        let partition = if self.rng.u8(0..3) < 2 && !avoids_fence {
+            PartitionPolicy::Fence
+        } else {
+            PartitionPolicy::Autonomous
+        };
         let services = ["s", "t"].iter().take(self.rng.usize(1..=2)).map(|service| ServiceSpec {
             name: ServiceName::new(*service).unwrap_or_else(|_| unreachable!("a literal RFC 1123 label")),
             replicas: self.rng.u32(1..=3),

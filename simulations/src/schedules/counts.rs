@@ -44,6 +44,8 @@ macro_rules! counts {
 counts! {
     /// Events handled.
     events: "events",
+    /// Looks of a failure detector that found its own node leading at rest.
+    leads_at_rest: "leads seen at rest",
     /// Messages delivered.
     delivered: "messages delivered",
     /// Messages the network lost.

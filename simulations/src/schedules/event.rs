@@ -79,6 +79,10 @@ pub(crate) enum Event {
     },
     // The home is given the latest facts of all clusters.
     RefreshClusters,
+    // A node's failure detector looks at its cluster.
+    Detect {
+        node: usize,
+    },
     // A random user request.
     User,
     /// An operator releases a lead's brake, confirming that the missing nodes are gone.

@@ -10,6 +10,7 @@ mod apps;
 mod carry;
 mod chores;
 mod counts;
+mod detector;
 mod event;
 mod faults;
 mod hosts;

@@ -16,7 +16,7 @@ impl World {
     /// Gives an evacuation plan to a lead that asks for one.
     pub(crate) fn plan_for_drained_nodes(&mut self, node: usize) -> Result<(), Violation> {
         let now = self.read_clock(node);
-        let lead = self.electors[node].elector.as_ref().filter(|elector| elector.is_leading(now));
+        let lead = self.electors[node].elector.as_ref().filter(|elector| elector.is_in_charge(now));
         if !lead.is_some_and(|elector| elector.lead().needs_drain_plan(now)) {
             return Ok(());
         }

@@ -105,7 +105,7 @@ impl World {
         let now = self.read_clock(node);
         let Some(elector) = self.electors[node].elector.take() else { return Ok(()) };
         self.counts.elector_crashes += 1;
-        self.counts.lead_crashes += u64::from(elector.is_leading(now));
+        self.counts.lead_crashes += u64::from(elector.is_in_charge(now));
         self.log.line(self.now, format_args!("{:?} elector crashes", self.nodes[node].config.id));
         let host = &mut self.electors[node];
         host.life += 1;

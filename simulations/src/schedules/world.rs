@@ -26,6 +26,7 @@ use crate::engine::runtime::{Runtime, State};
 use crate::schedules::apps::Users;
 use crate::schedules::chores::ChoreState;
 use crate::schedules::counts::Counts;
+use crate::schedules::detector::Detector;
 use crate::schedules::event::Event;
 use crate::schedules::hosts::{ClusterHost, ElectorHost, HomeHost, NodeHost, member_id};
 use crate::schedules::network::Network;
@@ -59,6 +60,8 @@ pub(crate) struct World {
     pub(crate) chores: ChoreState,
     // A second home, which some operator actions need.
     pub(crate) peer: Option<PeerHome>,
+    // The failure detectors, if nodes may rest in this schedule.
+    pub(crate) detector: Option<Detector>,
     // The machine of each member.
     pub(crate) machines: BTreeMap<MemberId, usize>,
 }
@@ -122,6 +125,7 @@ impl World {
             machines,
             chores: ChoreState::default(),
             peer: None,
+            detector: Detector::for_seed(seed),
         }
     }
 
@@ -133,6 +137,9 @@ impl World {
             self.after(delay / 2, Event::ElectorStart { node, life: 0 });
             self.after(100_000, Event::Announce { node });
             self.after(100_000, Event::Summarize { node });
+            if self.detector.is_some() {
+                self.after(delay, Event::Detect { node });
+            }
         }
         self.after(0, Event::HomeStart { life: 0 });
         self.after(200_000, Event::RefreshClusters);
@@ -223,6 +230,7 @@ impl World {
                 self.after(1_000_000, Event::RefreshClusters);
                 self.refresh_clusters()
             }
+            Event::Detect { node } => self.detect(node),
             Event::User => self.user_request(),
             Event::ReleaseBrake { node } => self.release_brake(node),
             Event::Chore => self.step_chore(),
@@ -340,7 +348,7 @@ impl World {
         self.plan_for_drained_nodes(node)?;
         let now = self.read_clock(node);
         let host = &mut self.electors[node];
-        let Some(lead) = host.elector.as_ref().filter(|e| e.is_leading(now)).and_then(|e| e.elected_lead())
+        let Some(lead) = host.elector.as_ref().filter(|e| e.is_in_charge(now)).and_then(|e| e.elected_lead())
         else {
             return Ok(());
         };
@@ -387,7 +395,7 @@ impl World {
     fn announce(&mut self, node: usize) -> Result<(), Violation> {
         self.after(200_000, Event::Announce { node });
         let now = self.read_clock(node);
-        let Some(elector) = self.electors[node].elector.as_ref().filter(|e| e.is_leading(now)) else {
+        let Some(elector) = self.electors[node].elector.as_ref().filter(|e| e.is_in_charge(now)) else {
             return Ok(());
         };
         let Some((lead, electorate)) = elector.elected_lead().zip(elector.electorate()) else {
@@ -426,7 +434,7 @@ impl World {
         let cluster_nodes = (0..self.nodes.len()).filter(|node| self.nodes[*node].cluster == cluster);
         let leading = cluster_nodes.filter_map(|node| {
             let elector = self.electors[node].elector.as_ref()?;
-            let lead = elector.elected_lead().filter(|_| elector.is_leading(self.read_clock(node)))?;
+            let lead = elector.elected_lead().filter(|_| elector.is_in_charge(self.read_clock(node)))?;
             Some((node, lead))
         });
         leading.max_by_key(|(_, lead)| lead.term())

@@ -219,5 +219,7 @@ pub(crate) fn election() -> Vec<ElectionMessage> {
             record: entry.unwrap_or_default().into(),
         },
         E::Stored { life: INCARNATION, last: position },
+        E::Rest { nonce: 1, term: position.term },
+        E::Resting { nonce: 1, term: position.term },
     ]
 }
