@@ -283,7 +283,7 @@ impl Elector {
                 LeadOutput::Journal(record) => self.append(Entry::Lead(record), out),
                 LeadOutput::NeedsTerm(above) => term_to_exceed = Some(above),
                 LeadOutput::Send { to, message } if allows_rest => {
-                    out.push(ElectorOutput::Send { to, message })
+                    out.push(ElectorOutput::Send { to, message });
                 }
                 other => {
                     if let RaftRole::Leader(leadership) = &mut self.role {
