@@ -17,6 +17,11 @@ use super::{Cause, HISTORY_MAX, Lead, LeadNote, LeadOutput, LeadRecord, Mandate,
 use crate::rules::attempt::Stage;
 use crate::rules::lease::LeadLease;
 
+/// A cluster counts as overloaded for this many leases after a lost node has come back.
+const OVERLOAD_LEASES: u64 = 3;
+/// Leases from the start of a term after which it never does, so that one unsteady node delays nothing for good.
+const OVERLOAD_LEASES_MAX: u64 = 60;
+
 /// The fields of a node's lease request.
 pub(super) struct LeaseRequest {
     pub(super) nonce: u64,
@@ -96,6 +101,7 @@ impl Lead {
         member.rest = rest.unwrap_or_default();
         self.next_loss_check = self.next_loss_check.min(member.lease.waited_out_at(&self.config.lease));
         if std::mem::take(&mut member.lost) {
+            self.last_return = Some(now);
             out.push(LeadOutput::Note(LeadNote::NodeBack(member.name.clone())));
         }
         self.include_in_brake(from, out);
@@ -136,6 +142,14 @@ impl Lead {
         for (replica, token) in revoke {
             self.send(from, ControlMessage::Close { term: self.term, replica, token }, out);
         }
+    }
+
+    /// Returns `true` if nodes of a young term miss their leases although they live, as they do while many
+    /// start on few processors.
+    pub(crate) fn seems_overloaded(&self, now: BootTime) -> bool {
+        let leases_since = |at: BootTime| now.since(at).0 / self.config.lease.duration.0.max(1);
+        self.last_return.is_some_and(|at| leases_since(at) < OVERLOAD_LEASES)
+            && leases_since(self.leading_since) < OVERLOAD_LEASES_MAX
     }
 
     /// Enrols a node if it is new. Returns `false` if the cluster is full.

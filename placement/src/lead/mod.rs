@@ -142,6 +142,8 @@ pub struct Lead {
     /// The next round of reminders to homes: its time, and the mandates to skip.
     reminders: (BootTime, usize),
     presence: Presence,
+    /// The time at which a lost node last came back.
+    last_return: Option<BootTime>,
 }
 
 impl Lead {
@@ -181,6 +183,7 @@ impl Lead {
             inherited_leases_end: BootTime(0),
             reminders: (BootTime(0), 0),
             presence: Presence::default(),
+            last_return: None,
         };
         for record in records {
             lead.replay(record);

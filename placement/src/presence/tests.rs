@@ -56,6 +56,13 @@ fn id(number: usize) -> MemberId {
 impl Cluster {
     /// Starts `size` nodes, of which the first leads, and runs until they have settled.
     fn settled(size: usize, lease_secs: u64) -> Self {
+        let mut cluster = Self::started(size, lease_secs);
+        cluster.run(Micros::from_secs(30 + 2 * lease_secs));
+        (cluster.work, cluster.notes) = Default::default();
+        cluster
+    }
+
+    fn started(size: usize, lease_secs: u64) -> Self {
         let duration = Micros::from_secs(lease_secs);
         let lease = LeaseConfig { duration, margin: Micros(duration.0 / 5), ..LeaseConfig::default() };
         let mut cluster = Self::default();
@@ -82,8 +89,6 @@ impl Cluster {
             cluster.feed_ledger(member, LedgerInput::Capacity { capacity, foreign: Resources::default() });
         }
         cluster.tell_presence();
-        cluster.run(Micros::from_secs(30 + 2 * lease_secs));
-        (cluster.work, cluster.notes) = Default::default();
         cluster
     }
 
@@ -365,4 +370,20 @@ fn voter_that_cannot_rest_keeps_its_leases_and_the_election_awake() {
         !cluster.lead().is_leading(cluster.now) || cluster.nodes[&id(3)].ledger.lease_until() <= cluster.now
     };
     assert_eq!(cluster.run_until(MINUTE, has_lapsed), None);
+}
+
+#[test]
+fn electorate_of_a_large_cluster_grows_only_once_nodes_stop_missing_their_leases() {
+    let mut cluster = Cluster::started(12, 2);
+    let mut late = cluster.nodes.split_off(&id(3));
+    cluster.run(Micros::from_secs(1));
+    late.extend(cluster.nodes.remove_entry(&id(2)));
+    cluster.run_until(MINUTE, Cluster::has_lost_a_node).unwrap();
+    cluster.nodes.extend(late);
+    (3..=12).for_each(|number| cluster.feed_ledger(id(number), LedgerInput::LeadIs(id(1))));
+    let voters_after = |secs| {
+        cluster.run(Micros::from_secs(secs));
+        cluster.lead().electorate().unwrap().size()
+    };
+    assert_eq!([5, 10].map(voters_after), [1, 5]);
 }

@@ -139,6 +139,10 @@ impl Elector {
             // The extra voter was added to replace one that has since returned, or for a cluster that has
             // since shrunk.
             voters.iter().rfind(|voter| **voter != me).map(|surplus| (*surplus, false))
+        } else if !is_even && present.len() >= FIVE_VOTERS_MIN_NODES && self.lead.seems_overloaded(now) {
+            // Members that miss a node's lease would miss a voter's, which is shorter. The lead would fall,
+            // and each new term makes all nodes report again.
+            None
         } else {
             // Grow only when all missing voters are ready, so that the count is even only briefly.
             ready.first().filter(|_| ready.len() >= missing).map(|voter| (*voter, true))
