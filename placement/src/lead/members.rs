@@ -19,7 +19,7 @@ use crate::rules::lease::LeadLease;
 
 /// A cluster counts as overloaded for this many leases after a lost node has come back.
 const OVERLOAD_LEASES: u64 = 3;
-/// Leases from the start of a term after which it never does, so that one unsteady node delays nothing for good.
+/// Age of a term, in leases, from which it never does. Otherwise one unsteady node would count for good.
 const OVERLOAD_LEASES_MAX: u64 = 60;
 
 /// The fields of a node's lease request.

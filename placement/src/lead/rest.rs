@@ -64,8 +64,8 @@ impl Member {
 impl LeadOutput {
     /// Returns `true` for an allowance to rest. It promises nothing, so it needs no majority behind it.
     pub(crate) fn allows_rest(&self) -> bool {
-        matches!(self, Self::Send { message: ControlMessage::LeaseGrant { duration: Micros(0), revoke, .. }, .. }
-            if revoke.is_empty())
+        let Self::Send { message, .. } = self else { return false };
+        matches!(message, ControlMessage::LeaseGrant { duration: Micros(0), revoke, .. } if revoke.is_empty())
     }
 }
 
@@ -107,7 +107,7 @@ impl Lead {
         may_rest.then_some(NodeRest::Resting { life, ledger_life })
     }
 
-    /// Calls the resting nodes for which the failure detector has stopped vouching, and repeats earlier calls.
+    /// Calls the resting nodes for which the failure detector has stopped vouching, until they answer.
     ///
     /// The detector finds many deaths one after the other, but the brake must know of all before the first
     /// node is lost. So when one node falls silent, all are called.
