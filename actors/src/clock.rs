@@ -7,10 +7,8 @@ use codeco_protocol::units::{BootTime, WallTime};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
-use std::os::fd::OwnedFd;
 use std::sync::{LazyLock, OnceLock};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 
 /// The machine's boot clock, which also counts while suspended.
@@ -47,7 +45,7 @@ pub(crate) struct Alarm {
     at: AtomicU64,
     moved: Notify,
     /// `None` if the kernel gave none; tokio's timers are used then.
-    timer: OnceLock<Option<AsyncFd<OwnedFd>>>,
+    timer: OnceLock<Option<pipe::Receiver>>,
 }
 
 impl Alarm {
@@ -85,16 +83,18 @@ impl Alarm {
         let timer = self.timer.get_or_init(|| {
             let timer =
                 timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC);
-            AsyncFd::with_interest(timer.ok()?, Interest::READABLE).ok()
+            // This is tokio's only safe way to wait until any descriptor is readable.
+            pipe::Receiver::from_owned_fd_unchecked(timer.ok()?).ok()
         });
         let wait = Duration::from_micros(due.since(boot_now()).0.max(1));
         // Setting a timer clears its expirations, so it need not be read (timerfd_create(2)).
         if let (Some(timer), Ok(it_value)) = (timer, Timespec::try_from(wait))
             && let once = (Itimerspec { it_interval: Timespec::default(), it_value })
             && timerfd_settime(timer, TimerfdTimerFlags::empty(), &once).is_ok()
-            && let Ok(mut expired) = timer.readable().await
+            && timer.readable().await.is_ok()
         {
-            return expired.clear_ready();
+            // `WouldBlock` clears tokio's note that the timer is readable.
+            return drop(timer.try_io(|| Err::<(), _>(std::io::ErrorKind::WouldBlock.into())));
         }
         tokio::time::sleep(wait).await;
     }

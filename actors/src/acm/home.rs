@@ -80,7 +80,10 @@ impl HomeEffects {
         }
         self.member.shared_state.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
         // Records whether this member is the home of any application.
-        self.member.shared_state.set_home(home.apps().next().is_some());
+        self.member.shared_state.set_needs(codeco_membership::sites::Needs {
+            is_home: home.apps().next().is_some(),
+            ..Default::default()
+        });
         self.member.shared_state.publish(|state| {
             for uid in published.keys().filter(|uid| !apps.contains_key(uid)) {
                 state.remove(&FactKey::App(*uid));

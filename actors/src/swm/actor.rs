@@ -331,13 +331,7 @@ pub fn core_child<C: Core>(
 /// Wakes the actor at each alarm, until the actor has stopped permanently.
 async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
     while let Some(running) = child.running().await {
-        // The timer does not count the time for which the machine is suspended, so the upper limit bounds how
-        // late a core is after that. On `false` the alarm was moved earlier: wait again for the new time.
-        if !alarm.wait(Duration::from_millis(2), Duration::from_secs(10)).await {
-            continue;
-        }
-        // The actor sets the next alarm. Until then the old one would go off a second time.
-        alarm.set(BootTime(u64::MAX));
+        alarm.wait(Duration::from_millis(2), Duration::from_secs(60)).await;
         // The mailbox is full or the actor has just failed: pause instead of spinning.
         if running.try_send(CoreMessage::Wake).is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -32,7 +32,7 @@ impl Fleet {
     /// Starts a fleet with a hub, and lets it settle.
     fn of(size: usize) -> Self {
         let mut hub = Directory::default();
-        (0..size).for_each(|site| drop(hub.list(listing(site))));
+        (0..size).for_each(|site| assert!(hub.list(listing(site))));
         let sites = (0..size).map(|site| Sites::new(identity(site).cluster().unwrap(), NEIGHBOURS_DEFAULT));
         let mut fleet = Self {
             now: BootTime(0),
@@ -60,7 +60,9 @@ impl Fleet {
             let named = self.links[site].keys().flat_map(|peer| self.links[*peer].keys());
             hints.extend(named.map(|it| Hint { identity: identity(*it), address: listing(*it).outside }));
         }
-        hints.iter().for_each(|hint| drop(self.sites[site].learn(self.now, hint)));
+        for hint in &hints {
+            self.sites[site].learn(self.now, hint);
+        }
         let peer = |(peer, is_dialled): (&usize, &bool)| SitePeer {
             identity: identity(*peer),
             is_lead: true,
@@ -154,7 +156,7 @@ fn hints_name_only_the_members_that_changed() {
     let mut directory = Directory::default();
     let node =
         |id| Listing { identity: Identity { id: MemberId(id), ..identity(0) }, is_lead: false, ..listing(0) };
-    (1..=5).for_each(|id| drop(directory.list(node(id))));
+    (1..=5).for_each(|id| assert!(directory.list(node(id))));
     let since = directory.changes();
     assert!(!directory.list(node(2)));
     directory.list(node(6));

@@ -50,7 +50,8 @@ impl World {
     pub(super) fn schedule_gossip(&mut self, host: usize, peer: usize) {
         let Some(process) = &self.machines[host].process else { return };
         let Some(link) = process.links.get(&peer) else { return };
-        let when = self.true_time_of(host, link.sender.next_deadline()).max(self.now);
+        let Some(deadline) = link.sender.next_deadline() else { return };
+        let when = self.true_time_of(host, deadline).max(self.now);
         self.schedule_gossip_at(host, peer, when);
     }
 
@@ -93,7 +94,8 @@ impl World {
         let Some(connection) = self.machines[host].process.as_ref().and_then(|p| p.links.get(&peer)) else {
             return;
         };
-        let when = self.true_time_of(host, connection.sender.next_deadline()).max(self.now + 1_000);
+        let Some(deadline) = connection.sender.next_deadline() else { return };
+        let when = self.true_time_of(host, deadline).max(self.now + 1_000);
         self.schedule_gossip_at(host, peer, when);
     }
 
@@ -131,7 +133,7 @@ impl World {
         let (changes_before, relayed_before, roster_before) = (
             process.knowledge.change_count,
             process.knowledge.relayed.last(),
-            process.knowledge.roster.last(),
+            process.knowledge.directory.changes(),
         );
         let sender = self.machines[from].identity.clone();
         let Some(process) = &mut self.machines[to].process else { return Ok(()) };
@@ -198,7 +200,7 @@ impl World {
             // A hint names another member and its address. Hints about this cluster count only if a hub or a
             // member of this cluster sent them.
             GossipMessage::Hints(hints) => {
-                process.knowledge.add_foreign_hints(&hints);
+                process.knowledge.add_foreign_hints(clock, &hints);
                 let own = self.machines[to].identity.clone();
                 if sender.is_hub() || sender.cluster() == own.cluster() {
                     for hint in hints {
@@ -215,7 +217,17 @@ impl World {
                     monitor.points.insert(sender.id, point);
                 }
             }
-            GossipMessage::State(_) | GossipMessage::Relay { .. } => {}
+            GossipMessage::WantSites(count) => {
+                if let Some(connection) = process.links.get_mut(&from) {
+                    connection.sender.handle(
+                        clock,
+                        Outgoing::PeerWantsSites(count as usize),
+                        &process.knowledge,
+                    );
+                    must_reply = true;
+                }
+            }
+            GossipMessage::State(_) | GossipMessage::Relay { .. } | GossipMessage::Direct(_) => {}
         }
         if let Some((owner, before, life)) = view_check {
             self.check_received_facts(to, owner, before, life)?;
@@ -226,7 +238,7 @@ impl World {
         let Some(process) = &self.machines[to].process else { return Ok(()) };
         let knowledge = &process.knowledge;
         let (facts_changed, roster_changed) =
-            (knowledge.relayed.last() != relayed_before, knowledge.roster.last() != roster_before);
+            (knowledge.relayed.last() != relayed_before, knowledge.directory.changes() != roster_before);
         if facts_changed || roster_changed {
             // A member's address concerns only its own cluster; a lead's address concerns every peer.
             let is_lead =

@@ -71,6 +71,9 @@ impl World {
             MembershipOutput::CloseStale(member) => {
                 self.close(host, machine_of(member), DisconnectReason::Unneeded)?;
             }
+            MembershipOutput::TimedOut(member) => {
+                self.close(host, machine_of(member), DisconnectReason::Lost)?
+            }
             MembershipOutput::Changed { liveness, .. } => {
                 self.counts.deaths += u64::from(liveness == Liveness::Dead);
                 self.mark_views_changed(host);
@@ -201,6 +204,7 @@ impl World {
                     send_alarm: Alarm::default(),
                     session_at,
                     round_trip: Micros(delay_out + delay_back),
+                    is_dialled: host == from,
                     last_arrival: 0,
                     blocked_until: 0,
                     resend: 0,

@@ -56,7 +56,6 @@ mod process;
 mod profile;
 mod reconcile;
 mod report;
-mod roster;
 mod run;
 mod scenario;
 mod series;

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use codeco_membership::sites::{Directory, Listing, NEIGHBOURS_DEFAULT, SITES_HINTED, Sites};
 use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps;
 use codeco_membership::spread::maps::{MapChangeLog, concerns_all, is_behind};
@@ -31,7 +32,6 @@ use super::alarm::Alarm;
 use super::disks::SyncQueues;
 use super::machine::{machine_of, member_id};
 use super::netma::SimNetworkMonitor;
-use super::roster::Roster;
 
 /// A connection, as one side sees it.
 #[derive(Debug)]
@@ -43,6 +43,8 @@ pub(crate) struct Link {
     /// The time from which control messages can be sent.
     pub(crate) session_at: u64,
     pub(crate) round_trip: Micros,
+    /// True if this side has dialled.
+    pub(crate) is_dialled: bool,
     /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
     pub(crate) last_arrival: u64,
     /// Data that hit a network cut is resent at this time.
@@ -73,8 +75,8 @@ pub(crate) struct SimGossipState {
     flushed_version: u64,
     /// Changes to the state maps of members of the same cluster.
     pub(crate) relayed: MapChangeLog,
-    /// Changes to members' addresses, and to the set of peers that should learn them.
-    pub(crate) roster: Roster,
+    /// The addresses that peers are told.
+    pub(crate) directory: Directory,
     /// A counter that grows whenever the knowledge of other members changes.
     pub(crate) change_count: u64,
     // Rate limits for urgent and for regular flushes.
@@ -84,14 +86,10 @@ pub(crate) struct SimGossipState {
     pub(crate) flush_at: Option<u64>,
     /// This member's network coordinate.
     pub(crate) point: Option<Coordinate>,
-    /// Leads of other clusters, according to hints from peers.
-    pub(crate) foreign: BTreeMap<ClusterName, Vec<MemberId>>,
+    /// The other clusters, according to hints from peers; `None` on a hub.
+    pub(crate) sites: Option<Sites>,
+    pub(crate) sites_wanted: usize,
 }
-
-/// Maximum members remembered for each other cluster.
-const FOREIGN_MAX: usize = 4;
-/// Maximum hints sent to one peer.
-const HINTS_MAX: usize = 512;
 
 /// Returns a made-up address in 10.0.0.0/8 for a machine.
 fn address(host: usize) -> SocketAddr {
@@ -105,6 +103,7 @@ impl SimGossipState {
         let sign = Arc::new(|_: &[u8]| Some(vec![1]));
         let signer = Signer { domain: "simulated".into(), owner: own.clone(), sign };
         Self {
+            sites: own.cluster().map(|cluster| Sites::new(cluster, NEIGHBOURS_DEFAULT)),
             own,
             state: RefCell::new(OwnState::signed(incarnation, signer)),
             views: Views::default(),
@@ -112,13 +111,13 @@ impl SimGossipState {
             requests: MapRequests::default(),
             flushed_version: 0,
             relayed: MapChangeLog::default(),
-            roster: Roster::default(),
+            directory: Directory::default(),
             change_count: 1,
             urgent_pacing: Pacing::default(),
             regular_pacing: Pacing::default(),
             flush_at: None,
             point: None,
-            foreign: BTreeMap::new(),
+            sites_wanted: SITES_HINTED,
         }
     }
 
@@ -200,7 +199,9 @@ impl SimGossipState {
         }
         self.member_count += usize::from(is_new_member);
         if is_new_member || concerns_all_members {
-            self.roster.record_change(&owner);
+            let is_lead = self.views.get(owner.id).is_some_and(|view| view.cluster().is_some());
+            let inside = address(machine_of(owner.id));
+            self.directory.list(Listing { identity: owner, inside, outside: inside, is_lead });
         }
         Ok(())
     }
@@ -219,56 +220,13 @@ impl SimGossipState {
     }
 
     /// Stores hints about members of other clusters.
-    pub(crate) fn add_foreign_hints(&mut self, hints: &[Hint]) {
-        for hint in hints {
-            let Some(cluster) = hint.identity.cluster() else { continue };
-            if Some(cluster) == self.own.cluster() {
-                continue;
-            }
-            // Keep the members most recently hinted at, newest last.
-            let members = self.foreign.entry(cluster.clone()).or_default();
-            if members.last() == Some(&hint.identity.id) {
-                continue;
-            }
-            let is_new = !members.contains(&hint.identity.id);
-            members.retain(|id| *id != hint.identity.id);
-            members.push(hint.identity.id);
-            if members.len() > FOREIGN_MAX {
-                members.remove(0);
-            }
-            self.roster.record_change(&hint.identity);
-            self.change_count += u64::from(is_new);
+    pub(crate) fn add_foreign_hints(&mut self, now: BootTime, hints: &[Hint]) {
+        let Some(sites) = &mut self.sites else { return };
+        if hints.iter().filter(|hint| sites.learn(now, hint)).count() > 0 {
+            self.directory.touch();
+            self.change_count += 1;
         }
     }
-
-    /// Returns hints for `peer` about the leads of other clusters that changed after `since`.
-    fn foreign_hints(&self, peer: &Identity, since: u64) -> Vec<Hint> {
-        let is_foreign =
-            |identity: &Identity| identity.cluster().is_some() && identity.cluster() != peer.cluster();
-        let mut hints: BTreeMap<MemberId, Hint> = self
-            .views
-            .cluster_publishers()
-            .filter(|view| self.roster.has_changed_since(since, view.identity.id))
-            .filter(|view| is_foreign(&view.identity) && view.cluster().is_some())
-            .map(|view| (view.identity.id, hint(&view.identity)))
-            .collect();
-        // A peer in the same cluster also gets the newest hint that this process has received for each other
-        // cluster.
-        if peer.cluster() == self.own.cluster() {
-            for (cluster, members) in &self.foreign {
-                let has_changed = |id: &&MemberId| self.roster.has_changed_since(since, **id);
-                if let Some(id) = members.last().filter(has_changed) {
-                    let identity = Identity { role: Role::Node(cluster.clone()), id: *id };
-                    hints.entry(*id).or_insert_with(|| hint(&identity));
-                }
-            }
-        }
-        hints.into_values().collect()
-    }
-}
-
-fn hint(identity: &Identity) -> Hint {
-    Hint { identity: identity.clone(), address: address(machine_of(identity.id)) }
 }
 
 impl GossipSource for SimGossipState {
@@ -282,7 +240,7 @@ impl GossipSource for SimGossipState {
 
     fn address_changes(&self) -> u64 {
         // Offset by one, so that a new connection has hints to send too.
-        self.roster.last() + 1
+        self.directory.changes() + 1
     }
 
     fn point(&self) -> Option<Coordinate> {
@@ -326,15 +284,17 @@ impl GossipSource for SimGossipState {
         self.requests.try_request(now, owner, peer)
     }
 
-    fn hints_for(&self, peer: &Identity, since: u64) -> Vec<Hint> {
+    fn hints_for(&self, peer: &Identity, since: u64, sites: usize) -> Vec<Hint> {
         // Undo the offset of `address_changes`.
-        let since = since.saturating_sub(1);
-        let Some(cluster) = peer.cluster() else { return Vec::new() };
-        let mut hints = self.foreign_hints(peer, since);
-        let same_cluster = self.roster.changed_since(since, cluster).filter(|id| *id != peer.id);
-        let same_cluster = same_cluster.map(|id| hint(&Identity { role: peer.role.clone(), id }));
-        hints.extend(same_cluster.take(HINTS_MAX));
+        let mut hints = self.directory.hints_for(&self.own, peer, since.saturating_sub(1), sites);
+        if let Some(known) = self.sites.as_ref().filter(|_| peer.cluster() == self.own.cluster()) {
+            hints.extend(known.hints(sites));
+        }
         hints
+    }
+
+    fn sites_wanted(&self) -> usize {
+        self.sites_wanted
     }
 }
 

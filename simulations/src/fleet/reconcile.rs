@@ -8,17 +8,18 @@ use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::facts::{gossiped_electorate, gossiped_term};
 use codeco_placement::home::HomeInput;
 use codeco_placement::ledger::LedgerInput;
-use codeco_protocol::ids::MemberId;
 
 use super::machine::machine_of;
 use super::process::SimConnectivity;
+use super::process::{Link, SimGossipState};
 use super::world::World;
 use crate::engine::invariant::Violation;
+use codeco_membership::sites::{Needs, SitePeer, SitePlan};
 
 /// A home reconciles at least this often, because its knowledge of clusters ages.
 const HOME_RECONCILE_INTERVAL: u64 = 1_000_000;
-/// Maximum number of other clusters to whose leads connections are kept.
-const CLUSTERS_MAX: usize = 64;
+/// Interval between reconciliations while the plan of connections to other clusters waits for a timer.
+const BUSY_INTERVAL: u64 = 500_000;
 
 impl World {
     pub(crate) fn reconcile(&mut self, host: usize) -> Result<(), Violation> {
@@ -95,12 +96,29 @@ impl World {
         self.feed_home(host, HomeInput::Peers(others))
     }
 
+    fn plan_sites(&mut self, host: usize) -> SitePlan {
+        let clock = self.read_clock(host);
+        let Some(process) = &mut self.machines[host].process else { return SitePlan::default() };
+        let needs = Needs { is_home: process.is_home(), ..Needs::default() };
+        let SimGossipState { own, views, sites: Some(sites), .. } = &mut process.knowledge else {
+            return SitePlan::default();
+        };
+        let foreign =
+            process.links.values().filter(|link| !link.identity.is_hub() && link.identity.role != own.role);
+        let peer = |link: &Link| SitePeer {
+            identity: link.identity.clone(),
+            is_lead: views.get(link.identity.id).is_some_and(|view| view.cluster().is_some()),
+            is_dialled: link.is_dialled,
+        };
+        sites.plan(clock, process.lead == Some(own.id), &needs, &foreign.map(peer).collect::<Vec<_>>())
+    }
+
     /// Dials the members that the process must stay connected to: hubs, the lead, voters and the leads of
     /// other clusters.
     fn dial_required_peers(&mut self, host: usize) {
         let now = self.now;
         let hubs = self.scenario.fleet.hubs;
-        let own_id = self.machines[host].id();
+        let plan = self.plan_sites(host);
         let Some(process) = &self.machines[host].process else { return };
         let mut wanted: Vec<usize> = Vec::new();
         if self.machines[host].node.is_some() {
@@ -109,24 +127,12 @@ impl World {
             if let Some(elector) = &process.elector {
                 wanted.extend(elector.peers().map(machine_of));
             }
-            if process.lead == Some(own_id) || process.is_home() {
-                // `foreign` lists, for each other cluster, the members that peers have named. Dial them all
-                // until one connected member is that cluster's lead.
-                let is_connected_lead = |member: &MemberId| {
-                    let view = process.knowledge.views.get(*member);
-                    process.links.contains_key(&machine_of(*member))
-                        && view.and_then(|view| view.member()).is_some_and(|fact| fact.lead == Some(*member))
-                };
-                let foreign = process.knowledge.foreign.values().take(CLUSTERS_MAX);
-                for members in foreign.filter(|members| !members.iter().any(is_connected_lead)) {
-                    wanted.extend(members.iter().map(|member| machine_of(*member)));
-                }
-            }
+            wanted.extend(plan.dial.iter().map(|hint| machine_of(hint.identity.id)));
         } else {
             // Of two hubs, the one with the lower index dials.
             wanted.extend((0..hubs).filter(|hub| *hub > host));
         }
-        let mut next_retry: Option<u64> = None;
+        let mut next_retry = plan.is_busy.then_some(now + BUSY_INTERVAL);
         let mut dials = Vec::new();
         for peer in wanted {
             if peer == host || process.links.contains_key(&peer) {

@@ -503,6 +503,12 @@ impl World {
                     self.after(wait, Event::Lost { at: to, other: from, link, reason });
                 }
             }
+            Out::TimedOut(member) => {
+                let (other, reason) = (index(member), DisconnectReason::Lost);
+                if let Some(link) = self.link(from, other) {
+                    self.after(Micros(1), Event::Lost { at: from, other, link, reason });
+                }
+            }
             Out::Changed { member, liveness } => {
                 let (observer, subject) = (from as usize, index(member.id) as usize);
                 self.liveness_changes.push(LivenessChange { at: self.now, observer, subject, liveness });
