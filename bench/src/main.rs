@@ -11,8 +11,10 @@ mod energy;
 mod failover;
 mod forecast;
 mod gossip;
+mod idle;
 mod machine;
 mod mixed;
+mod net;
 mod placement_trace;
 mod pods;
 mod power;
@@ -21,6 +23,7 @@ mod rebalance;
 mod rejoin;
 mod report;
 mod simulator;
+mod sites;
 mod submit;
 mod testbed;
 mod usage;
@@ -88,6 +91,8 @@ enum Bench {
     Rejoin(rejoin::Options),
     /// Measure the simulator's speed relative to real time on one core, and profile it.
     Simulator(simulator::Options),
+    /// Measure the traffic, CPU and memory of a site at rest in fleets of 10 to 200 sites.
+    Sites(sites::Options),
     /// Apply many applications at once and measure the time until all replicas start, with real processes and
     /// journals.
     Submit(submit::Options),
@@ -149,6 +154,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Rebalance(options) => Ok(Some(rebalance::run(options, arguments.seed, bars)?)),
         Bench::Rejoin(options) => Ok(Some(rejoin::run(options, arguments.seed, bars)?)),
         Bench::Simulator(options) => Ok(Some(simulator::run(options, arguments.seed, bars)?)),
+        Bench::Sites(options) => Ok(Some(sites::run(options, arguments.seed, bars)?)),
         Bench::Submit(options) => Ok(Some(submit::run(options, arguments.seed, bars)?)),
         Bench::Watching(options) => Ok(Some(watching::run(options, arguments.seed, bars)?)),
     }

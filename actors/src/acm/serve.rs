@@ -14,6 +14,9 @@ use super::fleet::Fleet;
 use crate::evidence::NewEvent;
 use crate::process::{Member, Metric, catalog};
 
+/// Time after a reported refusal in which its repeats are collected, with a margin.
+const REPEATS_FOLLOW: Duration = Duration::from_secs(70);
+
 /// Serves the API on `listener` until `stop` becomes true. `slot` holds the member's current certificate.
 /// Each refusal (a request or connection that is turned away) is counted and becomes an event.
 ///
@@ -67,6 +70,8 @@ async fn report_api_refusals(
         };
         member.events.record_times(event, times);
     };
+    // The ticker runs only after a refusal, so that an idle API never wakes the process.
+    let mut last_report: Option<std::time::Instant> = None;
     let mut ticker = tokio::time::interval(Duration::from_secs(1));
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
@@ -76,10 +81,11 @@ async fn report_api_refusals(
                     // This refusal, and the earlier ones that were not reported.
                     let times = refusal.unreported + 1;
                     emit(refusal, times);
+                    last_report = Some(std::time::Instant::now());
                 }
                 None => return,
             },
-            _ = ticker.tick() => {
+            _ = ticker.tick(), if last_report.is_some_and(|at| at.elapsed() < REPEATS_FOLLOW) => {
                 for repeat in refusals.take_repeats() {
                     let times = repeat.unreported;
                     emit(repeat, times);

@@ -70,8 +70,10 @@ fn add_rows(
         let factor = (real / simulated).max(simulated / real);
         report.against(&samples("apart", metric, "times", factor), "allowed: 2 times", 2.0);
     }
-    let informational =
-        [("idle traffic", "B/s", real.bytes, simulated.bytes), ("join, all see all", "s", real.join, join)];
+    let informational = [
+        ("idle traffic", "B/s", real.idle.bytes, simulated.bytes),
+        ("join, all see all", "s", real.join, join),
+    ];
     for (metric, unit, real, simulated) in informational {
         report
             .compare(&samples("codeco", metric, unit, real), &samples("simulated", metric, unit, simulated));

@@ -7,7 +7,6 @@
 //! membership.
 
 mod agreement;
-mod net;
 mod ours;
 mod serf;
 mod simulated;
@@ -18,9 +17,9 @@ use std::time::{Duration, Instant, SystemTime};
 use codeco_membership::RingConfig;
 
 use crate::bars::Bars;
+use crate::idle::{self, IdleCost};
+use crate::net::{self, PacketLoss};
 use crate::report::{Report, Samples};
-use crate::usage::usage;
-use net::PacketLoss;
 
 use ours::Ours;
 use serf::Serf;
@@ -31,7 +30,7 @@ type Error = Box<dyn std::error::Error>;
 const DEADLINE: Duration = Duration::from_secs(120);
 /// Pause between two polls.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Wait after joining, so that the next measurement starts from an idle cluster.
+/// Wait before a fault, so that it meets a cluster that has recovered from the last.
 const SETTLE: Duration = Duration::from_secs(8);
 
 /// Options of `gossip`.
@@ -45,7 +44,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 20)]
     kills: usize,
     /// Seconds over which idle cost is measured.
-    #[arg(long, default_value_t = 20)]
+    #[arg(long, default_value_t = 60)]
     idle_seconds: u64,
     /// Seconds of packet loss, and then of CPU overload, during which no member may be declared dead.
     #[arg(long, default_value_t = 60)]
@@ -124,12 +123,7 @@ struct Figures {
     ready: f64,
     // For each kill, the seconds until all others had declared the member dead.
     detection: Vec<f64>,
-    // Idle traffic per member, in bytes per second.
-    bytes: f64,
-    // Idle CPU use per member, in percent of a core.
-    cpu: f64,
-    // Resident memory of each member, in MiB.
-    memory: Vec<f64>,
+    idle: IdleCost,
     false_deaths: f64,
     false_deaths_under_loss: f64,
     false_deaths_under_load: f64,
@@ -149,7 +143,9 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
         return agreement::run(options, seed, bars);
     }
     let setting = format!("{} kills, our profile {}", options.kills, options.profile);
-    let mut report = Report::new("gossip", seed, 1, &setting, bars);
+    // Each profile has its own bars.
+    let name = if options.config()? == RingConfig::lan() { "gossip" } else { "gossip-metered" };
+    let mut report = Report::new(name, seed, 1, &setting, bars);
     let sizes = options.sizes(&[10, 50, 100]);
     for &nodes in &sizes {
         // Packet loss and overload are measured only at the largest size.
@@ -184,10 +180,14 @@ fn measure(
     progress(side, nodes, &format!("all members know each other after {:.2} s", figures.join));
     side.await_started()?;
     figures.ready = began.elapsed().as_secs_f64();
-    std::thread::sleep(SETTLE);
+    std::thread::sleep(idle::SETTLE);
     figures.false_deaths += take_death_count(side)?;
-    measure_idle(side, nodes, options, &mut figures)?;
-    progress(side, nodes, &format!("{:.0} B/s each", figures.bytes));
+    figures.idle = idle::measure(&side.pids(), options.idle_seconds)?;
+    progress(
+        side,
+        nodes,
+        &format!("{:.0} B/s and {:.3} % of a core each", figures.idle.bytes, figures.idle.cpu),
+    );
     for _ in 0..options.kills {
         // Spare the first member: the others join through it.
         let victim = random.usize(1..nodes);
@@ -325,28 +325,6 @@ fn count_false_deaths(side: &mut dyn Side, seconds: u64) -> Result<f64, Error> {
     take_death_count(side)
 }
 
-/// Measures traffic, CPU and memory of idle members.
-fn measure_idle(
-    side: &mut dyn Side,
-    nodes: usize,
-    options: &Options,
-    figures: &mut Figures,
-) -> Result<(), Error> {
-    let pids = side.pids();
-    let cpu_seconds = |pids: &[u32]| -> Result<f64, Error> {
-        pids.iter().map(|pid| usage(*pid).map(|used| used.seconds)).sum()
-    };
-    let (bytes_before, used, began) = (net::bytes_sent()?, cpu_seconds(&pids)?, Instant::now());
-    std::thread::sleep(Duration::from_secs(options.idle_seconds));
-    let (seconds, members) = (began.elapsed().as_secs_f64(), nodes as f64);
-    figures.bytes = (net::bytes_sent()? - bytes_before) as f64 / seconds / members;
-    figures.cpu = (cpu_seconds(&pids)? - used) / seconds / members * 100.0;
-    for pid in pids {
-        figures.memory.push(usage(pid)?.memory);
-    }
-    Ok(())
-}
-
 /// CPU overload until dropped: two busy threads per CPU.
 struct CpuOverload {
     stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
@@ -419,11 +397,15 @@ fn add_rows(report: &mut Report, nodes: usize, with_stress: bool, ours: &Figures
     };
     add_metric("join, all see all", "s", |figures| vec![figures.join], 1.0);
     add_metric("kill, all know", "s", |figures| figures.detection.clone(), 3.0);
-    add_metric("idle traffic", "B/s", |figures| vec![figures.bytes], 1_100.0);
-    add_metric("idle processor", "% of a core", |figures| vec![figures.cpu], 0.1);
-    add_metric("resident memory", "MiB", |figures| figures.memory.clone(), 12.0);
+    add_metric("idle traffic", "B/s", |figures| vec![figures.idle.bytes], 1_100.0);
+    add_metric("idle processor", "% of a core", |figures| vec![figures.idle.cpu], 0.1);
+    add_metric("private memory", "MiB", |figures| figures.idle.private.clone(), 12.0);
+    add_metric("written to disk", "MB a day", |figures| vec![figures.idle.written], 50.0);
+    for (side, figures) in std::iter::once(("codeco", ours)).chain(theirs.map(|theirs| ("serf", theirs))) {
+        report.add(&samples(side, "resident memory", "MiB", figures.idle.resident.clone()));
+    }
     // Ready means that the agent has a lead and a lease; serf has no equivalent.
-    report.add(&samples("codeco", "start, all ready", "s", vec![ours.ready]));
+    report.against(&samples("codeco", "start, all ready", "s", vec![ours.ready]), "allowed: 10 s", 10.0);
     let mut add_count = |metric, figure: fn(&Figures) -> f64| {
         if let Some(theirs) = theirs {
             report.add(&samples("serf", metric, "events", vec![figure(theirs)]));

@@ -76,15 +76,11 @@ impl Ring {
         }
         self.on_discovered(&identity);
         let dead = self.dead_lists();
-        // Randomise the first ping. A starting member opens all its connections at once; if its eight
-        // observers probed in step, they would detect its failure up to a period later.
-        let first_ping = now + Micros(self.fast_path.rng.u64(0..=self.config.watch.0));
         let Some(index) = self.members.find(member) else { return };
         self.edges.connect(index, member, now);
         let pace = self.pace_of(now, index);
         self.edges.get_mut(index, now).probe_state.set_pace(pace);
         self.record_contact(now, member, out);
-        self.edges.get_mut(index, now).probe_state.next_ping = first_ping;
         // Send our life, the dead members and the active votes; the peer does the same.
         let alive = Rumor::Alive { member: self.own.clone(), life: self.life };
         out.push(MembershipOutput::SendRumor { to: member, rumor: alive });
@@ -390,7 +386,7 @@ impl Ring {
                 let candidates = all_members.filter(|index| !self.edges.is_connected(*index)).collect();
                 self.dial_some(now, SEARCH, candidates, out);
             }
-        } else if self.next_redial <= now {
+        } else if self.next_redial <= now && self.needs_redials() {
             self.next_redial = now + self.config.revive;
             self.forget_refutations(now);
             let dead_or_unmet = self.members.dead().union(self.members.unmet()).copied();
@@ -398,6 +394,11 @@ impl Ring {
             self.dial_some(now, 1, candidates, out);
         }
         self.sync_member_lists(now, out);
+    }
+
+    /// Returns `true` if there are members to redial, or refutations to forget.
+    pub(super) fn needs_redials(&self) -> bool {
+        !(self.members.dead().is_empty() && self.members.unmet().is_empty() && self.refuted.is_empty())
     }
 
     /// Returns `true` if only dead members remain to be dialled.

@@ -363,11 +363,9 @@ impl Ring {
     }
 
     fn fast_path_params(&self, now: BootTime) -> FastPathParams {
-        let Self { members, refuted, .. } = self;
-        let must_redial = !(members.dead().is_empty() && members.unmet().is_empty() && refuted.is_empty());
         let timers = [
             self.health.next_change(),
-            must_redial.then_some(self.next_redial),
+            self.needs_redials().then_some(self.next_redial),
             Some(self.alert_until).filter(|until| *until > now),
         ];
         let until = timers.into_iter().flatten().fold(now + FAST_PATH_MAX, BootTime::min);

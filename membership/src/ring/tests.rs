@@ -2,6 +2,8 @@
 //! is an observer's claim that a member is silent; the member refutes it by announcing a higher `Life`.
 //! Members are given by their ids, and times in ms.
 
+mod pace;
+
 use codeco_protocol::gossip::{LIST_MAX, Probe};
 use codeco_protocol::ids::{ClusterName, Role};
 
@@ -217,23 +219,6 @@ fn membership_stale_connection_does_not_count_against_a_restarted_peer() {
     assert!(!out.iter().any(|o| matches!(o, MembershipOutput::CloseStale(_))), "{out:?}");
 }
 
-#[test]
-fn membership_staggers_the_first_pings() {
-    let mut ring = ring_of(&[2, 3, 4, 5, 6, 7, 8, 9]);
-    let mut first_pings = BTreeMap::new();
-    for at in (0..1_100).step_by(50) {
-        for output in run(&mut ring, at, at + 50, &[2, 3, 4, 5, 6, 7, 8, 9]) {
-            if let MembershipOutput::Send { to, probe: Probe::Ping { .. } } = output {
-                first_pings.entry(to.0).or_insert(at);
-            }
-        }
-    }
-    assert_eq!(first_pings.len(), 8, "{first_pings:?}");
-    let times: BTreeSet<u64> = first_pings.values().copied().collect();
-    let (earliest, latest) = (times.first().unwrap(), times.last().unwrap());
-    assert!(times.len() >= 4 && latest - earliest >= 500, "{first_pings:?}");
-}
-
 /// Returns the time in ms from the votes of all observers of `target` until this member declares it dead.
 /// `is_overloaded` applies to this member.
 fn millis_until_dead(is_overloaded: bool, others: &[u128], target: u128) -> u64 {
@@ -284,12 +269,14 @@ fn membership_doubles_the_suspicion_timeout_when_overloaded() {
 }
 
 #[test]
-fn membership_rebuilds_an_outgrown_graph_at_once() {
+fn membership_rebuilds_an_outgrown_graph_once_arrivals_pause() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 100, &[2, 3, 4]);
     let all: Vec<(Identity, Life)> = (2..=50).map(|id| (member(id), life(1, 0))).collect();
     feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor: Rumor::Living(all) });
-    feed(&mut ring, 100, MembershipInput::Tick);
+    feed(&mut ring, 550, MembershipInput::Tick);
+    assert_eq!(ring.graph.len(), 4);
+    feed(&mut ring, 600, MembershipInput::Tick);
     assert_eq!(ring.graph.len(), 50);
 }
 
@@ -566,30 +553,6 @@ fn membership_fast_path_matches_the_full_path() {
     }
     // Both paths must have run often, or the comparison proves nothing.
     assert!((ticks / 4..ticks * 9 / 10).contains(&fast_ticks), "{fast_ticks} of {ticks}");
-}
-
-#[test]
-fn membership_sends_several_pings_per_wake_up_when_idle() {
-    let others: Vec<u128> = (2..=9).collect();
-    let mut ring = ring_of(&others);
-    run(&mut ring, 0, 10_000, &others);
-    let (mut now, mut wakes, mut pings) = (ms(10_000), 0, 0);
-    while now < ms(70_000) {
-        let mut out = Vec::new();
-        ring.handle(now, MembershipInput::Tick, &mut out);
-        wakes += 1;
-        for output in out {
-            let MembershipOutput::Send { to, probe: Probe::Ping { sequence, view, .. } } = output else {
-                panic!("{output:?}")
-            };
-            pings += 1;
-            let probe = Probe::Pong { sequence, view };
-            ring.handle(now, MembershipInput::Probe { from: to, probe }, &mut Vec::new());
-        }
-        now = ring.next_tick(now);
-    }
-    assert!((480..=600).contains(&pings), "each of eight once a second: {pings}");
-    assert!(wakes <= 6 * 60, "{wakes}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use codeco_actors::clock::{boot_now, wall_now};
 use codeco_actors::evidence::NewEvent;
 use codeco_actors::pdlc::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
-use codeco_actors::pdlc::history::{FINE_PER_STEP, History, LoadSample, thousandths};
+use codeco_actors::pdlc::history::{FINE_PER_STEP, History, LoadSample, SlotWrite, thousandths};
 use codeco_actors::pdlc::sampler::Sampler;
 use codeco_actors::pdlc::store::{HistoryFile, load_model, save_model};
 use codeco_actors::process::{Member, PeriodicMessage, periodic_child};
@@ -63,6 +63,9 @@ struct LoadRecorder {
     sampler: Sampler,
     history: History,
     file: Option<HistoryFile>,
+    /// Samples of the step `unsaved_step` that are not in the file. Saving each would wear flash memory.
+    unsaved: Vec<SlotWrite>,
+    unsaved_step: u64,
     // The number of the latest step in the last published summary.
     published_step: u64,
 }
@@ -77,7 +80,14 @@ impl LoadRecorder {
                 (None, History::new(config.load_step_ms))
             }
         };
-        Self { sampler: Sampler::new(config.load_replay.clone()), history, file, published_step: 0 }
+        Self {
+            sampler: Sampler::new(config.load_replay.clone()),
+            history,
+            file,
+            unsaved: Vec::new(),
+            unsaved_step: 0,
+            published_step: 0,
+        }
     }
 
     /// Takes a sample. Returns the load summary if it has changed since it was last published.
@@ -86,7 +96,10 @@ impl LoadRecorder {
         if let Some((cpu, memory)) = measured.and_then(|(c, m)| Some((thousandths(c)?, thousandths(m)?))) {
             let (promised_cpu, promised_memory) = reserved_shares(member).unwrap_or_default();
             let sample = LoadSample { cpu, memory, promised_cpu, promised_memory };
-            let writes = self.history.add(now, sample);
+            self.unsaved.extend(self.history.add(now, sample));
+            let step = self.history.step_of(now);
+            let is_due = std::mem::replace(&mut self.unsaved_step, step) != step;
+            let writes = if is_due { std::mem::take(&mut self.unsaved) } else { Vec::new() };
             if let Some(file) = &self.file
                 && let Err(error) = file.write(&writes)
             {

@@ -5,13 +5,13 @@ use std::fs;
 use std::io;
 use std::process::{Command, ExitStatus, Stdio};
 
-use super::Error;
+use crate::testbed::Error;
 
 /// Environment variable that marks the process inside the namespace.
 const INSIDE: &str = "CODECO_BENCH_NETWORK";
 
 /// Re-executes this command in a new network namespace. Returns `None` if already inside it.
-pub(super) fn enter() -> Result<Option<ExitStatus>, Error> {
+pub(crate) fn enter() -> Result<Option<ExitStatus>, Error> {
     if std::env::var_os(INSIDE).is_some() {
         run("ip", &["link", "set", "lo", "up"])?;
         return Ok(None);
@@ -28,7 +28,7 @@ pub(super) fn enter() -> Result<Option<ExitStatus>, Error> {
 }
 
 /// Checks for root and the required programs.
-pub(super) fn check_prerequisites(without_serf: bool) -> Result<(), Error> {
+pub(crate) fn check_prerequisites(without_serf: bool) -> Result<(), Error> {
     if !rustix::process::geteuid().is_root() {
         return Err("this benchmark makes a network namespace: run it as root".into());
     }
@@ -62,12 +62,12 @@ fn run(program: &str, arguments: &[&str]) -> Result<(), Error> {
 const DROP_MARK: u32 = 7;
 
 /// Drops packets for as long as this value lives.
-pub(super) struct PacketLoss;
+pub(crate) struct PacketLoss;
 
 impl PacketLoss {
     /// Marks outgoing packets that match `rules`, and drops them on input. Dropping them on output would
     /// return an error to the sender, which real packet loss does not.
-    pub(super) fn matching(rules: &[String]) -> Result<Self, Error> {
+    pub(crate) fn matching(rules: &[String]) -> Result<Self, Error> {
         let marks: Vec<String> =
             rules.iter().map(|rule| format!("{rule} meta mark set {DROP_MARK}")).collect();
         let table = format!(
@@ -96,12 +96,11 @@ impl Drop for PacketLoss {
     }
 }
 
-/// Bytes sent over this network so far, headers included.
-pub(super) fn bytes_sent() -> Result<u64, Error> {
+/// Bytes, headers included, and packets sent over this network so far.
+pub(crate) fn sent() -> Result<(u64, u64), Error> {
     let text = fs::read_to_string("/proc/net/dev")?;
-    let lo = text.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
-    // The ninth column holds the bytes transmitted.
-    let sent =
-        lo.and_then(|columns| columns.split_whitespace().nth(8)).and_then(|column| column.parse().ok());
-    sent.ok_or_else(|| "/proc/net/dev does not list lo".into())
+    let lo = text.lines().find_map(|line| line.trim_start().strip_prefix("lo:")).unwrap_or_default();
+    let column = |index| lo.split_whitespace().nth(index).and_then(|column| column.parse().ok());
+    // The ninth and tenth columns hold the bytes and packets transmitted.
+    column(8).zip(column(9)).ok_or_else(|| "/proc/net/dev does not list lo".into())
 }
