@@ -19,12 +19,14 @@ mod process_support;
 mod quantity;
 mod read;
 mod resolve;
+mod rollout;
 mod selector;
 mod suggest;
 mod times;
 mod tree;
 mod views;
 mod warnings;
+mod window;
 
 pub use affinity::{NODE_AFFINITY, meets_affinity};
 pub use classes::{
@@ -56,7 +58,9 @@ pub use resolve::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
     ResolvedService,
 };
+pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
 pub use times::{parse_rfc3339, rfc3339};
 pub use tree::{DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX, DOCUMENT_TEXT_MAX, DOCUMENT_VALUES_MAX};
 pub use views::*;
+pub use window::{WINDOW_LABEL, Window};

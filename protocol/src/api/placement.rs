@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::classes::{ColdStart, Each, OnReconnect, Partition};
+use super::rollout::Rollout;
 
 /// Maximum number of replicas of one service.
 pub const REPLICAS_PER_SERVICE_MAX: u32 = 256;
@@ -36,6 +37,9 @@ pub struct Placement {
     /// Defaults to never. Only allowed if no service uses `fence`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub adopt_after: Option<String>,
+    /// The pace at which a change reaches the clusters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Rollout>,
 }
 
 /// Placement constraints and partition behaviour of replicas.

@@ -9,6 +9,7 @@ pub(super) mod placement;
 pub(super) mod pod;
 pub(super) mod pod_fields;
 pub(super) mod probe;
+mod rollout;
 
 use std::cell::RefCell;
 

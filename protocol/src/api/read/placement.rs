@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::path::Path;
+use super::rollout::read_rollout;
 use super::{Fields, Node, Report, nearest};
 use crate::api::classes::{Each, Partition, Restart};
 use crate::api::manifest::{AppSpec, ServiceSpec};
@@ -36,7 +37,7 @@ const RULES: [&str; 14] = [
 ];
 
 pub(crate) fn read_placement(fields: &Fields<'_>) -> Placement {
-    let known: Vec<&str> = ["services", "adoptAfter"].into_iter().chain(RULES).collect();
+    let known: Vec<&str> = ["services", "adoptAfter", "rollout"].into_iter().chain(RULES).collect();
     fields.reject_unknown(&known, &[], &[]);
     let mut services = BTreeMap::new();
     if let Some(list) = fields.get("services").and_then(|node| node.object()) {
@@ -48,7 +49,8 @@ pub(crate) fn read_placement(fields: &Fields<'_>) -> Placement {
         }
     }
     let adopt_after = fields.non_empty("adoptAfter").and_then(|node| read_positive_duration(&node));
-    Placement { all: read_rules(fields), services, adopt_after }
+    let rollout = fields.get("rollout").and_then(|node| read_rollout(&node));
+    Placement { all: read_rules(fields), services, adopt_after, rollout }
 }
 
 fn read_rules(fields: &Fields<'_>) -> PlacementRules {
@@ -156,7 +158,7 @@ fn read_budget(node: &Node<'_>) -> Option<DisruptionBudget> {
 }
 
 /// Reads a duration above zero. With zero, one missed message would start a second copy or replace a home.
-fn read_positive_duration(node: &Node<'_>) -> Option<String> {
+pub(super) fn read_positive_duration(node: &Node<'_>) -> Option<String> {
     let text = node.quantity::<Micros>()?;
     let positive = Micros::parse_quantity(&text).is_ok_and(|span| span > Micros::ZERO);
     if !positive {

@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Partition, Profile};
+use crate::api::{Partition, Profile, RolloutView};
 use crate::gossip::EnergySource;
 use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
 use crate::resources::Resources;
@@ -108,6 +108,9 @@ pub struct AppView {
     /// Energy used.
     #[serde(default)]
     pub energy: EnergyView,
+    /// Rollouts of the services that have waves or wait for a window. Only the home reports them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rollouts: Vec<RolloutView>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

@@ -169,6 +169,9 @@ pub struct ClusterView {
     /// Additional conditions, such as `Braked`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
+    /// Labels, as its lead publishes them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Age of this view.
     pub age_ms: u64,
 }

@@ -13,6 +13,7 @@ mod list;
 mod model;
 mod output;
 mod plan;
+mod rollout;
 mod shadow;
 
 pub use app::{
@@ -36,4 +37,5 @@ pub use list::{ErrorBody, List};
 pub use model::{LossView, ModelState, ModelView};
 pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};
+pub use rollout::{RolloutPhase, RolloutView, SiteState, SiteView};
 pub use shadow::{Dissent, ShadowReport, ShadowView};
