@@ -9,8 +9,13 @@
 //! specification (*generation*) arrives. The rollout also stops if a new copy has *relapsed*: it was ready
 //! and no longer is. Until the new version has served, copies that are not serving also wait for their turn:
 //! they may just be starting after the loss of a node.
+//!
+//! Waves and maintenance windows (`waves/`) limit the clusters whose copies may be picked for an update.
+
+use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
+use codeco_protocol::api::RolloutView;
 use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{DrainOutlook, ReplacePolicy, RunPhase};
 use codeco_protocol::token::{MandateId, Token};
@@ -18,6 +23,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::constraints::leaders_of;
+use super::waves::{Clearance, KEEP_VERSION};
 use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope, ServiceSpec};
 use crate::lead::is_available;
 
@@ -41,8 +47,10 @@ struct Candidate {
     is_unpicked: bool,
     is_serving: bool,
     index: u32,
-    // True if the copy has an older generation; false if it only has to leave its node or cluster.
+    // True if the copy is to be updated; false if it only has to leave its node or cluster.
     is_outdated: bool,
+    // The generation for its pick.
+    generation: u64,
     mandate: MandateId,
     pick: Option<Pick>,
 }
@@ -87,6 +95,8 @@ pub struct Progress {
     pub moving: Vec<u32>,
     /// Replicas whose replacement waits for others to be serving again.
     pub waiting: Vec<u32>,
+    /// The state of its waves and windows, if it has waves or waits for a window.
+    pub rollout: Option<RolloutView>,
 }
 
 impl Progress {
@@ -100,6 +110,7 @@ impl Progress {
 impl Home {
     /// Clears completed picks and makes new ones.
     pub(super) fn advance_rollouts(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
+        self.advance_waves(now, scope, out);
         let (mut picks, mut stalls) = (Vec::new(), Vec::new());
         for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.deleting) {
             for service in &app.spec.services {
@@ -133,13 +144,39 @@ impl Home {
         // A service that is placed near other services, its leaders, waits until they have finished their
         // rollout.
         if leaders_of(&app.spec.services, &app.spec.context.channels, service)
-            .map(|leader| self.progress(uid, &leader.name))
+            .map(|leader| self.count_progress(app, leader))
             .any(|progress| progress.current < progress.wanted)
         {
             return None;
         }
+        if !app.has_waves(service) || service.spec.each().is_none() {
+            let counts = self.count_replicas(uid, app, service, app.wanted(service), picks);
+            return Self::pick_replicas(uid, service, counts, picks);
+        }
+        // Each cluster has a budget of its own for pinned replicas, so that a wave proceeds in parallel.
+        let mut by_cluster: BTreeMap<&ClusterName, Vec<u32>> = BTreeMap::new();
+        for index in app.wanted(service) {
+            if let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) {
+                by_cluster.entry(&held.cluster).or_default().push(index);
+            }
+        }
+        let mut awaited = None;
+        for indices in by_cluster.into_values() {
+            let counts = self.count_replicas(uid, app, service, indices.into_iter(), picks);
+            awaited = awaited.or(Self::pick_replicas(uid, service, counts, picks));
+        }
+        awaited
+    }
+
+    /// Picks replicas that share one budget. Returns the index of the one whose new copy is awaited.
+    fn pick_replicas(
+        uid: AppUid,
+        service: &ServiceSpec,
+        counts: RolloutCounts,
+        picks: &mut Picks,
+    ) -> Option<u32> {
         let RolloutCounts { picked: mut picked_count, mut unavailable, unproven, is_proven, mut candidates } =
-            self.count_replicas(uid, app, service, picks);
+            counts;
         let has_outdated = candidates.iter().any(|candidate| candidate.is_outdated);
         // A new copy that is no longer picked has served once, and no longer does.
         let relapsed =
@@ -148,11 +185,17 @@ impl Home {
         let is_trusted = is_proven && unproven.is_empty();
         candidates.sort_unstable();
         let picks_max = service.max_unavailable.max(1);
-        for Candidate { is_unpicked, is_serving, index, is_outdated, mandate, pick: previous } in candidates {
-            let mut pick = Pick {
-                generation: service.spec.generation,
-                stop_first: previous.is_some_and(|pick| pick.stop_first),
-            };
+        for candidate in candidates {
+            let Candidate {
+                is_unpicked,
+                is_serving,
+                index,
+                is_outdated,
+                generation,
+                mandate,
+                pick: previous,
+            } = candidate;
+            let mut pick = Pick { generation, stop_first: previous.is_some_and(|pick| pick.stop_first) };
             // Count the other unavailable replicas: this one is included in `unavailable` if it may stop or
             // is not serving.
             let others_unavailable = unavailable - u32::from(pick.stop_first || !is_serving);
@@ -184,30 +227,36 @@ impl Home {
         unproven.iter().find(|(_, picked)| *picked || has_outdated).map(|(index, _)| *index)
     }
 
-    /// Counts a service's replicas and clears the completed picks.
+    /// Counts some replicas of a service, and clears the picks that are completed or withdrawn.
     fn count_replicas(
         &self,
         uid: AppUid,
         app: &App,
         service: &ServiceSpec,
+        indices: impl Iterator<Item = u32>,
         picks: &mut Picks,
     ) -> RolloutCounts {
         let (newest, mut counts) = (service.spec.generation, RolloutCounts::default());
         // A pinned service has one replica per node or cluster. These do not substitute for each other, so an
         // unreachable one does not count as unavailable.
         let is_pinned = service.spec.each().is_some();
-        for index in app.wanted(service) {
+        for index in indices {
             let finished = app.has_finished(&service.name, index);
             let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) else {
                 counts.unavailable += u32::from(!is_pinned && !finished);
                 continue;
             };
             let (is_serving, is_leaving) = (self.is_serving(held), self.is_leaving(held));
-            let running_generation = held.accepted.as_ref().map(|(generation, ..)| *generation);
+            let running_generation = app.running_generation(service, held);
+            let is_outdated = running_generation.is_some_and(|reached| reached < newest);
+            let clearance = if is_outdated { self.clearance(app, service, held) } else { Clearance::Given };
             let is_done = |pick: &Pick| {
                 finished || (is_serving && !is_leaving && running_generation >= Some(pick.generation))
             };
-            let pick = held.rolling.filter(|pick| !is_done(pick));
+            let is_withdrawn = |pick: &Pick| {
+                clearance == Clearance::Withheld && !is_leaving && running_generation < Some(pick.generation)
+            };
+            let pick = held.rolling.filter(|pick| !is_done(pick) && !is_withdrawn(pick));
             if pick != held.rolling {
                 picks.push((ReplicaId { app: uid, service: service.name.clone(), index }, held.id, None));
             }
@@ -224,9 +273,15 @@ impl Home {
             {
                 counts.unproven.push((index, pick.is_some()));
             }
-            counts.picked += u32::from(pick.is_some());
+            // With waves, a cluster that is off uses no slot.
+            counts.picked += u32::from(pick.is_some() && (is_reachable || !app.has_waves(service)));
             counts.unavailable += u32::from(pick.is_some_and(|pick| pick.stop_first) || !is_serving);
-            let is_outdated = running_generation.is_some_and(|reached| reached < newest);
+            let keeps_version = match clearance {
+                Clearance::Given => false,
+                Clearance::Paused => pick.is_none_or(|pick| pick.generation != newest),
+                Clearance::Withheld => true,
+            };
+            let is_outdated = is_outdated && !keeps_version;
             // Picking an outdated replica in an unreachable cluster would only waste a slot.
             let is_due = (is_outdated && (is_reachable || pick.is_some()))
                 || (is_leaving && running_generation.is_some());
@@ -237,6 +292,7 @@ impl Home {
                     is_serving,
                     index,
                     is_outdated,
+                    generation: if keeps_version { KEEP_VERSION } else { newest },
                     mandate,
                     pick,
                 });
@@ -282,12 +338,15 @@ impl Home {
             // The copy is already the rollout's new one, and a permission could still be used after the pick
             // has ended. It gets one only if its lead reports a node drain. A cluster's drain does not count,
             // because it can end before the lead learns of that.
-            (Some((generation, ..)), Some(pick))
-                if *generation >= pick.generation && held.leaving == DrainOutlook::NotDraining =>
+            (Some(_), Some(pick))
+                if app.running_generation(service, held) >= Some(pick.generation)
+                    && held.leaving == DrainOutlook::NotDraining =>
             {
                 no_permission
             }
-            (Some((_, _, token)), Some(pick)) if pick.generation == service.spec.generation => {
+            (Some((_, _, token)), Some(pick))
+                if [service.spec.generation, KEEP_VERSION].contains(&pick.generation) =>
+            {
                 let replace = if pick.stop_first { ReplacePolicy::StopFirst } else { ReplacePolicy::Overlap };
                 (replace, Some(*token))
             }
@@ -330,9 +389,13 @@ impl Home {
     /// Returns the progress of a service's rollout.
     #[must_use]
     pub fn progress(&self, uid: AppUid, service: &ServiceName) -> Progress {
+        let Some(app) = self.apps.get(&uid) else { return Progress::default() };
+        let Some(service) = app.service(service) else { return Progress::default() };
+        Progress { rollout: self.rollout_view(app, service), ..self.count_progress(app, service) }
+    }
+
+    fn count_progress(&self, app: &App, service: &ServiceSpec) -> Progress {
         let mut progress = Progress::default();
-        let Some(app) = self.apps.get(&uid) else { return progress };
-        let Some(service) = app.spec.services.iter().find(|s| s.name == *service) else { return progress };
         for index in app.wanted(service) {
             progress.wanted += 1;
             if app.has_finished(&service.name, index) {
@@ -342,8 +405,7 @@ impl Home {
             let Some(held) = app.replica(&service.name, index).and_then(|r| r.mandate.as_ref()) else {
                 continue;
             };
-            let is_newest =
-                held.accepted.as_ref().is_some_and(|(generation, ..)| *generation >= service.spec.generation);
+            let is_newest = app.running_generation(service, held) >= Some(service.spec.generation);
             let (serves, stays) = (self.is_serving(held), !self.is_leaving(held));
             progress.available += u32::from(serves);
             progress.current += u32::from(serves && is_newest && stays);
@@ -358,6 +420,13 @@ impl Home {
 }
 
 impl App {
+    /// Returns the generation of a copy. One that a rollback has left alone counts as the newest.
+    fn running_generation(&self, service: &ServiceSpec, held: &HomeMandate) -> Option<u64> {
+        let (reported, ..) = held.accepted.as_ref()?;
+        let newest = self.is_up_to_date(service, *reported).then_some(service.spec.generation);
+        newest.max(Some(*reported))
+    }
+
     /// Tracks the copy that a service's rollout is waiting for. Returns an event, once, if the wait is too
     /// long.
     fn note_stall(

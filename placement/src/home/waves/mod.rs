@@ -1,0 +1,291 @@
+//! Changes in waves and within maintenance windows. This module decides which clusters may be updated;
+//! `rollout.rs` then picks their replicas within the disruption budget.
+//!
+//! Waves have no journal records of their own. Their state follows from the copies' generations and phases,
+//! and from the picks: a copy that has failed keeps a pick, and one that is merely out of reach loses it. So
+//! a restarted home knows of a bad version even while the cluster that showed it is off.
+
+mod policy;
+mod run;
+mod sites;
+mod view;
+mod windows;
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::api::{EventType, GROUP_LABEL, RolloutPhase, SiteState};
+use codeco_protocol::ids::{AppName, AppUid, ReplicaId, ServiceName};
+use codeco_protocol::messages::RunPhase;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::{
+    App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Pick, Scope, ServiceSpec,
+};
+use crate::lead::is_available;
+use policy::Policy;
+use run::{Facts, Run};
+pub(super) use windows::WallClock;
+
+/// The generation of a pick that moves a copy without updating it. A lead keeps its own specification when it
+/// is offered a lower generation, and every real one is higher.
+pub(super) const KEEP_VERSION: u64 = 0;
+/// Time after a change from which an unready copy of the previous rollout is broken, and not just starting.
+const START_WAIT: Micros = Micros::from_secs(30);
+/// Status message of a pinned replica whose cluster has not been admitted.
+const AWAITS_WAVE: &str = "its cluster waits for its wave";
+
+/// An event of a rollout in waves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WaveNote {
+    /// The application.
+    pub app: AppName,
+    /// The phase that the rollout has entered: `Updating` for a new wave, `Stopped` or `Complete`.
+    pub phase: RolloutPhase,
+    /// Human-readable details.
+    pub message: String,
+}
+
+impl WaveNote {
+    /// Returns the severity and the reason of the event.
+    #[must_use]
+    pub fn event(&self) -> (EventType, &'static str) {
+        match self.phase {
+            RolloutPhase::Stopped => (EventType::Warning, "RolloutStopped"),
+            RolloutPhase::Complete => (EventType::Normal, "RolloutComplete"),
+            _ => (EventType::Normal, "WaveStarted"),
+        }
+    }
+}
+
+/// An application's rollout settings, and the rollout of each service if it has waves.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Waves {
+    /// The generation of the application that `policy` was read for.
+    generation: u64,
+    /// The time at which it was read.
+    since: BootTime,
+    policy: Option<Box<Policy>>,
+    runs: BTreeMap<ServiceName, Run>,
+}
+
+/// The permission to update an outdated copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Clearance {
+    /// The copy may be picked.
+    Given,
+    /// An update that has begun goes on, and no other begins.
+    Paused,
+    /// The copy keeps its version, and loses a pick that its lead has not acted on.
+    Withheld,
+}
+
+/// Returns `true` for a copy that a rollout has left without service, if only for now.
+fn is_down(held: &HomeMandate) -> bool {
+    held.rolling.is_some_and(|pick| pick.generation != KEEP_VERSION)
+        && held.phase.is_some_and(|phase| !is_available(phase))
+}
+
+/// Returns `true` for a pinned replica that its cluster has never had.
+fn is_uninstalled(entry: &HomeReplica) -> bool {
+    let is_new_there =
+        entry.pin.as_ref().is_some_and(|pin| entry.last_cluster.as_ref() != Some(&pin.cluster));
+    entry.mandate.is_none() && is_new_there
+}
+
+impl App {
+    fn policy(&self) -> Option<&Policy> {
+        self.waves.policy.as_deref().filter(|_| self.waves.generation == self.generation)
+    }
+
+    pub(super) fn has_waves(&self, service: &ServiceSpec) -> bool {
+        self.waves.runs.contains_key(&service.name)
+    }
+
+    /// Returns `true` while a rollout in waves is incomplete. Its soak, deadlines and windows then need a pass
+    /// every second, also if no copy is outdated.
+    #[must_use]
+    pub fn is_in_waves(&self) -> bool {
+        self.waves.runs.values().any(|run| run.phase != RolloutPhase::Complete)
+    }
+
+    /// Returns `true` if a copy of `generation` runs the service's newest workload. After a rollback in waves
+    /// that includes the copies that never left it.
+    #[must_use]
+    pub fn is_up_to_date(&self, service: &ServiceSpec, generation: u64) -> bool {
+        generation >= service.spec.generation
+            || self.policy().is_some_and(|policy| policy.is_restored(&service.name, generation))
+    }
+
+    /// Returns the generation to name in an offer.
+    pub(super) fn offered_generation(&self, service: &ServiceSpec, replica: &ReplicaId) -> u64 {
+        let held = self.replica(&replica.service, replica.index).and_then(|entry| entry.mandate.as_ref());
+        match held.and_then(|held| Some((held.accepted.as_ref()?.0, held.rolling))) {
+            Some((_, Some(Pick { generation: KEEP_VERSION, .. }))) => KEEP_VERSION,
+            // A lead accepts new rules only under the generation that it runs.
+            Some((running, None)) if self.is_up_to_date(service, running) => {
+                running.min(service.spec.generation)
+            }
+            _ => service.spec.generation,
+        }
+    }
+
+    /// Returns `true` if a pinned replica's first copy must wait for its wave.
+    pub(super) fn awaits_wave(&self, service: &ServiceName, entry: &HomeReplica) -> bool {
+        let Some(pin) = entry.pin.as_ref().filter(|_| is_uninstalled(entry)) else { return false };
+        if self.waves.generation != self.generation {
+            return policy::may_have_section(self);
+        }
+        self.waves.runs.get(service).is_some_and(|run| {
+            run.halt.is_some() || run.sites.get(&pin.cluster).is_none_or(|site| !site.is_admitted)
+        })
+    }
+}
+
+impl Home {
+    /// Returns `true` if the update of an outdated copy must wait for its cluster's window.
+    fn awaits_window(&self, app: &App, service: &ServiceSpec, held: &HomeMandate) -> bool {
+        // No window protects a broken copy, or interrupts an update.
+        let is_exempt = is_down(held)
+            && (held.phase == Some(RunPhase::Failed)
+                || held.rolling.is_some_and(|pick| pick.generation == service.spec.generation)
+                || self.wall.last_pass.since(app.waves.since) >= START_WAIT);
+        !is_exempt && !service.spec.is_job() && self.is_window_closed(app, service, &held.cluster)
+    }
+
+    /// Returns the permission to update an outdated copy.
+    pub(super) fn clearance(&self, app: &App, service: &ServiceSpec, held: &HomeMandate) -> Clearance {
+        let run = app.waves.runs.get(&service.name);
+        let is_admitted = |run: &Run| run.sites.get(&held.cluster).is_some_and(|site| site.is_admitted);
+        if self.awaits_window(app, service, held) || run.is_some_and(|run| !is_admitted(run)) {
+            Clearance::Withheld
+        } else if run.is_some_and(|run| run.halt.is_some()) {
+            Clearance::Paused
+        } else {
+            Clearance::Given
+        }
+    }
+
+    /// Advances the waves of the applications in `scope`.
+    pub(super) fn advance_waves(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
+        self.wall.last_pass = now;
+        let is_concerned = |app: &App| !app.waves.runs.is_empty() || app.waves.generation != app.generation;
+        let apps = self.apps.range(scope).filter(|(_, app)| !app.deleting && is_concerned(app));
+        for uid in apps.map(|(uid, _)| *uid).collect::<Vec<_>>() {
+            self.refresh_policy(now, uid);
+            let Some(app) = self.apps.get_mut(&uid) else { continue };
+            let mut runs = std::mem::take(&mut app.waves.runs);
+            let Some(app) = self.apps.get(&uid) else { continue };
+            let mut records = Vec::new();
+            for (name, run) in &mut runs {
+                let Some((service, policy)) = app.service(name).zip(app.policy()) else { continue };
+                let note = self.advance_run(now, app, service, policy, run);
+                out.extend(note.map(|note| HomeOutput::Note(HomeNote::Wave(note))));
+                records.extend(self.failure_marks(uid, app, service, run));
+            }
+            if let Some(app) = self.apps.get_mut(&uid) {
+                app.waves.runs = runs;
+                app.explain_waiting_pins();
+            }
+            records.into_iter().for_each(|record| self.record(record, out));
+        }
+    }
+
+    /// Reads the settings of a new generation, and starts a rollout for each service that has changed.
+    fn refresh_policy(&mut self, now: BootTime, uid: AppUid) {
+        let Some(app) = self.apps.get(&uid).filter(|app| app.waves.generation != app.generation) else {
+            return;
+        };
+        let policy = self.read_policy(uid, app).map(Box::new);
+        let Some(app) = self.apps.get_mut(&uid) else { return };
+        let mut before = std::mem::take(&mut app.waves);
+        let waves = policy.as_ref().map_or(&[][..], |policy| &policy.waves);
+        let are_waves_new = before.policy.as_ref().is_none_or(|policy| policy.waves != waves);
+        // A lead starts a job's next run in the newest version, without a pick.
+        for service in app.spec.services.iter().filter(|s| !waves.is_empty() && !s.spec.is_job()) {
+            let generation = service.spec.generation;
+            let going_on = before.runs.remove(&service.name).filter(|run| run.generation == generation);
+            let mut run = going_on.unwrap_or(Run { generation, ..Run::default() });
+            if are_waves_new {
+                (run.wave, run.announced, run.soaking_since) = (0, None, None);
+            }
+            app.waves.runs.insert(service.name.clone(), run);
+        }
+        (app.waves.generation, app.waves.since, app.waves.policy) = (app.generation, now, policy);
+    }
+
+    /// Advances one service's rollout. Returns an event if a wave has started, or it has stopped or ended.
+    fn advance_run(
+        &self,
+        now: BootTime,
+        app: &App,
+        service: &ServiceSpec,
+        policy: &Policy,
+        run: &mut Run,
+    ) -> Option<WaveNote> {
+        let group = |cluster| self.clusters.get(cluster).and_then(|facts| facts.labels.get(GROUP_LABEL));
+        let surveys = self.survey(app, service).into_iter();
+        let facts: Facts<'_> = surveys.map(|(cluster, survey)| (cluster, (survey, group(cluster)))).collect();
+        let before = run.phase;
+        let admitted = run.advance(now, policy, &facts);
+        let wave = format!("wave {} of {}", run.wave + 1, policy.waves.len());
+        let (phase, text) = match run.phase {
+            _ if !admitted.is_empty() && run.announced != Some(run.wave) => {
+                run.announced = Some(run.wave);
+                let emergency =
+                    policy.emergency(service).map(|reason| format!("; windows are ignored: {reason}"));
+                let names = view::names(admitted.iter());
+                (
+                    RolloutPhase::Updating,
+                    format!("{wave} starts with {names}{}", emergency.unwrap_or_default()),
+                )
+            }
+            phase if phase == before => return None,
+            RolloutPhase::Stopped => (run.phase, format!("stopped in {wave}: {}", run.explain(policy, None))),
+            RolloutPhase::Complete if run.announced.take().is_some() => {
+                (run.phase, run.explain(policy, None))
+            }
+            _ => return None,
+        };
+        let message = format!("generation {} of {}: {text}", run.generation, service.name);
+        Some(WaveNote { app: app.spec.context.name.clone(), phase, message })
+    }
+
+    /// Returns the records that give a pick to each failed new copy, and take theirs from sites that are off.
+    /// A pick permits nothing for a copy that already has its generation.
+    fn failure_marks(&self, uid: AppUid, app: &App, service: &ServiceSpec, run: &Run) -> Vec<HomeRecord> {
+        let (newest, mut records) = (service.spec.generation, Vec::new());
+        for ((_, index), held) in app.mandates_of(&service.name).filter(|(_, held)| !held.recalling) {
+            let Some(((running, ..), site)) = held.accepted.as_ref().zip(run.sites.get(&held.cluster)) else {
+                continue;
+            };
+            let is_unready = *running >= newest && !held.phase.is_some_and(is_available);
+            let pick = match (site.state, held.rolling) {
+                (SiteState::Failed, None) if is_unready && run.phase != RolloutPhase::Complete => {
+                    Some(Pick { generation: newest, stop_first: false })
+                }
+                (SiteState::Off, Some(pick))
+                    if pick.generation == newest
+                        && !self.clusters.get(&held.cluster).is_some_and(|facts| facts.reachable) =>
+                {
+                    None
+                }
+                _ => continue,
+            };
+            let replica = ReplicaId { app: uid, service: service.name.clone(), index: *index };
+            records.push(HomeRecord::Rolling { replica, mandate: held.id, pick });
+        }
+        records
+    }
+}
+
+impl App {
+    /// Gives the replicas that wait for their wave a status message.
+    fn explain_waiting_pins(&mut self) {
+        let unexplained = self.replicas.iter().filter(|(key, entry)| {
+            entry.waiting.as_deref() != Some(AWAITS_WAVE) && self.awaits_wave(&key.0, entry)
+        });
+        for key in unexplained.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.replicas.entry(key).or_default().waiting = Some(AWAITS_WAVE.to_owned());
+        }
+    }
+}

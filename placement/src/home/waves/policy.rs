@@ -1,0 +1,121 @@
+//! An application's rollout settings, read from its manifest and from the earlier ones that the home keeps.
+//!
+//! They are no part of a workload, so changing them replaces no copy.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use codeco_protocol::api::{
+    CodecoApp, PROGRESS_DEADLINE_DEFAULT, Quantity as _, Rollout, SOAK_DEFAULT, Wave,
+};
+use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::units::Micros;
+use codeco_protocol::workload::WorkloadSpec;
+
+use crate::home::{App, AppSpec, Home, ServiceSpec};
+use crate::spec::app_spec;
+
+/// The settings of one generation of an application.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Policy {
+    /// The waves, ending with one for all clusters; empty if the application has none.
+    pub(super) waves: Vec<Wave>,
+    pub(super) soak: Micros,
+    pub(super) progress_deadline: Micros,
+    pub(super) failures_max: usize,
+    /// The reason to ignore windows, and the last generation that it covers.
+    emergency: Option<(String, u64)>,
+    /// Earlier generations with the same workload as the newest, for each service that was rolled back.
+    restored: BTreeMap<ServiceName, Vec<RangeInclusive<u64>>>,
+}
+
+/// An earlier manifest: the generations that are known to have had it, and its content.
+type Earlier = (RangeInclusive<u64>, Option<CodecoApp>);
+
+impl Policy {
+    /// Returns the reason to ignore windows, if it covers the service's generation.
+    pub(super) fn emergency(&self, service: &ServiceSpec) -> Option<&String> {
+        let covering = self.emergency.as_ref().filter(|(_, last)| service.spec.generation <= *last);
+        covering.map(|(reason, _)| reason)
+    }
+
+    /// Returns `true` if a copy of an earlier `generation` runs the workload that a rollback has restored.
+    pub(super) fn is_restored(&self, service: &ServiceName, generation: u64) -> bool {
+        self.restored.get(service).is_some_and(|all| all.iter().any(|range| range.contains(&generation)))
+    }
+}
+
+/// Returns `false` if the manifest surely has no rollout section, which saves parsing it.
+pub(super) fn may_have_section(app: &App) -> bool {
+    app.spec.manifest_json.contains("\"rollout\":")
+}
+
+fn section(manifest: &CodecoApp) -> Option<&Rollout> {
+    manifest.spec.placement.as_ref()?.rollout.as_ref()
+}
+
+impl Home {
+    /// Reads an application's settings; `None` if it has no rollout section.
+    pub(super) fn read_policy(&self, uid: AppUid, app: &App) -> Option<Policy> {
+        let manifest: CodecoApp =
+            may_have_section(app).then(|| serde_json::from_str(&app.spec.manifest_json).ok())??;
+        let rollout = section(&manifest)?;
+        let mut earlier: Vec<Earlier> = Vec::new();
+        for (last, text) in self.versions(uid).filter(|(last, _)| *last < app.generation) {
+            let first = earlier.last().map_or(last, |(before, _)| before.end().saturating_add(1));
+            earlier.push((first..=last, serde_json::from_slice(text).ok()));
+        }
+        let span = |text: &Option<String>| text.as_deref().and_then(|text| Micros::parse_quantity(text).ok());
+        let has_waves = !rollout.waves.is_empty();
+        Some(Policy {
+            waves: if has_waves { Wave::completed(&rollout.waves) } else { Vec::new() },
+            soak: span(&rollout.soak).unwrap_or(SOAK_DEFAULT),
+            progress_deadline: span(&rollout.progress_deadline).unwrap_or(PROGRESS_DEADLINE_DEFAULT),
+            failures_max: rollout.max_failures.unwrap_or(0) as usize,
+            emergency: rollout.emergency.clone().zip(emergency_began(rollout, &earlier)),
+            restored: if has_waves { restored_generations(uid, app, &earlier) } else { BTreeMap::new() },
+        })
+    }
+}
+
+/// Returns the generation that introduced the emergency. A home that lacks the manifest before it cannot
+/// tell, and obeys the windows.
+fn emergency_began(rollout: &Rollout, earlier: &[Earlier]) -> Option<u64> {
+    let differs = |(_, manifest): &&Earlier| {
+        manifest.as_ref().and_then(section).is_none_or(|before| before.emergency != rollout.emergency)
+    };
+    earlier.iter().rfind(differs).map(|(generations, _)| generations.end().saturating_add(1))
+}
+
+/// Finds the services whose newest generation has gone back to an earlier workload. Leads accept only rising
+/// generations, so a rollback cannot reuse the earlier number.
+fn restored_generations(
+    uid: AppUid,
+    app: &App,
+    earlier: &[Earlier],
+) -> BTreeMap<ServiceName, Vec<RangeInclusive<u64>>> {
+    let resolve = |manifest: &CodecoApp| Some(app_spec(manifest.resolve(0).ok()?, manifest, uid));
+    let specs: Vec<(&RangeInclusive<u64>, AppSpec)> =
+        earlier.iter().filter_map(|(range, manifest)| Some((range, resolve(manifest.as_ref()?)?))).collect();
+    let mut restored = BTreeMap::new();
+    // A job runs again after any change, and a follower moves with the services that it follows.
+    for service in app.spec.services.iter().filter(|s| !s.spec.is_job() && !app.is_follower(&s.name)) {
+        let workload = WorkloadSpec { generation: 0, ..service.spec.clone() };
+        let is_same = |spec: &AppSpec| {
+            spec.context.channels == app.spec.context.channels
+                && spec.services.iter().any(|s| {
+                    (&s.name, &s.spec, &s.node_selector, &s.cluster_selector)
+                        == (&service.name, &workload, &service.node_selector, &service.cluster_selector)
+                })
+        };
+        // A restart raises the generation without a new manifest, and must replace every copy.
+        let is_changed = specs
+            .iter()
+            .any(|(range, spec)| range.end().saturating_add(1) == service.spec.generation && !is_same(spec));
+        if is_changed {
+            let same = specs.iter().filter(|(range, s)| *range.end() < service.spec.generation && is_same(s));
+            restored.insert(service.name.clone(), same.map(|(range, _)| (*range).clone()).collect());
+        }
+    }
+    restored
+}

@@ -1,0 +1,200 @@
+//! One service's rollout in waves: the sites to admit, and the moments to soak, to go on and to stop.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::api::{RolloutPhase, SiteState, Wave};
+use codeco_protocol::ids::ClusterName;
+use codeco_protocol::units::BootTime;
+
+use super::policy::Policy;
+use super::sites::{Site, Survey};
+
+/// The present facts about each site: its replicas, and its group.
+pub(super) type Facts<'a> = BTreeMap<&'a ClusterName, (Survey, Option<&'a String>)>;
+
+/// The reason why a rollout admits no site.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Halt {
+    /// More sites have failed than are tolerated, or all of a wave.
+    Failed,
+    /// More sites have fallen silent after their admission than the wave holds.
+    Silenced,
+    /// Too many sites may have failed.
+    Unready,
+    /// A site has yet to report, and may have the version already.
+    Unreported,
+}
+
+/// The state of a rollout. A restarted home derives it again from the copies and their picks.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct Run {
+    pub(super) generation: u64,
+    /// Index of the current wave.
+    pub(super) wave: usize,
+    /// The latest wave that has admitted a site.
+    pub(super) announced: Option<usize>,
+    pub(super) soaking_since: Option<BootTime>,
+    pub(super) halt: Option<Halt>,
+    pub(super) phase: RolloutPhase,
+    pub(super) sites: BTreeMap<ClusterName, Site>,
+}
+
+fn is_in(wave: &Wave, group: Option<&String>) -> bool {
+    match wave {
+        Wave::Group(name) => group == Some(name),
+        Wave::Count(_) | Wave::Percent(_) => true,
+    }
+}
+
+/// Returns the number of sites that a wave holds.
+fn size(wave: &Wave, facts: &Facts<'_>) -> usize {
+    wave.size(facts.len()).unwrap_or_else(|| facts.values().filter(|(_, group)| is_in(wave, *group)).count())
+}
+
+impl Run {
+    pub(super) fn count(&self, state: SiteState) -> usize {
+        self.sites.values().filter(|site| site.state == state).count()
+    }
+
+    /// Counts the sites that have the version or are getting it. A site that is off leaves its place to
+    /// another.
+    fn reached(&self) -> usize {
+        use SiteState::{Failed, Unready, Updated, Updating};
+        [Failed, Unready, Updating, Updated].into_iter().map(|state| self.count(state)).sum()
+    }
+
+    /// Iterates over the sites that a wave may take. `sites` and `facts` have the same keys.
+    fn of_wave<'a>(
+        &'a self,
+        wave: &'a Wave,
+        facts: &'a Facts<'_>,
+    ) -> impl Iterator<Item = (&'a Site, &'a Survey)> {
+        let all = self.sites.values().zip(facts.values());
+        all.filter(|(_, (_, group))| is_in(wave, *group)).map(|(site, (survey, _))| (site, survey))
+    }
+
+    /// Takes the next step. Returns the sites that it has admitted.
+    pub(super) fn advance(&mut self, now: BootTime, policy: &Policy, facts: &Facts<'_>) -> Vec<ClusterName> {
+        self.sites.retain(|cluster, _| facts.contains_key(cluster));
+        for (cluster, (survey, _)) in facts {
+            if !self.sites.contains_key(*cluster) {
+                self.sites.insert((*cluster).clone(), Site::default());
+            }
+            if let Some(site) = self.sites.get_mut(*cluster) {
+                site.observe(now, policy, survey);
+            }
+        }
+        self.skip_filled_waves(policy, facts);
+        // A copy that fails after the end of a rollout does not reopen it.
+        let was_complete = self.phase == RolloutPhase::Complete;
+        if facts.values().all(|(survey, _)| survey.is_updated() || (was_complete && !survey.has_work())) {
+            (self.halt, self.soaking_since, self.phase) = (None, None, RolloutPhase::Complete);
+            return Vec::new();
+        }
+        self.halt = self.find_halt(policy, facts);
+        self.soak(now, policy, facts);
+        let admitted = if self.halt.is_none() { self.admit(policy, facts) } else { Vec::new() };
+        self.phase = match self.halt {
+            Some(Halt::Failed | Halt::Silenced) => RolloutPhase::Stopped,
+            _ if self.soaking_since.is_some() => RolloutPhase::Soaking,
+            _ if self.count(SiteState::Updating) > 0 => RolloutPhase::Updating,
+            _ => RolloutPhase::Waiting,
+        };
+        admitted
+    }
+
+    /// Moves on to the last wave that is full already, as after a restart of the home; its soak starts anew.
+    /// Copies that a rollback has left alone have soaked for long, so it passes the waves that they fill.
+    fn skip_filled_waves(&mut self, policy: &Policy, facts: &Facts<'_>) {
+        let last_filled_by = |sites: usize| {
+            let is_filled =
+                |wave: &Wave| wave.size(facts.len()).is_some_and(|size| (1..=sites).contains(&size));
+            policy.waves.iter().rposition(is_filled)
+        };
+        let reached = self.reached();
+        let is_overfull = policy.waves.get(self.wave).is_some_and(|wave| reached > size(wave, facts));
+        let proven =
+            facts.values().filter(|(s, _)| s.is_reachable && s.restored > 0 && s.serving > 0).count();
+        let wave = last_filled_by(reached)
+            .filter(|_| is_overfull)
+            .max(last_filled_by(proven).map(|wave| wave + 1))
+            .unwrap_or(0)
+            .min(policy.waves.len().saturating_sub(1));
+        if wave > self.wave {
+            (self.wave, self.soaking_since) = (wave, None);
+        }
+    }
+
+    fn find_halt(&self, policy: &Policy, facts: &Facts<'_>) -> Option<Halt> {
+        let wave = policy.waves.get(self.wave)?;
+        let (failed, size) = (self.count(SiteState::Failed), size(wave, facts));
+        let failed_in_wave = self.of_wave(wave, facts).filter(|(site, _)| site.state == SiteState::Failed);
+        // Replacing silent sites without end would hand a version that cuts sites off to all of them.
+        let silenced = self.sites.values().filter(|site| site.was_admitted && site.state == SiteState::Off);
+        if failed > policy.failures_max
+            || (!self.is_proven(wave, facts) && failed_in_wave.count() >= size.max(1))
+        {
+            Some(Halt::Failed)
+        } else if !matches!(wave, Wave::Group(_)) && silenced.count() > size.max(policy.failures_max) {
+            Some(Halt::Silenced)
+        } else if failed + self.count(SiteState::Unready) > policy.failures_max {
+            Some(Halt::Unready)
+        } else {
+            (self.count(SiteState::Unknown) > 0).then_some(Halt::Unreported)
+        }
+    }
+
+    /// Returns `true` if the version serves at a site of the wave that can be reached.
+    fn is_proven(&self, wave: &Wave, facts: &Facts<'_>) -> bool {
+        self.of_wave(wave, facts).any(|(site, survey)| site.state == SiteState::Updated && survey.serving > 0)
+    }
+
+    /// Starts or cancels the wave's soak, and opens the next wave at its end.
+    fn soak(&mut self, now: BootTime, policy: &Policy, facts: &Facts<'_>) {
+        let Some(wave) = policy.waves.get(self.wave).filter(|_| self.wave + 1 < policy.waves.len()) else {
+            return;
+        };
+        let reached = self.reached();
+        // A numbered wave takes any site, so waiting until it is full holds nobody up. Its soak goes on while
+        // a minority falls silent, or that of a large wave would never end.
+        let is_full = match wave.size(facts.len()) {
+            Some(size) => reached >= size || (self.soaking_since.is_some() && 2 * reached > size),
+            None => !self.of_wave(wave, facts).any(|(site, _)| site.state == SiteState::Due),
+        };
+        let is_healthy = self.halt.is_none_or(|halt| halt == Halt::Unreported) && self.is_proven(wave, facts);
+        if !(is_full && is_healthy && self.count(SiteState::Updating) == 0) {
+            self.soaking_since = None;
+        } else if now.since(*self.soaking_since.get_or_insert(now)) >= policy.soak && self.halt.is_none() {
+            let adds_sites = |wave: &Wave| wave.size(facts.len()).is_none_or(|size| size > reached);
+            let next = (self.wave + 1..policy.waves.len()).find(|next| adds_sites(&policy.waves[*next]));
+            (self.wave, self.soaking_since) = (next.unwrap_or(policy.waves.len() - 1), None);
+        }
+    }
+
+    /// Admits the due sites of the groups so far, and others up to the size of the wave.
+    fn admit(&mut self, policy: &Policy, facts: &Facts<'_>) -> Vec<ClusterName> {
+        let Some(wave) = policy.waves.get(self.wave) else { return Vec::new() };
+        let is_in_open_group = |group: Option<&String>| {
+            policy.waves[..=self.wave].iter().any(|wave| matches!(wave, Wave::Group(_)) && is_in(wave, group))
+        };
+        let size = wave.size(facts.len()).filter(|_| self.soaking_since.is_none()).unwrap_or(0);
+        let is_last = self.wave + 1 == policy.waves.len();
+        let room = if is_last { facts.len() } else { size.saturating_sub(self.reached()) };
+        let mut due: Vec<_> = (self.sites.iter_mut().zip(facts.values()))
+            .filter(|((_, site), _)| site.state == SiteState::Due)
+            .map(|((cluster, site), (survey, group))| (cluster, site, survey, is_in_open_group(*group)))
+            .collect();
+        // After the groups come sites that an earlier rollout has broken, then those that this one has begun.
+        due.sort_by_key(|(_, site, survey, is_in_group)| {
+            (!is_in_group, !survey.is_down, !(site.was_admitted || survey.serving > 0))
+        });
+        let mut admitted = Vec::new();
+        for (cluster, site, _, is_in_group) in due {
+            if is_in_group || admitted.len() < room {
+                (site.state, site.is_admitted, site.was_admitted) = (SiteState::Updating, true, true);
+                admitted.push(cluster.clone());
+            }
+        }
+        admitted
+    }
+}

@@ -1,0 +1,197 @@
+//! The state of each *site*, a cluster with a replica of a service, derived from the reports of its copies.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::api::SiteState;
+use codeco_protocol::ids::ClusterName;
+use codeco_protocol::messages::RunPhase;
+use codeco_protocol::units::{BootTime, Micros};
+
+use super::policy::Policy;
+use super::{is_down, is_uninstalled};
+use crate::home::{App, Home, HomeMandate, ServiceSpec};
+use crate::lead::is_available;
+
+/// Time for which a reachable site that reports nothing holds up the others.
+const REPORT_WAIT_MAX: Micros = Micros::from_secs(30);
+
+/// The replicas of a service at one site, counted by state.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Survey {
+    pub(super) is_reachable: bool,
+    /// Copies of the newest generation that were serving at their last report.
+    pub(super) serving: u32,
+    /// Copies that a rollback has left alone.
+    pub(super) restored: u32,
+    /// Copies of the newest generation that are starting or have failed.
+    unready: u32,
+    failed: u32,
+    /// Copies of the newest generation that wait for their node.
+    waiting: u32,
+    outdated: u32,
+    /// Outdated copies that must wait for the site's window.
+    awaiting_window: u32,
+    /// Pinned replicas that the site has never had.
+    uninstalled: u32,
+    unreported: u32,
+    /// True if a replica is picked for the newest generation.
+    is_picked: bool,
+    /// True if such a replica still has its old copy.
+    is_replacing: bool,
+    /// True if an earlier rollout has left a copy that does not serve.
+    pub(super) is_down: bool,
+}
+
+/// A home's memory of a site during one rollout.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Site {
+    pub(super) state: SiteState,
+    /// True from the site's admission to a wave until it is updated, falls silent or closes its window.
+    pub(super) is_admitted: bool,
+    /// True if the site was ever admitted.
+    pub(super) was_admitted: bool,
+    /// The start of the wait for the site, and the copies that were serving then.
+    awaited: Option<(BootTime, u32)>,
+}
+
+impl Default for Site {
+    fn default() -> Self {
+        Self { state: SiteState::Unknown, is_admitted: false, was_admitted: false, awaited: None }
+    }
+}
+
+impl Home {
+    /// Counts the replicas of a service by site.
+    pub(super) fn survey<'a>(
+        &self,
+        app: &'a App,
+        service: &ServiceSpec,
+    ) -> BTreeMap<&'a ClusterName, Survey> {
+        let mut sites: BTreeMap<&ClusterName, Survey> = BTreeMap::new();
+        for index in app.wanted(service) {
+            let Some(entry) = app.replica(&service.name, index) else { continue };
+            let held = entry.mandate.as_ref().filter(|held| !held.recalling);
+            let pinned = entry.pin.as_ref().map(|pin| &pin.cluster);
+            let Some(cluster) = held.map(|held| &held.cluster).or(pinned) else { continue };
+            let site = sites.entry(cluster).or_default();
+            match held {
+                Some(held) => {
+                    let outdated = site.outdated;
+                    site.count(app, service, held, pinned.is_some());
+                    if site.outdated > outdated && self.awaits_window(app, service, held) {
+                        site.awaiting_window += 1;
+                    }
+                }
+                None => site.uninstalled += u32::from(is_uninstalled(entry)),
+            }
+        }
+        for (cluster, site) in &mut sites {
+            site.is_reachable = self.clusters.get(*cluster).is_some_and(|facts| facts.reachable);
+        }
+        sites
+    }
+}
+
+impl Survey {
+    fn count(&mut self, app: &App, service: &ServiceSpec, held: &HomeMandate, is_pinned: bool) {
+        let newest = service.spec.generation;
+        let is_picked = held.rolling.is_some_and(|pick| pick.generation == newest);
+        let (Some((generation, ..)), Some(phase)) = (&held.accepted, held.phase) else {
+            self.unreported += 1;
+            self.is_picked |= is_picked;
+            return;
+        };
+        if *generation < newest && app.is_up_to_date(service, *generation) {
+            self.restored += 1;
+            self.serving += u32::from(is_available(phase));
+            return;
+        }
+        self.is_picked |= is_picked;
+        let is_node_silent = phase == RunPhase::Waiting && held.rolling.is_none();
+        if *generation < newest {
+            // A pinned replica cannot be updated while its node is silent.
+            self.outdated += u32::from(!(is_pinned && is_node_silent));
+            self.is_replacing |= is_picked;
+            self.is_down |= is_down(held);
+        } else if is_available(phase) {
+            self.serving += 1;
+        } else if is_node_silent {
+            self.waiting += 1;
+        } else {
+            self.unready += 1;
+            self.failed += u32::from(phase == RunPhase::Failed);
+        }
+    }
+
+    /// Returns `true` if the site has a replica to update or to install.
+    pub(super) fn has_work(&self) -> bool {
+        self.outdated + self.uninstalled > 0
+    }
+
+    /// Returns `true` if the site is known to have no replica left to update.
+    pub(super) fn is_updated(&self) -> bool {
+        self.serving + self.restored > 0
+            && self.unready + self.outdated + self.uninstalled + self.unreported == 0
+    }
+}
+
+impl Site {
+    /// Brings the site's state up to date.
+    pub(super) fn observe(&mut self, now: BootTime, policy: &Policy, survey: &Survey) {
+        self.state =
+            if survey.is_reachable { self.judge(now, policy, survey) } else { self.judge_off(survey) };
+        if !survey.is_reachable {
+            self.awaited = None;
+        }
+        self.is_admitted &=
+            survey.is_reachable && !matches!(self.state, SiteState::Updated | SiteState::Closed);
+        self.was_admitted |= self.is_admitted;
+    }
+
+    /// Judges a site that cannot be reached. A version may have cut it off, so its failure still counts.
+    fn judge_off(&self, survey: &Survey) -> SiteState {
+        match self.state {
+            SiteState::Failed => SiteState::Failed,
+            // Only a failed site keeps its picks while it is off, so a restarted home must fear a failure.
+            _ if survey.is_picked && survey.unreported > 0 => SiteState::Unready,
+            _ => SiteState::Off,
+        }
+    }
+
+    fn judge(&mut self, now: BootTime, policy: &Policy, survey: &Survey) -> SiteState {
+        if survey.is_updated() {
+            self.awaited = None;
+            return SiteState::Updated;
+        }
+        // A pick from the journal shows that an earlier life of this home admitted the site.
+        self.is_admitted |= survey.is_replacing;
+        let is_installing = survey.uninstalled > 0 || (survey.waiting > 0 && survey.serving == 0);
+        // An admitted site whose nodes fall silent leaves its place to another.
+        self.is_admitted &= survey.has_work() || survey.unready + survey.unreported + survey.waiting > 0;
+        // A site that only waits for the disruption budget has no deadline.
+        let is_awaited =
+            survey.is_picked || survey.unready + survey.unreported > 0 || (self.is_admitted && is_installing);
+        let earlier = self.awaited.filter(|(_, serving)| *serving >= survey.serving);
+        self.awaited = is_awaited.then(|| earlier.unwrap_or((now, survey.serving)));
+        let waited = self.awaited.map_or(Micros::ZERO, |(since, _)| now.since(since));
+        let has_new_copy = self.is_admitted || survey.unready > 0 || survey.is_picked;
+        let has_failed = survey.failed > 0
+            || (has_new_copy && waited >= policy.progress_deadline)
+            || (is_awaited && self.state == SiteState::Failed);
+        if has_failed {
+            SiteState::Failed
+        } else if survey.outdated > 0 && survey.awaiting_window == survey.outdated && survey.unready == 0 {
+            SiteState::Closed
+        } else if self.is_admitted {
+            SiteState::Updating
+        } else if has_new_copy {
+            SiteState::Unready
+        } else if survey.unreported > 0 && waited < REPORT_WAIT_MAX {
+            SiteState::Unknown
+        } else if survey.has_work() {
+            SiteState::Due
+        } else {
+            SiteState::Off
+        }
+    }
+}
