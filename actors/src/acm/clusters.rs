@@ -10,7 +10,7 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::home::HomeRef;
-use crate::clock::boot_now;
+use crate::clock::{boot_now, wall_now};
 use crate::fabric::SharedState;
 use crate::swm::actor::CoreMessage;
 
@@ -39,6 +39,7 @@ impl PeerConnectivity for SharedState {
 /// call.
 pub fn update_home(shared_state: &SharedState, home: &HomeRef) {
     let inputs = [
+        HomeInput::Wall(wall_now()),
         HomeInput::Clusters(cluster_facts(shared_state, boot_now())),
         HomeInput::Keepers(keepers(shared_state)),
         HomeInput::Peers(others(shared_state)),

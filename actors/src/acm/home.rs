@@ -149,6 +149,10 @@ impl HomeEffects {
                 );
                 replica(Warning, "RolloutStalled", &id, message)
             }
+            HomeNote::Wave(note) => {
+                let (kind, reason) = note.event();
+                NewEvent { kind, ..app(reason, note.app.to_string(), note.message) }
+            }
             HomeNote::Finished(id) => {
                 replica(Normal, "Finished", &id, "it has finished and will not run again".into())
             }

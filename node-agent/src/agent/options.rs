@@ -352,7 +352,7 @@ impl AgentOptions {
             capacity: self.capacity()?,
             labels: labels("label", &self.labels)?,
             data_sources: data_sources(&self.data_sources)?,
-            cluster_labels: labels("cluster-label", &self.cluster_labels)?,
+            cluster_labels: cluster_labels(&self.cluster_labels)?,
             power: self.power_watts.as_deref().map(power).transpose()?,
             energy: EnergyConfig::new(self.kepler.as_deref(), self.rapl.as_deref(), self.energy_ms)?,
             traits: self.traits()?,
@@ -469,6 +469,16 @@ fn labels(field: &'static str, texts: &[String]) -> Result<Vec<(String, String)>
             // Not every part is a pair, so the commas belong to the value of a single label.
             Err(_) => all.push(pair(field, text)?),
         }
+    }
+    Ok(all)
+}
+
+/// Parses the labels of the cluster. A wrong window is refused here, because it would hold back every update.
+fn cluster_labels(texts: &[String]) -> Result<Vec<(String, String)>, ConfigError> {
+    use codeco_protocol::api::{WINDOW_LABEL, Window};
+    let all = labels("cluster-label", texts)?;
+    for (_, value) in all.iter().filter(|(key, _)| key == WINDOW_LABEL) {
+        value.parse::<Window>().map_err(|expected| invalid_value("cluster-label", value, &expected))?;
     }
     Ok(all)
 }

@@ -185,6 +185,7 @@ impl Home {
                     && app.wants(&key.0, key.1)
                     && (replica.mandate.is_none() || self.wants_to_migrate(app, key))
                     && !app.has_finished(&key.0, key.1)
+                    && !app.awaits_wave(&key.0, replica)
             })
             .map(|(key, _)| key)
     }

@@ -124,6 +124,7 @@ impl Home {
         // token.
         let (replace, replaces) = if is_lost { Default::default() } else { self.replace_permission(replica) };
         let mut spec = service.spec.clone();
+        spec.generation = app.offered_generation(service, replica);
         // The node that the replica is pinned to, if any.
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
@@ -230,7 +231,7 @@ impl Home {
     ) {
         let services = self.apps.get(&replica.app).map_or(&[][..], |app| app.spec.services.as_slice());
         let Some(service) = services.iter().find(|s| s.name == replica.service) else { return };
-        if generation < service.spec.generation {
+        if !self.apps.get(&replica.app).is_some_and(|app| app.is_up_to_date(service, generation)) {
             return;
         }
         let (limit, grace) = (service.spec.lost_after, service.spec.stop_grace);

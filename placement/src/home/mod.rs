@@ -33,6 +33,7 @@ mod take_over;
 mod tombstones;
 mod unknown_mandates;
 mod validation;
+mod waves;
 mod write_off;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,7 @@ pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
 pub use record::HomeRecord;
 pub use rollout::{Pick, Progress};
 pub use take_over::TakeOverError;
+pub use waves::WaveNote;
 
 /// Maximum number of applications per home.
 pub const APPS_MAX: usize = 10_000;
@@ -215,6 +217,8 @@ pub enum HomeInput {
         /// The message.
         message: ControlMessage,
     },
+    /// The wall-clock time, which maintenance windows need.
+    Wall(WallTime),
     /// Time has passed.
     Tick,
 }
@@ -244,6 +248,8 @@ pub enum HomeNote {
     Applied(AppUid, AppName, u64),
     /// A rollout is waiting for a copy: its replica, its generation, and the time it has not been ready.
     Stalled(ReplicaId, u64, Micros),
+    /// A wave has started, or a rollout in waves has stopped or ended.
+    Wave(WaveNote),
     /// A job has finished.
     Finished(ReplicaId),
     /// An application was removed after all its mandates were returned.
@@ -446,6 +452,7 @@ pub struct App {
     new_until: BootTime,
     /// Rollouts that are waiting for a new copy, by service.
     stalls: BTreeMap<ServiceName, rollout::Stall>,
+    waves: waves::Waves,
 }
 
 /// The range of applications that a pass covers.
@@ -485,6 +492,7 @@ pub struct Home {
     written_off: write_off::WriteOffs,
     history: history::History,
     nodes: pins::Nodes,
+    wall: waves::WallClock,
     /// Time of the next inquiry to keepers.
     next_inquiry: BootTime,
     /// Time of the next announcement of take-overs to leads.
@@ -518,6 +526,7 @@ impl Home {
             written_off: write_off::WriteOffs::default(),
             history: history::History::default(),
             nodes: pins::Nodes::new(),
+            wall: waves::WallClock::default(),
             next_inquiry: BootTime(0),
             next_announcement: BootTime(0),
         };
@@ -603,6 +612,7 @@ impl Home {
                 self.resolve_name_conflicts(now, out);
             }
             HomeInput::Backup { from, message } => self.handle_backup_message(now, from, message, out),
+            HomeInput::Wall(wall) => self.wall.set(now, wall),
             HomeInput::Tick => {}
         }
     }

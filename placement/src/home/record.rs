@@ -559,6 +559,7 @@ impl App {
             name_refused: None,
             new_until: BootTime(0),
             stalls: std::collections::BTreeMap::new(),
+            waves: super::waves::Waves::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },
         }
     }

@@ -175,6 +175,7 @@ pub(super) fn cluster_views(
                         .map(|brake| brake_condition(&fact.cluster, brake))
                         .into_iter()
                         .collect(),
+                    labels: fact.labels.iter().cloned().collect(),
                     age_ms: view.age(now).0 / 1_000,
                 },
             );
@@ -193,6 +194,7 @@ pub(super) fn cluster_views(
             replicas: 0,
             status: ClusterStatus::NoLead,
             conditions: Vec::new(),
+            labels: BTreeMap::new(),
             age_ms: node.age_ms,
         });
     }

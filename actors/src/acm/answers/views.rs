@@ -354,9 +354,10 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
     // A replica is settled if it is unwanted, has finished, or is promised at its service's current
     // generation.
     let is_settled = |key: &(ServiceName, u32), replica: &HomeReplica| {
-        let generation = app.spec.services.iter().find(|s| s.name == key.0).map(|s| s.spec.generation);
+        let service = app.spec.services.iter().find(|s| s.name == key.0);
         let promised = replica.mandate.as_ref().and_then(|m| m.accepted.as_ref()).map(|(g, ..)| *g);
-        !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || promised >= generation
+        let is_current = service.zip(promised).is_some_and(|(s, promised)| app.is_up_to_date(s, promised));
+        !app.wants(&key.0, key.1) || app.has_finished(&key.0, key.1) || is_current
     };
     let all_settled = app.replicas.iter().all(|(key, replica)| is_settled(key, replica));
     AppView {
@@ -409,6 +410,7 @@ pub(super) fn app_view(snapshot: &AppSnapshot, rows: &[ReplicaView], copies: &Co
             .collect(),
         intents: super::intents::effective_intents(&app.spec.manifest_json),
         energy: copies.energy_of(snapshot.uid),
+        rollouts: snapshot.changes.iter().filter_map(|(_, progress)| progress.rollout.clone()).collect(),
     }
 }
 
@@ -461,7 +463,9 @@ fn progressing_condition(
             if !progress.moving.is_empty() {
                 text += &format!("; being replaced: {}", list(&progress.moving));
             }
-            if !progress.waiting.is_empty() {
+            if let Some(rollout) = &progress.rollout {
+                text += &format!("; {}", rollout.message);
+            } else if !progress.waiting.is_empty() {
                 text += &format!("; waiting until those are ready: {}", list(&progress.waiting));
             }
             if let Some(row) = stalled_row(service) {
