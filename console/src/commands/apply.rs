@@ -7,6 +7,7 @@ use codeco_hub::fleet::Applied;
 use codeco_protocol::api::{CodecoApp, codes};
 
 use super::manifests::{read_all, to_yaml};
+use super::rollout::EmergencyArg;
 use super::waiting::{WaitArgs, Waiter};
 use crate::failure::Failure;
 use crate::object::parse_arg;
@@ -20,11 +21,14 @@ pub(crate) struct ApplyArgs {
     files: Vec<PathBuf>,
     #[command(flatten)]
     wait: WaitArgs,
+    #[command(flatten)]
+    emergency: EmergencyArg,
 }
 
 impl ApplyArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let apps = read_all(&self.files, session)?;
+        let mut apps = read_all(&self.files, session)?;
+        apps.iter_mut().for_each(|app| self.emergency.declare_in(app));
         apply_all(session, &apps, &self.wait)
     }
 }

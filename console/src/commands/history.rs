@@ -6,6 +6,7 @@ use codeco_protocol::api::{RevisionView, differences, load_manifests};
 
 use super::AppArg;
 use super::apply::apply_all;
+use super::rollout::{EmergencyArg, prepare_rollback};
 use super::waiting::WaitArgs;
 use crate::failure::Failure;
 use crate::render::differences::lines;
@@ -55,6 +56,8 @@ pub(crate) struct RollbackArgs {
     to: Option<u64>,
     #[command(flatten)]
     wait: WaitArgs,
+    #[command(flatten)]
+    emergency: EmergencyArg,
 }
 
 impl RollbackArgs {
@@ -75,8 +78,14 @@ impl RollbackArgs {
             Failure::not_found(format!("{missing} of app/{name}"))
                 .next(format!("its home keeps these generations: {}", kept.join(", ")))
         })?;
-        let apps = load_manifests(&format!("app/{name}"), &wanted.manifest.to_string())
-            .map_err(Failure::manifests)?;
+        let load =
+            |version: &RevisionView| load_manifests(&format!("app/{name}"), &version.manifest.to_string());
+        let mut apps = load(wanted).map_err(Failure::manifests)?;
+        let present = versions.last().and_then(|version| load(version).ok()?.pop());
+        for app in &mut apps {
+            present.iter().for_each(|present| prepare_rollback(app, present));
+            self.emergency.declare_in(app);
+        }
         writeln!(session.stdout, "app/{name} goes back to generation {}", wanted.generation)?;
         apply_all(session, &apps, &self.wait)
     }

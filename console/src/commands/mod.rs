@@ -23,6 +23,7 @@ mod rebalance;
 mod replica;
 mod report;
 mod restart;
+mod rollout;
 mod scale;
 mod simulate;
 mod take_over;
@@ -61,6 +62,9 @@ pub(crate) enum Command {
     History(history::HistoryArgs),
     /// Roll an application back to an earlier revision.
     Rollback(history::RollbackArgs),
+    /// Follow a change that goes in waves, or plan an upgrade of the agents.
+    #[command(subcommand)]
+    Rollout(rollout::RolloutCommand),
     /// Run a command in a replica, and print its output.
     Exec(exec::ExecArgs),
     /// Mark a node as unschedulable.
@@ -136,6 +140,7 @@ impl Command {
             Self::Restart(args) => args.run(session),
             Self::History(args) => args.run(session),
             Self::Rollback(args) => args.run(session),
+            Self::Rollout(command) => command.run(session),
             Self::Exec(args) => args.run(session),
             Self::Cordon(args) => args.run(session, MaintenanceMode::Cordoned),
             Self::Uncordon(args) => args.run(session, MaintenanceMode::Open),

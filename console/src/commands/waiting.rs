@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use codeco_hub::fleet::{Applied, Filter};
-use codeco_protocol::api::{AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, codes};
+use codeco_protocol::api::{
+    AppPhase, AppView, ConditionStatus, ReplicaPhase, ReplicaView, RolloutPhase, codes,
+};
 use codeco_protocol::ids::{AppName, Namespace};
 
 use crate::client::Client;
@@ -136,6 +138,10 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
         let why = if replica.message.is_empty() { String::new() } else { format!(": {}", replica.message) };
         format!("{}-{} is {:?}{why}", replica.service, replica.index, replica.phase)
     };
+    if let Some(rollout) = app.rollouts.iter().find(|rollout| rollout.phase == RolloutPhase::Stopped) {
+        let (wave, waves) = (rollout.wave, rollout.waves);
+        return State::Stuck(format!("has stopped in wave {wave} of {waves}: {}", rollout.message));
+    }
     // A failed copy is final only in the current generation. One of an earlier generation is about to be
     // replaced.
     if let Some(failed) =
@@ -153,6 +159,8 @@ fn readiness(app: &AppView, replicas: &[ReplicaView], generation: u64) -> State 
     // Report the most informative replica: preferably one that is not stopping, then one that has a message.
     let first =
         unready().min_by_key(|replica| (replica.phase == ReplicaPhase::Stopping, replica.message.is_empty()));
-    let why = first.map_or_else(|| "copies are being replaced".to_owned(), describe);
+    let rollout = app.rollouts.iter().find(|rollout| rollout.phase != RolloutPhase::Complete);
+    let why = rollout.map(|rollout| rollout.message.clone()).or_else(|| first.map(describe));
+    let why = why.unwrap_or_else(|| "copies are being replaced".to_owned());
     State::Pending(format!("has {} of {} replicas ready; {why}", app.replicas_ready, app.replicas_wanted))
 }

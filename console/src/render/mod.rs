@@ -17,6 +17,7 @@ pub(crate) mod numbers;
 pub(crate) mod present;
 pub(crate) mod rebalance;
 mod replicas;
+pub(crate) mod rollout;
 mod shadow;
 mod table;
 

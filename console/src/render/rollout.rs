@@ -1,0 +1,59 @@
+//! The state of a rollout and of the clusters that it has not finished with.
+
+use codeco_protocol::api::{AppView, RolloutPhase, SiteView};
+
+use super::{Cell, Column, Table, TableOptions, clean};
+
+/// Maximum number of clusters named in a row, unless the table is wide.
+const NAMES_MAX: usize = 3;
+const COLUMNS: &[Column] =
+    &[Column::new("STATE"), Column::new("COUNT"), Column::new("CLUSTERS"), Column::new("MESSAGE")];
+
+/// Renders a row for each run of clusters with the same state and message.
+pub(crate) fn sites(sites: &[SiteView], wide: bool) -> String {
+    let row = |alike: &[SiteView]| {
+        let named = alike.iter().take(if wide { usize::MAX } else { NAMES_MAX });
+        let mut names: Vec<&str> = named.map(|site| site.cluster.as_str()).collect();
+        names.extend((names.len() < alike.len()).then_some("…"));
+        let first = alike.first()?;
+        let state = Cell::new(format!("{:?}", first.state));
+        Some(vec![state, Cell::new(alike.len()), Cell::new(names.join(",")), Cell::new(&first.message)])
+    };
+    let rows = sites.chunk_by(|a, b| (a.state, &a.message) == (b.state, &b.message)).filter_map(row);
+    Table { columns: COLUMNS, rows: rows.collect() }.render(TableOptions::default())
+}
+
+/// Renders the rollouts of an application.
+pub(crate) fn status(app: &AppView, wide: bool) -> String {
+    if app.rollouts.is_empty() {
+        let progressing = app.conditions.iter().find(|condition| condition.kind == "Progressing");
+        let state = progressing.map_or("no copy is being replaced", |condition| &condition.message);
+        return format!("app/{} has no waves; {}\n", app.name, clean(state));
+    }
+    let mut text = String::new();
+    for rollout in &app.rollouts {
+        let has_wave = rollout.waves > 0 && rollout.phase != RolloutPhase::Complete;
+        let wave =
+            if has_wave { format!(" in wave {} of {}", rollout.wave, rollout.waves) } else { String::new() };
+        text += &format!(
+            "{}: generation {} is in {} of {} clusters\n{:?}{wave}: {}\n",
+            rollout.service,
+            rollout.generation,
+            rollout.clusters_updated,
+            rollout.clusters,
+            rollout.phase,
+            clean(&rollout.message)
+        );
+        if let Some(reason) = &rollout.emergency {
+            text += &format!("Windows are ignored: {}\n", clean(reason));
+        }
+        text += &sites(&rollout.sites, wide);
+    }
+    if app.rollouts.iter().any(|rollout| rollout.phase == RolloutPhase::Stopped) {
+        text += &format!(
+            "`codeco rollback app/{} -n {}` restores the previous version\n",
+            app.name, app.namespace
+        );
+    }
+    text
+}
