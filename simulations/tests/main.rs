@@ -13,3 +13,4 @@ mod membership;
 mod rules;
 mod schedules;
 mod usecases;
+mod waves;

@@ -42,6 +42,7 @@ mod rollout;
 mod stage;
 mod supervision;
 mod traffic;
+mod waves;
 
 use std::process::ExitCode;
 
@@ -84,6 +85,7 @@ fn main() -> ExitCode {
             daily::STORIES,
             kinds::STORIES,
             rollout::STORIES,
+            waves::STORIES,
             looking::STORIES,
             hubless::STORIES,
             once::disks::STORIES,

@@ -107,7 +107,7 @@ impl Stage {
         nodes: u32,
         runtime: RuntimeKind,
         agent_args: Vec<OsString>,
-        on_hub_ready: impl FnOnce(&LocalFleet),
+        on_hub_ready: impl FnOnce(&mut LocalFleet),
     ) -> Self {
         Self::with_hub(clusters, nodes, runtime, agent_args, Vec::new(), on_hub_ready)
     }
@@ -119,7 +119,7 @@ impl Stage {
         runtime: RuntimeKind,
         agent_args: Vec<OsString>,
         hub_args: Vec<OsString>,
-        on_hub_ready: impl FnOnce(&LocalFleet),
+        on_hub_ready: impl FnOnce(&mut LocalFleet),
     ) -> Self {
         let folder = codeco_tests::folder("stage-").unwrap();
         let has_lease_arg = agent_args.iter().any(|argument| argument == "--lease-ms");
@@ -140,7 +140,7 @@ impl Stage {
         fleet.wait_hub().unwrap();
         // The hub's startup time serves as a measure of the machine's speed.
         let lease = Lease::Long.scaled(began.elapsed()).as_millis().to_string();
-        on_hub_ready(&fleet);
+        on_hub_ready(&mut fleet);
         for agent in 0..fleet.agents().len() {
             if !has_lease_arg {
                 fleet.add_agent_args(agent, ["--lease-ms", &lease]);

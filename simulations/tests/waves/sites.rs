@@ -1,0 +1,382 @@
+//! A home and many sites in virtual time. Each site has the real cores of a lead and of its nodes; the
+//! network, the election and the runtime are stand-ins. The fleet notes every start of a copy.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use codeco_placement::home::{
+    ClusterFacts, Home, HomeConfig, HomeInput, HomeNote, HomeOutput, HomeRecord, ReportedNode,
+};
+use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput, LeadRecord};
+use codeco_placement::ledger::{
+    Ledger, LedgerConfig, LedgerInput, LedgerOutput, LedgerRecord, Maintenance, RuntimeFact,
+};
+use codeco_placement::rules::lease::LeaseConfig;
+use codeco_placement::spec::app_spec;
+use codeco_protocol::api::{RolloutView, load_manifests};
+use codeco_protocol::demands::HOSTNAME_LABEL;
+use codeco_protocol::ids::{AppUid, ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
+use codeco_protocol::messages::{Addressee, ControlMessage};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::token::{Term, Token};
+use codeco_protocol::units::{BootTime, Bytes, Micros, MilliCpu, WallTime};
+
+const HOME: MemberId = MemberId(1);
+const APP: AppUid = AppUid(1);
+/// Midnight in UTC, on 1 January 2027.
+const MIDNIGHT: WallTime = WallTime(1_798_761_600_000);
+const STEP_SECONDS: u64 = 2;
+/// Time that a copy takes to start. An image whose name begins with `bad` then fails, and `hang` never starts.
+const START: Micros = Micros::from_secs(2);
+
+/// The start of a copy.
+#[derive(Debug, Clone)]
+pub(super) struct Start {
+    pub(super) site: usize,
+    pub(super) image: String,
+    /// The image that the site had started before.
+    pub(super) before: Option<String>,
+    /// Wall time, in seconds since the first midnight.
+    pub(super) second: u64,
+}
+
+struct Node {
+    ledger: Option<Ledger>,
+    journal: Vec<LedgerRecord>,
+    /// The running copies, each with its image and, until it has started, the time of that.
+    copies: BTreeMap<(ReplicaId, Token), (String, Option<BootTime>)>,
+}
+
+pub(super) struct Site {
+    pub(super) labels: BTreeMap<String, String>,
+    name: ClusterName,
+    /// `None` while the site is off.
+    lead: Option<Lead>,
+    term: Term,
+    journal: Vec<LeadRecord>,
+    nodes: Vec<Node>,
+    last_image: Option<String>,
+}
+
+pub(super) struct Fleet {
+    pub(super) sites: Vec<Site>,
+    pub(super) starts: Vec<Start>,
+    /// The reason and message of each event of a wave.
+    pub(super) events: Vec<(&'static str, String)>,
+    /// Wall time, in seconds since the first midnight.
+    pub(super) second: u64,
+    now: BootTime,
+    home: Home,
+    journal: Vec<HomeRecord>,
+    in_flight: VecDeque<(MemberId, MemberId, ControlMessage)>,
+}
+
+/// Returns the id of a site's lead (0) or of one of its nodes (from 1).
+fn id(site: usize, member: usize) -> MemberId {
+    MemberId((site as u128 + 1) * 100 + member as u128)
+}
+
+fn place(id: MemberId) -> (usize, usize) {
+    (usize::try_from(id.0 / 100 - 1).unwrap(), usize::try_from(id.0 % 100).unwrap())
+}
+
+fn lease() -> LeaseConfig {
+    LeaseConfig { duration: Micros::from_secs(20), ..LeaseConfig::default() }
+}
+
+fn capacity() -> Resources {
+    Resources::new(MilliCpu(4_000), Bytes(8 << 30))
+}
+
+impl Fleet {
+    pub(super) fn new(sites: usize, nodes: usize) -> Self {
+        let site = |number| Site {
+            labels: BTreeMap::new(),
+            name: ClusterName::new(format!("site-{number:04}")).unwrap(),
+            lead: None,
+            term: Term::default(),
+            journal: Vec::new(),
+            nodes: (0..nodes)
+                .map(|_| Node { ledger: None, journal: vec![], copies: BTreeMap::new() })
+                .collect(),
+            last_image: None,
+        };
+        let mut fleet = Self {
+            sites: (0..sites).map(site).collect(),
+            starts: Vec::new(),
+            events: Vec::new(),
+            second: 0,
+            now: BootTime(100_000_000),
+            home: Home::recover(HomeConfig::new(HOME, 7), &[]),
+            journal: Vec::new(),
+            in_flight: VecDeque::new(),
+        };
+        (0..sites).for_each(|site| fleet.switch_on(site));
+        fleet.run(4);
+        fleet
+    }
+
+    pub(super) fn label(&mut self, site: usize, key: &str, value: &str) {
+        self.sites[site].labels.insert(key.to_owned(), value.to_owned());
+        self.run_home();
+    }
+
+    /// Starts a site from its journals, under a new term.
+    pub(super) fn switch_on(&mut self, number: usize) {
+        let site = &mut self.sites[number];
+        let config = LeadConfig::new(id(number, 0), site.name.clone(), lease());
+        site.lead = Some(Lead::recover(config, &site.journal));
+        site.term = site.term.next_for(id(number, 0));
+        let (term, nodes) = (site.term, site.nodes.len());
+        self.feed_lead(number, LeadInput::OwnLease(BootTime(u64::MAX)));
+        self.feed_lead(number, LeadInput::StartTerm(term));
+        for member in 1..=nodes {
+            let config = LedgerConfig {
+                id: id(number, member),
+                name: NodeName::new(format!("n{member}")).unwrap(),
+                labels: vec![(HOSTNAME_LABEL.to_owned(), format!("n{member}"))],
+                power: None,
+                traits: Default::default(),
+                lease: lease(),
+                first_nonce: self.now.0,
+            };
+            let node = &mut self.sites[number].nodes[member - 1];
+            let (ledger, out) = Ledger::recover(config, &node.journal, Incarnation(id(number, member).0));
+            node.ledger = Some(ledger);
+            self.carry_out_ledger(number, member, out);
+            for input in [
+                LedgerInput::Capacity { capacity: capacity(), foreign: Resources::default() },
+                LedgerInput::Listed(Vec::new()),
+                LedgerInput::LeadIs(id(number, 0)),
+            ] {
+                self.feed_ledger(number, member, input);
+            }
+        }
+    }
+
+    /// Cuts the power of some sites: only their journals remain.
+    pub(super) fn switch_off<'a>(&mut self, sites: impl IntoIterator<Item = &'a usize>) {
+        for site in sites {
+            self.sites[*site].lead = None;
+            for node in &mut self.sites[*site].nodes {
+                (node.ledger, node.copies) = (None, BTreeMap::new());
+            }
+        }
+        self.run_home();
+    }
+
+    pub(super) fn restart_home(&mut self) {
+        let config = HomeConfig { first_revision: self.now.0, ..HomeConfig::new(HOME, 7) };
+        self.home = Home::recover(config, &self.journal);
+    }
+
+    /// Applies the application `shop` with one service, given its image and the content of `placement`.
+    pub(super) fn apply(&mut self, image: &str, placement: &str) {
+        self.apply_renewing(image, placement, false);
+    }
+
+    /// Like `apply`; with `restart`, as `codeco restart` does.
+    pub(super) fn apply_renewing(&mut self, image: &str, placement: &str, restart: bool) {
+        let text = format!(
+            "apiVersion: codeco.he-codeco.eu/v1alpha1\nkind: CodecoApp\nmetadata: {{name: shop}}\nspec:\n  \
+             placement: {{{placement}}}\n  codecoapp-msspec:\n  - serviceName: web\n    podspec: \
+             {{containers: [{{name: c, image: {image}}}]}}\n"
+        );
+        let app = load_manifests("shop.yaml", &text).unwrap().remove(0);
+        let (spec, mut out) = (app_spec(app.resolve(1).unwrap(), &app, APP), Vec::new());
+        let renew = Vec::from_iter(restart.then(|| spec.services[0].name.clone()));
+        self.home.apply_renewing(self.now, MIDNIGHT, spec, &renew, &mut out).unwrap();
+        self.carry_out_home(out);
+    }
+
+    /// Makes the running copies of a site fail.
+    pub(super) fn crash_copies(&mut self, site: usize) {
+        for member in 1..=self.sites[site].nodes.len() {
+            for (replica, token) in self.sites[site].nodes[member - 1].copies.clone().into_keys() {
+                self.feed_ledger(
+                    site,
+                    member,
+                    LedgerInput::Runtime { replica, token, fact: RuntimeFact::Failed },
+                );
+            }
+        }
+    }
+
+    /// Drains the first node of a site that has a copy. Returns its index.
+    pub(super) fn drain_node(&mut self, site: usize) -> usize {
+        let node = self.sites[site].nodes.iter().position(|node| !node.copies.is_empty()).unwrap();
+        self.feed_ledger(site, node + 1, LedgerInput::Maintenance(Maintenance::Draining));
+        node
+    }
+
+    pub(super) fn images_on(&self, site: usize, node: usize) -> Vec<&str> {
+        self.sites[site].nodes[node].copies.values().map(|(image, _)| image.as_str()).collect()
+    }
+
+    /// Returns the sites at which a copy of `image` runs.
+    pub(super) fn running(&self, image: &str) -> BTreeSet<usize> {
+        let runs = |site: &usize| {
+            (0..self.sites[*site].nodes.len()).any(|n| self.images_on(*site, n).contains(&image))
+        };
+        (0..self.sites.len()).filter(runs).collect()
+    }
+
+    /// Returns the sites that have ever started `image`.
+    pub(super) fn touched(&self, image: &str) -> BTreeSet<usize> {
+        self.starts.iter().filter(|start| start.image == image).map(|start| start.site).collect()
+    }
+
+    pub(super) fn status(&self) -> RolloutView {
+        self.home.progress(APP, &"web".parse().unwrap()).rollout.unwrap()
+    }
+
+    /// Runs until `is_done`, and returns the virtual seconds that it took.
+    #[track_caller]
+    pub(super) fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) -> u64 {
+        let began = self.second;
+        while !is_done(self) {
+            assert!(self.second < began + 600, "no progress: {:?}", self.status());
+            self.run(STEP_SECONDS);
+        }
+        self.second - began
+    }
+
+    pub(super) fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds.div_ceil(STEP_SECONDS) {
+            (self.now, self.second) =
+                (self.now + Micros::from_secs(STEP_SECONDS), self.second + STEP_SECONDS);
+            for site in 0..self.sites.len() {
+                (1..=self.sites[site].nodes.len()).for_each(|member| self.tick_node(site, member));
+                self.feed_lead(site, LeadInput::Tick);
+            }
+            self.run_home();
+            self.deliver();
+        }
+    }
+
+    fn tick_node(&mut self, site: usize, member: usize) {
+        let mut inputs = vec![LedgerInput::Tick];
+        for ((replica, token), (image, due)) in &mut self.sites[site].nodes[member - 1].copies {
+            if due.take_if(|due| *due <= self.now).is_some() && image != "hang" {
+                let fact = if image.starts_with("bad") { RuntimeFact::Failed } else { RuntimeFact::Ready };
+                inputs.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
+            }
+        }
+        inputs.into_iter().for_each(|input| self.feed_ledger(site, member, input));
+    }
+
+    fn run_home(&mut self) {
+        let facts = |site: &Site| ClusterFacts {
+            name: site.name.clone(),
+            lead: site.term.owner,
+            term: site.term,
+            capacity: capacity(),
+            free: capacity(),
+            labels: site.labels.clone(),
+            round_trip: Some(Micros::from_millis(20)),
+            coordinate: None,
+            age: Micros(0),
+            reachable: site.lead.is_some(),
+            traits: Default::default(),
+        };
+        let wall = HomeInput::Wall(WallTime(MIDNIGHT.0 + self.second * 1_000));
+        let mut inputs = vec![wall, HomeInput::Clusters(self.sites.iter().map(facts).collect())];
+        if self.home.wants_nodes() {
+            let nodes = self.sites.iter().flat_map(|site| {
+                let members = site.lead.iter().flat_map(Lead::members);
+                members.filter_map(|(id, member)| {
+                    Some(ReportedNode { cluster: site.name.clone(), id, facts: member.facts.clone()? })
+                })
+            });
+            inputs.push(HomeInput::Nodes(nodes.collect()));
+        }
+        self.feed_home(inputs);
+    }
+
+    /// Delivers all messages. The home gets its own in batches, as from its shell.
+    fn deliver(&mut self) {
+        while !self.in_flight.is_empty() {
+            let mut batch = Vec::new();
+            while let Some((from, to, message)) = self.in_flight.pop_front() {
+                if to == HOME {
+                    let cluster = self.sites[place(from).0].name.clone();
+                    batch.push(HomeInput::Message { from, cluster, message });
+                } else if message.addressee() == Addressee::Lead {
+                    self.feed_lead(place(to).0, LeadInput::Message { from, message });
+                } else {
+                    self.feed_ledger(place(to).0, place(to).1, LedgerInput::Message { from, message });
+                }
+            }
+            self.feed_home(batch);
+        }
+    }
+
+    fn feed_home(&mut self, inputs: Vec<HomeInput>) {
+        let mut out = Vec::new();
+        self.home.handle_all(self.now, inputs, &mut out);
+        self.carry_out_home(out);
+    }
+
+    fn carry_out_home(&mut self, out: Vec<HomeOutput>) {
+        for output in out {
+            match output {
+                HomeOutput::Send { to, message } => self.in_flight.push_back((HOME, to, message)),
+                HomeOutput::Journal(record) => self.journal.push(record),
+                HomeOutput::Note(HomeNote::Wave(note)) => self.events.push((note.event().1, note.message)),
+                HomeOutput::Note(_) | HomeOutput::Decided(_) => {}
+            }
+        }
+    }
+
+    fn feed_lead(&mut self, site: usize, input: LeadInput) {
+        let (Some(lead), mut out) = (&mut self.sites[site].lead, Vec::new()) else { return };
+        lead.handle(self.now, input, &mut out);
+        for output in out {
+            match output {
+                LeadOutput::Send { to, message } => self.in_flight.push_back((id(site, 0), to, message)),
+                LeadOutput::Journal(record) => self.sites[site].journal.push(record),
+                _ => {}
+            }
+        }
+    }
+
+    fn feed_ledger(&mut self, site: usize, member: usize, input: LedgerInput) {
+        let (Some(ledger), mut out) = (&mut self.sites[site].nodes[member - 1].ledger, Vec::new()) else {
+            return;
+        };
+        ledger.handle(self.now, input, &mut out);
+        self.carry_out_ledger(site, member, out);
+    }
+
+    fn carry_out_ledger(&mut self, site: usize, member: usize, out: Vec<LedgerOutput>) {
+        for output in out {
+            let node = &mut self.sites[site].nodes[member - 1];
+            let (replica, token, fact) = match output {
+                LedgerOutput::Start(workload) => {
+                    let (image, key) =
+                        (&workload.spec.containers[0].image, (workload.replica, workload.token));
+                    if node.copies.contains_key(&key) {
+                        continue;
+                    }
+                    node.copies.insert(key.clone(), (image.clone(), Some(self.now + START)));
+                    let before = self.sites[site].last_image.replace(image.clone());
+                    self.starts.push(Start { site, image: image.clone(), before, second: self.second });
+                    (key.0, key.1, RuntimeFact::Starting)
+                }
+                LedgerOutput::Stop { replica, token } => {
+                    node.copies.remove(&(replica.clone(), token));
+                    (replica, token, RuntimeFact::Stopped)
+                }
+                LedgerOutput::Send { to, message } => {
+                    self.in_flight.push_back((id(site, member), to, message));
+                    continue;
+                }
+                LedgerOutput::Journal(record) => {
+                    node.journal.push(record);
+                    continue;
+                }
+                _ => continue,
+            };
+            self.feed_ledger(site, member, LedgerInput::Runtime { replica, token, fact });
+        }
+    }
+}

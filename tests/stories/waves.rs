@@ -1,0 +1,50 @@
+//! A change in waves on real processes, in three clusters of which one never opens its window.
+
+use codeco_console::local::RuntimeKind;
+use codeco_protocol::api::WINDOW_LABEL;
+use codeco_tests::{Story, story};
+use serde_json::{Value, json};
+
+use crate::stage::{Stage, scripts};
+
+pub(crate) const STORIES: &[Story] =
+    &[story!(bad_version_stops_at_one_cluster_and_good_one_waits_for_a_window, members: 4)];
+
+/// The application `shop`, with a replica in each cluster that runs `script`.
+fn shop(script: &str) -> Value {
+    let rollout = json!({"waves": [1, "100%"], "soak": "2s", "progressDeadline": "30s"});
+    scripts("shop", &[("web", script, json!({}))], &json!({"each": "cluster", "rollout": rollout}))
+}
+
+fn bad_version_stops_at_one_cluster_and_good_one_waits_for_a_window() {
+    let stage = Stage::with(3, 1, RuntimeKind::Process, Vec::new(), |fleet| {
+        fleet.add_agent_args(2, ["--cluster-label", &format!("{WINDOW_LABEL}=never")]);
+    });
+    stage.clusters_ready();
+    let status = ["rollout", "status", "app/shop"];
+    stage.apply_and_wait(&shop("exec sleep 1000"));
+    stage.await_output(&status, "generation 1 is in 3 of 3 clusters");
+    let before = stage.replicas_ready();
+
+    let bad =
+        stage.run_with(&["apply", "-f", "-", "--wait", "--timeout", "90s"], &shop("exit 1").to_string());
+    assert!(bad.code != 0 && bad.stderr.contains("stopped in wave 1 of 2"), "{bad:?}");
+    stage.event("hub", "RolloutStopped", "generation 2 of web", 1);
+    stage.run(&["rollback", "app/shop", "--wait"]).ok();
+    let after = stage.replicas_ready();
+    assert_eq!(
+        after.iter().filter(|(name, token)| before[*name] != **token).count(),
+        1,
+        "{before:?} {after:?}"
+    );
+
+    let good = shop("exec sleep 2000").to_string();
+    stage.run_with(&["apply", "-f", "-"], &good).ok();
+    let waiting = stage.await_output(&status, "generation 4 is in 2 of 3 clusters");
+    assert!(waiting.contains("its window never opens"), "{waiting}");
+    stage.run_with(&["apply", "-f", "-", "--emergency", "leak", "--wait"], &good).ok();
+    stage.await_output(&status, "generation 4 is in 3 of 3 clusters");
+
+    let agents = stage.run(&["rollout", "agents", "--to", "99.0.0"]).ok();
+    assert!(agents.starts_with("wave 1 of 3: upgrade ") && agents.contains("never opens"), "{agents}");
+}
