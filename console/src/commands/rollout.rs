@@ -97,8 +97,9 @@ mod tests {
 
     fn app(placement: &str) -> CodecoApp {
         let text = format!(
-            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, spec: {{placement: \
-             {{{placement}}}, codecoapp-msspec: [{{serviceName: s, podspec: {{containers: [{{name: c, image: i}}]}}}}]}}}}"
+            "{{apiVersion: codeco.he-codeco.eu/v1alpha1, kind: CodecoApp, metadata: {{name: a}}, \
+             spec: {{placement: {{{placement}}}, codecoapp-msspec: \
+             [{{serviceName: s, podspec: {{containers: [{{name: c, image: i}}]}}}}]}}}}"
         );
         load_manifests("a.yaml", &text).unwrap().remove(0)
     }

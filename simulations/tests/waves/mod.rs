@@ -123,9 +123,9 @@ fn bad_version_stops_and_good_one_arrives(sites: usize) {
     }
     assert_eq!(fleet.touched("bad").len(), 1);
     println!(
-        "{sites} sites, {} off, {} updates, none outside a window. Virtual seconds: bad version stopped at 1 site \
-         {until_stopped}, rolled back {until_back}, good version at all open sites {until_open}, returned sites \
-         caught up {until_caught_up}, emergency everywhere {until_patched}",
+        "{sites} sites, {} off, {} updates, none outside a window. Virtual seconds: bad version stopped at \
+         1 site {until_stopped}, rolled back {until_back}, good version at all open sites {until_open}, \
+         returned sites caught up {until_caught_up}, emergency everywhere {until_patched}",
         off.len(),
         updates.count()
     );

@@ -25,7 +25,7 @@ const APP: AppUid = AppUid(1);
 /// Midnight in UTC, on 1 January 2027.
 const MIDNIGHT: WallTime = WallTime(1_798_761_600_000);
 const STEP_SECONDS: u64 = 2;
-/// Time that a copy takes to start. An image whose name begins with `bad` then fails, and `hang` never starts.
+/// Time that a copy takes to start. The image `bad` then fails, and `hang` never gets ready.
 const START: Micros = Micros::from_secs(2);
 
 /// The start of a copy.
@@ -257,7 +257,7 @@ impl Fleet {
         let mut inputs = vec![LedgerInput::Tick];
         for ((replica, token), (image, due)) in &mut self.sites[site].nodes[member - 1].copies {
             if due.take_if(|due| *due <= self.now).is_some() && image != "hang" {
-                let fact = if image.starts_with("bad") { RuntimeFact::Failed } else { RuntimeFact::Ready };
+                let fact = if image == "bad" { RuntimeFact::Failed } else { RuntimeFact::Ready };
                 inputs.push(LedgerInput::Runtime { replica: replica.clone(), token: *token, fact });
             }
         }

@@ -101,8 +101,8 @@ impl App {
         self.waves.runs.contains_key(&service.name)
     }
 
-    /// Returns `true` while a rollout in waves is incomplete. Its soak, deadlines and windows then need a pass
-    /// every second, also if no copy is outdated.
+    /// Returns `true` while a rollout in waves is incomplete. Its soak, deadlines and windows then need a
+    /// pass every second, also if no copy is outdated.
     #[must_use]
     pub fn is_in_waves(&self) -> bool {
         self.waves.runs.values().any(|run| run.phase != RolloutPhase::Complete)

@@ -8,6 +8,7 @@ use codeco_protocol::units::WallTime;
 
 use super::policy::Policy;
 use super::run::{Halt, Run};
+use super::sites::Survey;
 use crate::home::{App, Home, ServiceSpec};
 
 /// Maximum number of clusters that a message names.
@@ -66,7 +67,7 @@ impl Home {
             return self.windows_view(app, service);
         };
         let surveys = self.survey(app, service);
-        let is_updated = |cluster: &ClusterName| surveys.get(cluster).is_some_and(|site| site.is_updated());
+        let is_updated = |cluster: &ClusterName| surveys.get(cluster).is_some_and(Survey::is_updated);
         let describe = |cluster: &ClusterName, state| match state {
             SiteState::Closed => self.closed_site(cluster),
             _ => SiteView { cluster: cluster.clone(), state, opens_at: None, message: String::new() },
