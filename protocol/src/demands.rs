@@ -13,6 +13,8 @@ use crate::units::{BitsPerSecond, Micros, MilliWatts};
 
 /// Label of the region a node or a cluster is in, as in Kubernetes.
 pub const REGION_LABEL: &str = "topology.kubernetes.io/region";
+/// Label of the group that a cluster belongs to, such as a region, an owner or a line.
+pub const GROUP_LABEL: &str = "codeco.he-codeco.eu/group";
 /// Label of a node with its name.
 pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// Label of a node with its [`architecture`].
