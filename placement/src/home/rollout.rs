@@ -392,6 +392,6 @@ impl App {
     }
 
     pub(super) fn replica(&self, service: &ServiceName, index: u32) -> Option<&HomeReplica> {
-        self.replicas.get(&(service.clone(), index))
+        self.replicas.get(&(service.clone(), index)).map(Box::as_ref)
     }
 }
