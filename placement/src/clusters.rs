@@ -8,7 +8,7 @@ use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
-use crate::home::{Claim, ClusterFacts, PeerOverview};
+use crate::home::{AppsVersion, ClusterFacts, Home, PeerChanges, PeerOverview};
 
 /// A member's knowledge of its connections to other members.
 pub trait PeerConnectivity {
@@ -90,29 +90,59 @@ pub fn others_of(
     forgotten: BTreeSet<MemberId>,
     connectivity: &impl PeerConnectivity,
 ) -> PeerOverview {
-    let mut others = PeerOverview { forgotten, ..PeerOverview::default() };
+    let mut others = members_of(own, views, forgotten, connectivity);
     for view in views.iter() {
-        let id = view.identity.id;
-        if !matches!(connectivity.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
-            continue;
-        }
-        others.alive.insert(id);
-        others.hubs.extend(view.identity.is_hub().then_some(id));
-        for app in view.apps() {
-            others.holders.entry(app.uid).or_default().push((id, app.epoch));
-            // The owner of the epoch is the home; any other holder is a keeper.
-            if app.epoch.owner == id {
-                let (namespace, name) = (app.namespace.clone(), app.name.clone());
-                others.claims.push(Claim {
-                    namespace,
-                    name,
-                    uid: app.uid,
-                    epoch: app.epoch,
-                    deleting: app.deleting,
-                });
-            }
+        if others.alive.contains(&view.identity.id) {
+            view.apps().for_each(|app| others.add_app(view.identity.id, app));
         }
     }
-    others.alive.insert(own.id);
     others
+}
+
+/// Like [`others_of`], but reads the applications only of members for which `home` has another version.
+#[must_use]
+pub fn peer_changes_of(
+    home: &Home,
+    own: &Identity,
+    views: &Views,
+    forgotten: BTreeSet<MemberId>,
+    connectivity: &impl PeerConnectivity,
+) -> PeerChanges {
+    let members = members_of(own, views, forgotten, connectivity);
+    let changed = views.iter().filter(|view| {
+        members.alive.contains(&view.identity.id)
+            && home.apps_version_of(view.identity.id) != Some(apps_version(view))
+    });
+    let apps =
+        changed.map(|view| (view.identity.id, apps_version(view), view.apps().cloned().collect())).collect();
+    PeerChanges { members, apps }
+}
+
+/// Returns a value that changes whenever the applications in a view do.
+#[must_use]
+pub fn apps_version(view: &View) -> AppsVersion {
+    let version = view.map_version();
+    (version.life, version.version)
+}
+
+/// Like [`others_of`], but without applications.
+#[must_use]
+pub fn members_of(
+    own: &Identity,
+    views: &Views,
+    forgotten: BTreeSet<MemberId>,
+    connectivity: &impl PeerConnectivity,
+) -> PeerOverview {
+    let is_alive = |member: &&Identity| {
+        matches!(connectivity.liveness(member.id), Some(Liveness::Alive | Liveness::Suspect))
+    };
+    let alive: Vec<&Identity> = views.iter().map(|view| &view.identity).filter(is_alive).collect();
+    let is_outside = |member: &Identity| member.cluster().is_none() || member.cluster() != own.cluster();
+    PeerOverview {
+        alive: alive.iter().map(|member| member.id).chain([own.id]).collect(),
+        hubs: alive.iter().filter(|member| member.is_hub()).map(|member| member.id).collect(),
+        outside: alive.iter().filter(|member| is_outside(member)).map(|member| member.id).collect(),
+        forgotten,
+        ..PeerOverview::default()
+    }
 }

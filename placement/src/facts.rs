@@ -17,7 +17,7 @@ use codeco_protocol::workload::WorkloadSpec;
 
 use crate::election::elector::Elector;
 use crate::election::electorate::{Electorate, Voter, VoterRole};
-use crate::home::{App, Home};
+use crate::home::{App, ChangeMark, Home};
 use crate::lead::{Lead, Member};
 use crate::ledger::{Entry, Ledger};
 use crate::rules::brake::Missing;
@@ -234,30 +234,60 @@ pub type AppDigest = (Epoch, u64, bool);
 /// Returns digests of the applications that a home owns or keeps backups of.
 #[must_use]
 pub fn app_digests(home: &Home) -> BTreeMap<AppUid, AppDigest> {
-    // A retired application (one of which this member is no longer the active home) is left out if this
-    // member now keeps a backup of it.
-    let is_now_backup =
-        |uid: &AppUid, app: &App| app.retired && home.backups().any(|(backup_uid, _)| backup_uid == *uid);
-    let own = home.apps().filter(|(uid, app)| !is_now_backup(uid, app));
-    let own = own.map(|(uid, app)| (uid, (app.epoch, app.generation, app.deleting)));
-    let backups = home.backups().map(|(uid, backup)| (uid, (backup.epoch, backup.revision, true)));
-    // For the same uid the later entry wins, which is the own application.
-    backups.chain(own).collect()
+    home.uids_after(None).filter_map(|uid| Some((uid, app_digest(home, uid)?))).collect()
 }
 
 /// Builds the facts of the applications for which `changed` returns `true`.
 #[must_use]
 pub fn app_facts(home: &Home, changed: impl Fn(&AppUid) -> bool) -> Vec<AppFact> {
-    let is_now_backup =
-        |uid: &AppUid, app: &App| app.retired && home.backups().any(|(backup_uid, _)| backup_uid == *uid);
-    let own = home.apps().filter(|(uid, app)| changed(uid) && !is_now_backup(uid, app));
-    let mut facts: Vec<AppFact> = own.map(|(uid, app)| app_fact(uid, app)).collect();
-    // A backup is published only if this member is not the application's active home.
-    let backups = home
-        .backups()
-        .filter(|(uid, _)| changed(uid) && home.apps().all(|(own_uid, app)| own_uid != *uid || app.retired));
-    facts.extend(backups.filter_map(|(uid, backup)| Some(app_fact(uid, &backup.app(uid)?))));
-    facts
+    home.uids_after(None).filter(changed).filter_map(|uid| current_app_fact(home, uid)).collect()
+}
+
+/// Returns the application if this member publishes it as its own. A retired one, whose active home is
+/// another member, gives way to its backup.
+fn published_as_own(home: &Home, uid: AppUid) -> Option<&App> {
+    home.app(uid).filter(|app| !app.retired || home.backup(uid).is_none())
+}
+
+fn app_digest(home: &Home, uid: AppUid) -> Option<AppDigest> {
+    let own = published_as_own(home, uid).map(|app| (app.epoch, app.generation, app.deleting));
+    own.or_else(|| home.backup(uid).map(|backup| (backup.epoch, backup.revision, true)))
+}
+
+fn current_app_fact(home: &Home, uid: AppUid) -> Option<AppFact> {
+    let own = published_as_own(home, uid).map(|app| app_fact(uid, app));
+    own.or_else(|| Some(app_fact(uid, &home.backup(uid)?.app(uid)?)))
+}
+
+/// The last published state of a home's applications and backups, so that facts are built only for those
+/// that change.
+#[derive(Debug, Default)]
+pub struct PublishedApps {
+    digests: BTreeMap<AppUid, AppDigest>,
+    mark: Option<ChangeMark>,
+}
+
+impl PublishedApps {
+    /// Returns the facts that have changed since the last call, and marks them as published. `None` withdraws
+    /// a fact; those come first.
+    #[must_use]
+    pub fn updates(&mut self, home: &Home) -> Vec<(AppUid, Option<AppFact>)> {
+        let changed = self.mark.replace(home.change_mark()).and_then(|mark| home.changed_since(mark));
+        let all = || home.uids_after(None).chain(self.digests.keys().copied()).collect();
+        let mut updates = Vec::new();
+        for uid in changed.unwrap_or_else(all) {
+            let digest = app_digest(home, uid);
+            let before = match digest {
+                Some(digest) => self.digests.insert(uid, digest),
+                None => self.digests.remove(&uid),
+            };
+            if before != digest {
+                updates.push((uid, current_app_fact(home, uid)));
+            }
+        }
+        updates.sort_by_key(|(_, fact)| fact.is_some());
+        updates
+    }
 }
 
 fn app_fact(uid: AppUid, app: &App) -> AppFact {

@@ -12,7 +12,7 @@
 //! Only applications without `fence` services can be adopted. A home that is partitioned but alive keeps
 //! giving mandates to the clusters it reaches, so a replica may run twice until the two homes reconnect.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
 use codeco_protocol::token::{Epoch, MandateId};
@@ -25,39 +25,9 @@ use super::{App, AppRecords, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord
 /// Number of mandate ids skipped at an adoption: the former home may have used them after its last backup.
 const MANDATE_IDS_SKIPPED: u64 = 1_000;
 /// Maximum number of dropped backups remembered.
-const DROPPED_MAX: usize = 10_000;
+const DROPPED_MAX: usize = super::APPS_MAX;
 /// Time that a deletion waits for acknowledgements before an event reports the wait.
 const REPORT_WAIT_AFTER: Micros = Micros::from_secs(10);
-
-/// This member's view of the other members.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct PeerOverview {
-    /// Members that are alive.
-    pub alive: BTreeSet<MemberId>,
-    /// For each application, the live members that own it or store a backup, each with its epoch.
-    pub holders: BTreeMap<AppUid, Vec<(MemberId, Epoch)>>,
-    /// Members that an operator has removed permanently.
-    pub forgotten: BTreeSet<MemberId>,
-    /// The live hubs. Only a hub can take over an application, at an operator's command.
-    pub hubs: BTreeSet<MemberId>,
-    /// Applications owned by live members.
-    pub claims: Vec<super::Claim>,
-}
-
-/// State for tracking other members and their backups.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct PeerTracker {
-    pub(super) overview: PeerOverview,
-    /// Homes of stored backups that are not alive, each with the time it was first missed.
-    silent_homes: BTreeMap<MemberId, BootTime>,
-    /// Applications for which a refused adoption has been reported.
-    refusals_reported: BTreeSet<AppUid>,
-    /// Deletions that wait only for acknowledgements: the start of the wait, and `true` once it was reported.
-    waiting_deletions: BTreeMap<AppUid, (BootTime, bool)>,
-    /// The backups most recently dropped at their home's request, so that a late request to store one is
-    /// ignored.
-    dropped: VecDeque<(AppUid, Epoch)>,
-}
 
 /// The conditions for adopting an application from its backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -76,7 +46,7 @@ impl AdoptionPolicy {
 }
 
 /// Returns a member's rendezvous weight for an application (SplitMix64's mixing, Steele et al., OOPSLA 2014).
-fn weight(app: AppUid, member: MemberId) -> u64 {
+pub(super) fn weight(app: AppUid, member: MemberId) -> u64 {
     let mut mixed = 0_u64;
     for part in [app.0, member.0] {
         for half in
@@ -92,24 +62,11 @@ fn weight(app: AppUid, member: MemberId) -> u64 {
 }
 
 impl Home {
-    /// Updates the view of the other members, and tracks which homes are silent.
-    pub(super) fn handle_peers(&mut self, now: BootTime, overview: PeerOverview) {
-        let homes: BTreeSet<MemberId> = self.backups.values().map(|backup| backup.epoch.owner).collect();
-        let silent_homes = &mut self.peers.silent_homes;
-        silent_homes.retain(|home, _| homes.contains(home) && !overview.alive.contains(home));
-        for home in homes.into_iter().filter(|home| !overview.alive.contains(home)) {
-            silent_homes.entry(home).or_insert(now);
-        }
-        // Report the refusal again if a home returns and then falls silent again.
-        let has_silent_home = |uid: &AppUid| {
-            self.backups.get(uid).is_some_and(|backup| silent_homes.contains_key(&backup.epoch.owner))
-        };
-        self.peers.refusals_reported.retain(has_silent_home);
-        self.peers.overview = overview;
-    }
-
     /// Adopts the applications whose home has been silent long enough, if this member is next in line.
     pub(super) fn adopt_orphans(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+        if self.peers.silent_homes.is_empty() {
+            return;
+        }
         let mut due = Vec::new();
         let mut refused = Vec::new();
         for (uid, backup) in &self.backups {
@@ -127,7 +84,7 @@ impl Home {
         for (app, former_epoch, records) in due {
             let epoch = Epoch { number: former_epoch.number.saturating_add(1), owner: self.config.id };
             self.record(HomeRecord::Adopted { app, epoch, former: former_epoch.owner, records }, out);
-            self.sync_replica_entries();
+            self.apps.get_mut(&app).into_iter().for_each(App::sync_replica_entries);
             let name = self.apps.get(&app).map(|app| app.spec.context.name.clone());
             out.extend(name.map(|name| HomeOutput::Note(HomeNote::AdoptedApp(app, name, former_epoch))));
         }
@@ -244,9 +201,14 @@ impl Home {
     }
 
     /// Reports, once per deletion, the members whose acknowledgement it waits for.
-    pub(super) fn report_waiting_deletions(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    pub(super) fn report_waiting_deletions(
+        &mut self,
+        now: BootTime,
+        apps: &[AppUid],
+        out: &mut Vec<HomeOutput>,
+    ) {
         let mut waiting = BTreeMap::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {
+        for (uid, app) in self.among(apps).filter(|(_, app)| app.deleting && !app.retired) {
             // `all_returned`: the clusters have given back every mandate.
             let all_returned = app.replicas.values().all(|r| r.mandate.is_none() && r.lost.is_empty());
             let missing: Vec<MemberId> = self.unacknowledged_members(app).collect();
@@ -274,7 +236,7 @@ impl Home {
         for record in records {
             self.replay(&record);
         }
-        self.backups.remove(&app);
+        self.set_backup(app, None);
         if let Some(app) = self.apps.get_mut(&app) {
             app.epoch = epoch;
             app.former_home = Some(former);

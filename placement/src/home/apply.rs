@@ -12,7 +12,8 @@ use codeco_protocol::workload::ChannelSpec;
 use super::constraints::leaders_of;
 use super::validation::NUMBER_MAX;
 use super::{
-    APPS_MAX, App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, Scope, ServiceSpec,
+    APPS_MAX, App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope,
+    ServiceSpec,
 };
 
 /// The result of applying a specification.
@@ -150,10 +151,10 @@ impl Home {
     }
 
     fn after_apply(&mut self, now: BootTime, uid: AppUid, generation: u64, out: &mut Vec<HomeOutput>) {
-        let name = self.apps.get(&uid).map(|app| app.spec.context.name.clone());
-        out.extend(name.map(|name| HomeOutput::Note(HomeNote::Applied(uid, name, generation))));
-        self.sync_replica_entries();
-        self.run_full_pass(now, out);
+        let Some(app) = self.apps.get_mut(&uid) else { return };
+        out.push(HomeOutput::Note(HomeNote::Applied(uid, app.spec.context.name.clone(), generation)));
+        app.sync_replica_entries();
+        self.run_pass_for_user(now, uid, out);
     }
 
     /// Starts deleting an application by recalling all its mandates. It is removed once the last one has been
@@ -177,7 +178,7 @@ impl Home {
                 app.bidding = None;
             }
         }
-        self.run_full_pass(now, out);
+        self.run_pass_for_user(now, uid, out);
         Ok(uid)
     }
 
@@ -189,16 +190,19 @@ impl Home {
         out.push(HomeOutput::Journal(record));
     }
 
-    /// Adds an entry for every desired replica. For applications being deleted, removes the entries without a
-    /// mandate.
-    pub(super) fn sync_replica_entries(&mut self) {
-        for app in self.apps.values_mut() {
-            if app.deleting {
-                app.replicas.retain(|_, replica| replica.mandate.is_some() || !replica.lost.is_empty());
-                continue;
-            }
-            app.add_wanted();
-        }
+    /// Returns `true` if the specification does not ask for a mandate's replica, or the replica's pin (its
+    /// tie to one node or cluster) excludes the mandate.
+    pub(super) fn is_unwanted(
+        &self,
+        app: &App,
+        (service, index): &(ServiceName, u32),
+        replica: &HomeReplica,
+        held: &HomeMandate,
+    ) -> bool {
+        !app.wants(service, *index)
+            || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
+            // A finished job can leave a drained cluster without finding another one.
+            || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
     }
 
     /// Recalls the mandates of replicas that are no longer desired. Scaling down is rate-limited, so that a
@@ -206,16 +210,9 @@ impl Home {
     pub(super) fn recall_unwanted(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
         let mut unwanted = Vec::new();
         for (uid, app) in self.apps.range(scope) {
-            for ((service, index), replica) in &app.replicas {
+            for (key @ (service, index), replica) in &app.replicas {
                 let mandates = replica.mandate.iter().chain(&replica.lost);
-                // A mandate is unwanted if the specification no longer asks for its replica, if the replica's
-                // pin (its tie to one node or cluster) excludes it, or in the case below.
-                let is_unwanted = |held: &&HomeMandate| {
-                    !app.wants(service, *index)
-                        || replica.pin.as_ref().is_some_and(|pin| pin.excludes(held))
-                        // A finished job can leave a drained cluster without finding another one.
-                        || (self.drained.contains(&held.cluster) && app.has_finished(service, *index))
-                };
+                let is_unwanted = |held: &&HomeMandate| self.is_unwanted(app, key, replica, held);
                 for held in mandates.filter(|held| !held.recalling).filter(is_unwanted) {
                     let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     unwanted.push((app.deleting, HomeRecord::Recalling { replica: id, mandate: held.id }));
@@ -231,10 +228,9 @@ impl Home {
 
     /// Removes each deleted or retired application once its mandates are returned and its keepers have
     /// acknowledged.
-    pub(super) fn complete_deletions(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    pub(super) fn complete_deletions(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let completed: Vec<AppUid> = self
-            .apps
-            .iter()
+            .among(apps)
             .filter(|(_, app)| {
                 app.deleting
                     && !app.is_awaiting_keepers()
@@ -258,6 +254,16 @@ impl Home {
 }
 
 impl App {
+    /// Adds an entry for every desired replica. If the application is being deleted, removes the entries
+    /// without a mandate.
+    pub(super) fn sync_replica_entries(&mut self) {
+        if self.deleting {
+            self.replicas.retain(|_, replica| replica.mandate.is_some() || !replica.lost.is_empty());
+        } else {
+            self.add_wanted();
+        }
+    }
+
     /// Adds an entry for every replica that the specification counts.
     pub(super) fn add_wanted(&mut self) {
         for service in &self.spec.services {

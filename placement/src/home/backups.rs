@@ -18,14 +18,14 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire::{self, Opaque, WireMessage};
 
 use super::validation::NUMBER_MAX;
-use super::{App, Home, HomeOutput, HomeRecord};
+use super::{APPS_MAX, App, Home, HomeOutput, HomeRecord};
 
 /// Number of keepers per application.
 pub const KEEPERS: usize = 2;
 /// Maximum number of backups stored for other homes.
-const BACKUPS_MAX: usize = 10_000;
+const BACKUPS_MAX: usize = APPS_MAX;
 /// Maximum number of pending backup deletions.
-const PENDING_DELETIONS_MAX: usize = 10_000;
+const PENDING_DELETIONS_MAX: usize = APPS_MAX;
 /// Interval between repeated `DropBackup` messages to a keeper.
 const DROP_RESEND: Micros = Micros::from_secs(5);
 /// Maximum total size of the backups stored for other homes, in bytes.
@@ -92,49 +92,24 @@ impl Home {
     }
 
     /// Sends backups to the keepers, and resends them until they are acknowledged.
-    pub(super) fn send_backups(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        self.drop_superseded_backups(now, out);
-        self.resend_drops(now, out);
-        let (resend, keepers) = (self.config.resend, &self.keepers);
-        let mut due: Vec<(AppUid, Vec<MemberId>)> = Vec::new();
-        for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.retired && !app.is_awaiting_keepers()) {
-            let progress = &mut app.backup;
-            if progress.next_send > now {
-                continue;
-            }
-            // Prefer members that already have an older backup, to keep the number of keepers low.
-            let has_backup = |member: &&MemberId| {
-                progress.acked.contains_key(member) || app.backup_recipients.contains(member)
-            };
-            let existing = keepers.iter().filter(has_backup);
-            let fresh = keepers.iter().filter(|member| !has_backup(member));
-            // The former home gets a backup until it acknowledges one: receiving it makes that home retire.
-            let former = app.former_home.iter().filter(|member| !progress.acked.contains_key(member));
-            // After an operator's take-over the former home may never return, so send only while it is
-            // available.
-            let former = former.filter(|member| !app.taken_over || keepers.contains(member));
-            // Every keeper that could adopt the application must learn of its deletion.
-            let adopters =
-                keepers.iter().filter(|member| app.deleting && app.possible_adopters.contains_key(member));
-            let chosen = existing.chain(fresh).take(KEEPERS).chain(former).chain(adopters);
-            let chosen = chosen.collect::<BTreeSet<_>>().into_iter();
-            let outdated: Vec<MemberId> = chosen
-                .filter(|member| {
-                    progress.acked.get(member).is_none_or(|(revision, _)| *revision < progress.revision)
-                })
-                .copied()
-                .collect();
-            if !outdated.is_empty() {
-                progress.next_send = now + resend;
-                due.push((*uid, outdated));
-            }
-        }
-        for (uid, members) in due {
+    pub(super) fn send_backups(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+        self.drop_superseded_backups(now, apps, out);
+        let is_due = |app: &App| !app.retired && !app.is_awaiting_keepers() && app.backup.next_send <= now;
+        let due = self.among(apps).filter(|(_, app)| is_due(app));
+        let mut due: Vec<_> =
+            due.map(|(uid, app)| (app.backup.next_send, *uid, self.outdated_keepers(*uid, app))).collect();
+        // The longest wait goes first, so that pacing starves none.
+        due.sort_unstable();
+        for (_, uid, outdated) in due {
+            let members: Vec<_> =
+                outdated.iter().copied().filter(|to| self.may_repeat_to(now, *to)).collect();
+            let Some(app) = self.apps.get_mut(&uid).filter(|_| !members.is_empty()) else { continue };
+            app.backup.next_send = now + self.config.resend;
             // An inherited application comes from a journal or backup that may be too old to list any keeper.
             // A keeper may still have a newer backup, so ask before overwriting it.
             let must_inquire_first =
                 self.apps.get(&uid).is_some_and(|app| app.inherited && app.backup_recipients.is_empty());
-            self.note_keepers(uid, &members, out);
+            self.note_keepers(uid, &outdated, out);
             let Some(app) = self.apps.get_mut(&uid) else { continue };
             if must_inquire_first {
                 app.begin_inquiry();
@@ -257,9 +232,9 @@ impl Home {
     }
 
     /// For retired applications, asks this home's keepers to drop their backups.
-    fn drop_superseded_backups(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    fn drop_superseded_backups(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let mut due = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| app.retired && app.backup.next_send <= now) {
+        for (uid, app) in self.among(apps).filter(|(_, app)| app.retired && app.backup.next_send <= now) {
             due.push((*uid, app.epoch, self.unacknowledged_members(app).collect::<Vec<_>>()));
         }
         for (app, epoch, members) in due {
@@ -300,7 +275,7 @@ impl Home {
     /// Returns `true` if a backup is valid and there is room to store it.
     fn can_store_backup(&self, app: AppUid, records: &[u8]) -> bool {
         let replaced_bytes = self.backups.get(&app).map_or(0, |backup| backup.records.len());
-        let bytes: usize = self.backups.values().map(|backup| backup.records.len()).sum();
+        let bytes = self.index.backup_bytes;
         let has_room = (replaced_bytes > 0 || self.backups.len() < BACKUPS_MAX)
             && bytes - replaced_bytes + records.len() <= BACKUP_BYTES_MAX;
         has_room
@@ -321,12 +296,10 @@ impl Home {
     }
 
     /// Resends `DropBackup` to the reachable keepers that have not confirmed it.
-    fn resend_drops(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    pub(super) fn resend_drops(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
         // Pending deletions are lost on restart, and a keeper's disk may be rolled back. So look for members
         // that still report a backup of an application that this home has deleted, as its tombstone shows.
-        for (app, holders) in
-            self.peers.overview.holders.iter().filter(|(app, _)| !self.apps.contains_key(app))
-        {
+        for (app, holders) in self.peers.stray_holders().filter(|(app, _)| !self.apps.contains_key(app)) {
             let Some(deleted_epoch) = self.tombstones.of(*app).filter(|gone| gone.owner == self.config.id)
             else {
                 continue;

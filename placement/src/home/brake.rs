@@ -25,12 +25,14 @@ pub(super) struct HomeBrake {
     long_gone: BTreeSet<ClusterName>,
     /// Clusters that an operator has excluded from the count until they are reachable again.
     excluded: BTreeSet<ClusterName>,
+    /// The number of contacts at the last count, as long as a new count would give the same result.
+    pub(super) settled: Option<usize>,
     /// Rate limit for steps caused by a cluster's silence, its return, or scaling down.
     pub(super) rate_limit: StepLimiter,
 }
 
 impl Home {
-    fn is_reachable(&self, cluster: &ClusterName) -> bool {
+    pub(super) fn is_reachable(&self, cluster: &ClusterName) -> bool {
         self.clusters.get(cluster).is_some_and(|facts| facts.reachable)
     }
 
@@ -42,6 +44,10 @@ impl Home {
         due: BTreeSet<ClusterName>,
         out: &mut Vec<HomeOutput>,
     ) -> BTreeSet<ClusterName> {
+        let settled = (due.is_empty() && !self.is_braked()).then_some(self.contacts.len());
+        if std::mem::replace(&mut self.brake.settled, settled) == settled && settled.is_some() {
+            return due;
+        }
         // A cluster is responsive if it is reachable and not in `due`. Every other known cluster counts as
         // silent.
         let responsive: BTreeSet<ClusterName> = self

@@ -44,8 +44,7 @@ impl App {
         service: &'a ServiceName,
     ) -> impl Iterator<Item = (&'a Key, &'a HomeMandate)> {
         self.replicas
-            .iter()
-            .filter(move |((name, _), _)| name == service)
+            .range((service.clone(), 0)..=(service.clone(), u32::MAX))
             .filter_map(|(key, replica)| Some((key, replica.mandate.as_ref()?)))
     }
 
@@ -293,7 +292,9 @@ impl Home {
     /// Called when no cluster was found for a replica. Requests uplink reservations for the other ends of its
     /// channels if only those are missing.
     pub(super) fn ask_for_uplinks(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
-        let Some(app) = self.apps.get(&uid) else { return };
+        let Some(app) = self.apps.get(&uid).filter(|app| !app.spec.context.channels.is_empty()) else {
+            return;
+        };
         let mut requests = Vec::new();
         for facts in self.clusters.values().filter(|facts| facts.reachable) {
             let needs_reservation = self
@@ -327,7 +328,9 @@ impl Home {
     /// Called when a replica is placed. Clears the extra uplink requests made for it, leaving only its
     /// channels' actual needs.
     pub(super) fn clear_uplink_requests(&mut self, key: &Key, uid: codeco_protocol::ids::AppUid) {
-        let Some(app) = self.apps.get_mut(&uid) else { return };
+        let Some(app) = self.apps.get_mut(&uid).filter(|app| !app.spec.context.channels.is_empty()) else {
+            return;
+        };
         let others: Vec<ServiceName> = app
             .spec
             .context

@@ -38,7 +38,8 @@ impl Home {
         contact.on_answer_sent(now, allowance);
         // Written-off mandates are those of deleted applications that did not wait for this cluster.
         let mut lost: Vec<_> = self.written_off.mandates_of(cluster).collect();
-        for (uid, app) in &self.apps {
+        let apps = self.index.clusters.apps_of(cluster).filter(|uid| self.index.with_lost.contains(uid));
+        for (uid, app) in apps.filter_map(|uid| self.apps.get_key_value(&uid)) {
             for ((service, index), replica) in &app.replicas {
                 let recalled = replica.lost.iter().filter(|held| held.recalling && held.cluster == *cluster);
                 lost.extend(
@@ -53,9 +54,9 @@ impl Home {
 
     /// For clusters with a mandate but no contact in this life, assumes contact just now: the previous life
     /// may have answered them.
-    pub(super) fn assume_contact(&mut self, now: BootTime) {
-        let mandates =
-            self.apps.values().flat_map(|app| app.replicas.values()).filter_map(|r| r.mandate.as_ref());
+    pub(super) fn assume_contact(&mut self, now: BootTime, apps: &[AppUid]) {
+        let apps = apps.iter().filter_map(|uid| self.apps.get(uid));
+        let mandates = apps.flat_map(|app| app.replicas.values()).filter_map(|r| r.mandate.as_ref());
         for held in mandates.filter(|held| held.silence_limit.is_some()) {
             if !self.contacts.contains_key(&held.cluster) {
                 self.contacts.insert(held.cluster.clone(), HomeContact::assumed(now, ALLOWANCE));
@@ -63,32 +64,36 @@ impl Home {
         }
     }
 
+    /// Returns the time from which a replica's mandate counts as lost if its cluster stays silent, and `true`
+    /// if the service has the `fence` policy.
+    pub(super) fn lost_at(
+        &self,
+        app: &App,
+        service: &ServiceName,
+        replica: &HomeReplica,
+    ) -> Option<(BootTime, bool)> {
+        let held = replica.mandate.as_ref().filter(|_| !app.deleting && !app.is_awaiting_keepers())?;
+        let (limit, spec) = (held.silence_limit?, &app.service(service)?.spec);
+        let contact = self.contacts.get(&held.cluster)?;
+        if spec.partition == PartitionPolicy::Fence {
+            // A `fence` copy must surely have stopped.
+            let grace = held.stop_grace.max(spec.stop_grace);
+            let ended_at = contact.ended_at(limit, grace, self.config.contact_margins);
+            return (replica.lost.len() < LOST_MAX).then_some((ended_at, true));
+        }
+        // A copy without a lease may keep running in its lost cluster, so allow only one lost mandate: at
+        // most two copies run.
+        replica.lost.is_empty().then(|| (contact.silent_at(limit), false))
+    }
+
     /// Marks the mandates of clusters that have been silent too long as lost, so that their replicas may run
     /// elsewhere.
-    pub(super) fn declare_lost(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    pub(super) fn declare_lost(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let mut candidates = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
+        for (uid, app) in self.among(apps) {
             for ((service, index), replica) in &app.replicas {
-                let Some(held) = &replica.mandate else { continue };
-                let Some(limit) = held.silence_limit else { continue };
-                let Some(spec) = app.spec.services.iter().find(|s| s.name == *service).map(|s| &s.spec)
-                else {
-                    continue;
-                };
-                let contact = self.contacts.get(&held.cluster).copied();
-                let Some(contact) = contact else { continue };
-                let fenced = spec.partition == PartitionPolicy::Fence;
-                // A `fence` copy must surely have stopped. For any other, the silence limit is enough.
-                let lost_at = if fenced {
-                    contact.ended_at(limit, held.stop_grace.max(spec.stop_grace), self.config.contact_margins)
-                } else {
-                    contact.silent_at(limit)
-                };
-                // A copy without a lease may keep running in its lost cluster, so allow only one lost
-                // mandate: at most two copies run.
-                let may_add_lost =
-                    if fenced { replica.lost.len() < LOST_MAX } else { replica.lost.is_empty() };
-                if now >= lost_at && may_add_lost {
+                let lost = self.lost_at(app, service, replica).filter(|(lost_at, _)| now >= *lost_at);
+                if let Some(((_, fenced), held)) = lost.zip(replica.mandate.as_ref()) {
                     let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     candidates.push((replica, held.id, held.cluster.clone(), fenced));
                 }
@@ -223,8 +228,8 @@ impl Home {
             for ((service, index), replica) in &app.replicas {
                 let policy = app.spec.services.iter().find(|s| s.name == *service).map(|s| s.on_reconnect);
                 let Some(policy) = policy.filter(|_| app.wants(service, *index)) else { continue };
-                let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                 if let Some((keep, drop)) = self.choose_survivor(now, replica, policy) {
+                    let id = ReplicaId { app: *uid, service: service.clone(), index: *index };
                     decided.push((id, keep, drop));
                 }
             }

@@ -14,11 +14,14 @@ use codeco_protocol::token::{Epoch, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire::{self, Opaque};
 
-use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, KEEPERS};
+use super::{APPS_MAX, App, AppRecords, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica};
 use crate::rules::Rule;
 
 /// Maximum wait for keepers, counted from the first time any cluster is reachable.
 pub const INQUIRY_MAX: Micros = Micros::from_secs(5);
+
+/// Time before a question is repeated in a large fleet, where answers queue up.
+const ASK_AGAIN_IF_LARGE: Micros = Micros::from_secs(2);
 
 /// A pending check of one application against its keepers' backups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,6 +30,8 @@ pub(super) struct Inquiry {
     pub(super) awaited: BTreeSet<MemberId>,
     // End of the wait; `None` until a cluster is reachable.
     pub(super) deadline: Option<BootTime>,
+    /// The keepers that were asked, each with the time from which the question may be repeated.
+    pub(super) asked: Vec<(MemberId, BootTime)>,
 }
 
 impl App {
@@ -40,7 +45,8 @@ impl App {
     pub(super) fn begin_inquiry(&mut self) {
         let must_ask =
             !self.backup_recipients.is_empty() && !self.deleting && Rule::HomeAsksKeepers.is_enabled();
-        self.inquiry = must_ask.then(|| Inquiry { awaited: self.backup_recipients.clone(), deadline: None });
+        self.inquiry =
+            must_ask.then(|| Inquiry { awaited: self.backup_recipients.clone(), ..Inquiry::default() });
     }
 
     /// Treats mandates without a recorded offer as offered: the records may come from a backup made just
@@ -68,8 +74,8 @@ impl App {
     #[must_use]
     pub fn is_behind(&self, other: &App) -> bool {
         let empty_entry = HomeReplica::default();
-        let replica_is_behind = |(key, theirs): (_, &HomeReplica)| {
-            let ours = self.replicas.get(key).unwrap_or(&empty_entry);
+        let replica_is_behind = |key, theirs: &HomeReplica| {
+            let ours = self.replicas.get(key).map_or(&empty_entry, Box::as_ref);
             let is_active_in_theirs =
                 |id| theirs.mandate.iter().chain(&theirs.lost).any(|held| held.id == id && !held.recalling);
             let our_active = ours.mandate.as_ref().filter(|held| !held.recalling);
@@ -89,17 +95,18 @@ impl App {
         progress(self) < progress(other)
             || (progress(self) == progress(other)
                 && !self.deleting
-                && other.replicas.iter().any(replica_is_behind))
+                && other.replicas.iter().any(|(key, theirs)| replica_is_behind(key, theirs)))
     }
 }
 
 impl Home {
     /// Resends unanswered requests to keepers, and ends inquiries that have timed out.
-    pub(super) fn inquire(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        let is_connected = self.clusters.values().any(|facts| facts.reachable);
-        let is_due = now >= self.next_inquiry;
+    pub(super) fn inquire(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+        let is_connected = self.reachable_clusters > 0;
+        let again_at = now + if self.is_fleet_large() { ASK_AGAIN_IF_LARGE } else { self.config.resend };
         let mut questions = Vec::new();
-        for (uid, app) in &mut self.apps {
+        for uid in apps {
+            let Some(app) = self.apps.get_mut(uid) else { continue };
             // The waits for leads (the roll call) and for keepers both start only when the first cluster is
             // reachable.
             app.roll_call_since = app.roll_call_since.or(is_connected.then_some(now));
@@ -107,19 +114,26 @@ impl Home {
             inquiry.deadline = inquiry.deadline.or(is_connected.then_some(now + INQUIRY_MAX));
             if inquiry.deadline.is_some_and(|until| now >= until) {
                 app.inquiry = None;
-            } else if is_due {
-                questions.extend(inquiry.awaited.iter().map(|member| (*member, *uid)));
+                continue;
+            }
+            inquiry.asked.retain(|(_, again_at)| now < *again_at);
+            let is_due = |to: &&MemberId| inquiry.asked.iter().all(|(asked, _)| asked != *to);
+            questions.extend(inquiry.awaited.iter().filter(is_due).map(|member| (*member, *uid)));
+        }
+        if now >= self.next_inquiry {
+            for (uid, holders) in self.peers.stray_holders() {
+                let forgotten = holders.iter().filter(|(_, epoch)| self.has_forgotten(*uid, *epoch));
+                questions.extend(forgotten.map(|(member, _)| (*member, *uid)));
             }
         }
-        if !is_due {
-            return;
-        }
-        for (uid, holders) in &self.peers.overview.holders {
-            let forgotten = holders.iter().filter(|(_, epoch)| self.has_forgotten(*uid, *epoch));
-            questions.extend(forgotten.map(|(member, _)| (*member, *uid)));
-        }
-        for (to, app) in questions.into_iter().filter(|(to, _)| self.keepers.contains(to)) {
-            self.next_inquiry = now + self.config.resend;
+        for (to, app) in questions {
+            if !self.keepers.contains(&to) || !self.may_repeat_to(now, to) {
+                continue;
+            }
+            match self.apps.get_mut(&app).and_then(|app| app.inquiry.as_mut()) {
+                Some(inquiry) => inquiry.asked.push((to, again_at)),
+                None => self.next_inquiry = now + self.config.resend,
+            }
             out.push(HomeOutput::Send { to, message: ControlMessage::RequestBackup { app } });
         }
     }
@@ -201,8 +215,9 @@ impl Home {
     /// Records as keepers the members that report having a backup, and those that this home would have
     /// chosen.
     pub(super) fn note_likely_keepers(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {
-        let holders = self.peers.overview.holders.get(&app).into_iter().flatten().map(|(member, _)| member);
-        for member in holders.chain(self.keepers.iter().take(KEEPERS)).copied().collect::<BTreeSet<_>>() {
+        let mut chosen = Vec::new();
+        self.apps.get(&app).inspect(|local| self.add_fresh_keepers(app, local, &mut chosen));
+        for member in self.holders_of(app).chain(chosen).collect::<BTreeSet<_>>() {
             self.record(HomeRecord::GivenTo { app, member }, out);
         }
     }
@@ -222,7 +237,7 @@ impl Home {
         if app.epoch != epoch {
             (app.former_home, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
         }
-        self.backups.remove(&uid);
+        self.set_backup(uid, None);
         self.apps.insert(uid, app);
     }
 }

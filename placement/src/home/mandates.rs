@@ -4,22 +4,21 @@
 //! A mandate is *lost* once its cluster has been silent beyond the mandate's *silence limit*. That limit and
 //! the stop grace period are the mandate's *bounds*. A *generation* is the version number of a specification.
 
-use std::collections::BTreeSet;
-
 use codeco_protocol::checkpoint::Checkpoint;
-use codeco_protocol::ids::{ClusterName, NodeName, ReplicaId};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
 use codeco_protocol::messages::{ControlMessage, DrainOutlook, NAME_TAKEN, RunPhase};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
-use super::{ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, Scope};
+use super::pacing::ASK_AGAIN;
+use super::unknown_mandates::ReportedMandate;
+use super::{ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord};
 use crate::lead::is_available;
 
-/// Interval for repeating an accepted offer. A lead reports a replica's move only once, and that message may
-/// be lost.
-const ASK_AGAIN: Micros = Micros::from_secs(10);
-/// The shorter interval used while waiting for an answer, or for a copy to become ready.
+/// Interval for repeating an offer while waiting for an answer, or for a copy to become ready.
 const ASK_SOON: Micros = Micros::from_secs(1);
+/// A lead that reminds of a mandate this soon after an offer has not received that offer.
+const REMINDED_EARLY: Micros = Micros::from_secs(20);
 
 /// A lead's report on a copy.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,51 +38,95 @@ impl Home {
     /// Updates the known clusters. A cluster that is reachable again or has a new lead is asked about its
     /// copies at once, because its reports in the meantime were lost.
     pub(super) fn handle_clusters(&mut self, now: BootTime, list: Vec<ClusterFacts>) {
-        let before = std::mem::take(&mut self.clusters);
+        let mut before = std::mem::take(&mut self.clusters);
         self.clusters = list.into_iter().map(|facts| (facts.name.clone(), facts)).collect();
-        let needs_asking = |facts: &&ClusterFacts| {
-            let previous = before.get(&facts.name);
-            facts.reachable
-                && previous.is_none_or(|previous| !previous.reachable || previous.term < facts.term)
-        };
-        let to_ask: BTreeSet<&ClusterName> =
-            self.clusters.values().filter(needs_asking).map(|f| &f.name).collect();
-        if to_ask.is_empty() {
-            return;
+        let (mut changed, mut to_ask, mut has_new_traits) = (Vec::new(), Vec::new(), false);
+        for facts in self.clusters.values() {
+            let previous = before.remove(&facts.name);
+            let previous = previous.as_ref();
+            if facts.reachable && previous.is_none_or(|was| !was.reachable || was.term < facts.term) {
+                to_ask.push(facts.name.clone());
+            }
+            if previous.is_none_or(|was| was.reachable != facts.reachable || was.labels != facts.labels) {
+                changed.push(facts.name.clone());
+            }
+            has_new_traits |= previous.is_some_and(|was| was.traits != facts.traits);
         }
-        let replicas = self.apps.values_mut().flat_map(|app| app.replicas.values_mut());
-        for held in replicas.flat_map(|replica| replica.mandate.iter_mut().chain(&mut replica.lost)) {
-            if to_ask.contains(&held.cluster) {
+        for cluster in changed.iter().chain(before.keys()) {
+            self.brake.settled = None;
+            self.wake_for_cluster(cluster);
+        }
+        if has_new_traits {
+            self.agenda.wake_all(self.index.pinning_nodes.iter().copied());
+        }
+        let reachable = self.clusters.values().filter(|facts| facts.reachable).count();
+        if std::mem::replace(&mut self.reachable_clusters, reachable) == 0 && reachable > 0 {
+            self.agenda.wake_all(self.apps.keys().copied());
+        }
+        to_ask.iter().for_each(|cluster| self.poll_cluster(now, cluster));
+    }
+
+    /// Makes the polls of all copies in a cluster due.
+    pub(super) fn poll_cluster(&mut self, now: BootTime, cluster: &ClusterName) {
+        for uid in self.index.clusters.apps_of(cluster) {
+            self.agenda.wake(uid);
+            let replicas = self.apps.get_mut(&uid).into_iter().flat_map(|app| app.replicas.values_mut());
+            let mandates = replicas.flat_map(|replica| replica.mandate.iter_mut().chain(&mut replica.lost));
+            for held in mandates.filter(|held| held.cluster == *cluster) {
                 held.ask_again = held.ask_again.min(now);
             }
         }
     }
 
+    /// Polls a copy whose lead reminds of it and has had no offer in its term. That lead may be waiting for a
+    /// confirmation, and the next regular poll of a large home is far away.
+    pub(super) fn poll_if_unheard(&mut self, now: BootTime, reported: &ReportedMandate<'_>) {
+        let polls_rarely = self.poll_interval() > ASK_AGAIN;
+        let Some(held) = self.mandate_mut(reported.replica, reported.mandate) else { return };
+        let is_unheard =
+            held.offers.offered_to < Some(reported.term) || now < held.next_send + REMINDED_EARLY;
+        if polls_rarely && is_unheard && held.cluster == *reported.cluster {
+            held.ask_again = held.ask_again.min(now);
+            self.agenda.wake(reported.replica.app);
+        }
+    }
+
     /// Resends each offer until it is answered, and each recall until the mandate is returned. If it is too
     /// early to resend a message, the next pass is scheduled for its time.
-    pub(super) fn repeat_offers(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
-        let mut due = Vec::new();
-        // A lower bound for the next pass, so that many due times do not cause a pass each.
-        let soonest = now + Micros(self.config.resend.0 / 6);
-        for (uid, app) in self.apps.range(scope).filter(|(_, app)| !app.is_awaiting_keepers()) {
+    pub(super) fn repeat_offers(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+        let (mut due, mut earliest) = (Vec::new(), None::<BootTime>);
+        for (uid, app) in self.among(apps).filter(|(_, app)| !app.is_awaiting_keepers()) {
             for ((service, index), replica) in &app.replicas {
                 for held in replica.mandate.iter().chain(&replica.lost) {
-                    let is_accepted = held.accepted.is_some();
                     // Skip the mandate unless it is being recalled, is not accepted yet, or is due for a poll
                     // of its copy's state.
-                    if !(held.recalling || !is_accepted || held.ask_again <= now) {
+                    if !(held.recalling || held.accepted.is_none() || held.ask_again <= now) {
+                        continue;
+                    }
+                    let lead =
+                        self.clusters.get(&held.cluster).filter(|facts| facts.reachable).map(|f| f.lead);
+                    if lead.is_none() && !held.offers.may_go_elsewhere() {
                         continue;
                     }
                     if held.next_send > now {
-                        self.next_full_pass = self.next_full_pass.min(held.next_send.max(soonest));
+                        earliest = Some(earliest.map_or(held.next_send, |at| at.min(held.next_send)));
                         continue;
                     }
-                    due.push((ReplicaId { app: *uid, service: service.clone(), index: *index }, held.id));
+                    let replica = ReplicaId { app: *uid, service: service.clone(), index: *index };
+                    // A first offer is not paced.
+                    due.push((held.next_send, replica, held.id, held.offers.offered_to.and(lead)));
                 }
             }
         }
-        for (replica, mandate) in due {
-            self.send_offer_or_recall(now, &replica, mandate, out);
+        earliest.into_iter().for_each(|at| self.pass_soon(now, at));
+        if self.is_fleet_large() {
+            // The longest wait goes first, so that pacing starves none.
+            due.sort_by_key(|(since, ..)| *since);
+        }
+        for (_, replica, mandate, paced_lead) in due {
+            if paced_lead.is_none_or(|lead| self.may_repeat_to(now, lead)) {
+                self.send_offer_or_recall(now, &replica, mandate, out);
+            }
         }
     }
 
@@ -192,6 +235,7 @@ impl Home {
         report: AcceptedReport,
         out: &mut Vec<HomeOutput>,
     ) {
+        let (next_poll, stretch) = (self.next_poll(now, replica), self.poll_interval().0 / ASK_AGAIN.0);
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
         // Ignore a report from another cluster, or one that a later report has overtaken.
         if held.cluster != *cluster || held.report_order.is_some_and(|latest| report.order < latest) {
@@ -199,8 +243,15 @@ impl Home {
         }
         held.report_order = Some(report.order);
         let generation = report.accepted.0;
-        let is_change_expected = held.rolling.is_some() || !is_available(report.run);
-        held.ask_again = now + if is_change_expected { ASK_SOON } else { ASK_AGAIN };
+        // A lead that has had no offer in its term may be waiting for one.
+        let awaits_offer = stretch > 1 && held.offers.offered_to < Some(report.order.0);
+        held.ask_again = if held.rolling.is_some() || awaits_offer {
+            now + ASK_SOON
+        } else if is_available(report.run) {
+            next_poll
+        } else {
+            now + Micros(ASK_SOON.0 * stretch).min(ASK_AGAIN)
+        };
         held.phase = Some(report.run);
         held.leaving = report.leaving;
         held.uplink.granted = report.uplink;

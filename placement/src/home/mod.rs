@@ -6,11 +6,12 @@
 //! Terms used here:
 //! - *generation*: the version number of a specification.
 //! - *recall*: the home's request that a cluster return a mandate.
-//! - *pass*: one run of the home's decision steps, over one application or all.
+//! - *pass*: one run of the home's decision steps, over one application or all that are not at rest.
 //! - *inquiry*, *roll call*: a restarted home asks its keepers for newer backups, and all leads for mandates
 //!   that its journal lacks.
 
 mod adoption;
+mod agenda;
 mod apply;
 mod backups;
 mod bidding;
@@ -18,17 +19,25 @@ mod brake;
 mod constraints;
 mod contact;
 mod history;
+mod index;
 mod inquiry;
 #[cfg(debug_assertions)]
 mod invariants;
 mod jobs;
+mod keepers;
 mod mandates;
 mod name_conflicts;
+mod pacing;
+mod passes;
+mod peers;
 mod pins;
 mod plan;
 mod record;
+mod rest;
 mod roll_call;
 mod rollout;
+mod sampling;
+mod sites;
 mod take_over;
 mod tombstones;
 mod unknown_mandates;
@@ -59,12 +68,14 @@ use codeco_protocol::api::OnReconnect;
 use mandates::AcceptedReport;
 use unknown_mandates::ReportedMandate;
 
-pub use adoption::{AdoptionPolicy, PeerOverview};
+pub use adoption::AdoptionPolicy;
 pub use apply::{AppliedSpec, ApplyError, DeleteError};
 pub use backups::{AppBackup, AppRecords, KEEPERS, ReportedCopy};
 pub use constraints::UplinkShare;
+pub use index::ChangeMark;
 pub use inquiry::INQUIRY_MAX;
 pub use name_conflicts::Claim;
+pub use peers::{AppsVersion, PeerChanges, PeerOverview};
 pub use pins::{Pin, ReportedNode};
 pub use plan::{PLANS_MAX, Plan, PlanAction, PlanEntry};
 pub use record::HomeRecord;
@@ -72,7 +83,7 @@ pub use rollout::{Pick, Progress};
 pub use take_over::TakeOverError;
 
 /// Maximum number of applications per home.
-pub const APPS_MAX: usize = 10_000;
+pub const APPS_MAX: usize = 20_000;
 
 /// Configuration of a home, fixed for the life of the process.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -208,6 +219,8 @@ pub enum HomeInput {
     Keepers(Vec<MemberId>),
     /// The current view of the other members.
     Peers(PeerOverview),
+    /// The changes to that view. A shell uses either this input or `Peers`.
+    PeerChanges(PeerChanges),
     /// A message about an application's backup, from any member.
     Backup {
         /// The sender, authenticated by its certificate.
@@ -414,8 +427,8 @@ pub struct App {
     pub created: WallTime,
     /// True if the application is being deleted.
     pub deleting: bool,
-    /// The replicas, by service and index.
-    pub replicas: BTreeMap<(ServiceName, u32), HomeReplica>,
+    /// The replicas, by service and index. They are boxed because a map reserves room for eleven at a time.
+    pub replicas: BTreeMap<(ServiceName, u32), Box<HomeReplica>>,
     // The round of bids in progress.
     bidding: Option<bidding::Bidding>,
     /// The time since which its replicas have been waiting behind higher-priority applications.
@@ -450,14 +463,18 @@ pub struct App {
 
 /// The range of applications that a pass covers.
 type Scope = (Bound<AppUid>, Bound<AppUid>);
-const ALL: Scope = (Bound::Unbounded, Bound::Unbounded);
 
 /// The home core: the state machine that owns applications and stores backups for other homes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Home {
     config: HomeConfig,
     apps: BTreeMap<AppUid, App>,
+    agenda: agenda::Agenda,
+    index: index::Index,
+    pacer: pacing::Pacer,
     clusters: BTreeMap<ClusterName, ClusterFacts>,
+    /// Number of clusters that are reachable.
+    reachable_clusters: usize,
     /// Clusters being drained: they get no new replicas, and their replicas are moved away.
     drained: BTreeSet<ClusterName>,
     next_request: u64,
@@ -466,16 +483,15 @@ pub struct Home {
     next_plan: u64,
     /// Backups stored for other homes.
     backups: BTreeMap<AppUid, AppBackup>,
-    // Members that are available as keepers, in order of preference.
-    keepers: Vec<MemberId>,
+    keepers: keepers::Keepers,
     /// Backups of deleted applications that keepers have yet to drop, with the epoch and the time of the next
     /// `DropBackup`.
     pending_backup_deletions: BTreeMap<(AppUid, MemberId), (Epoch, BootTime)>,
     /// Contact state of each cluster whose lead regularly checks that this home is reachable.
     contacts: BTreeMap<ClusterName, HomeContact>,
     brake: brake::HomeBrake,
-    peers: adoption::PeerTracker,
-    /// Time of the next full pass over all applications.
+    peers: peers::PeerTracker,
+    /// Time of the next full pass.
     next_full_pass: BootTime,
     // The applications that were deleted, and the backups that were dropped.
     tombstones: tombstones::Tombstones,
@@ -501,17 +517,21 @@ impl Home {
         let mut home = Self {
             config,
             apps: BTreeMap::new(),
+            agenda: agenda::Agenda::default(),
+            index: index::Index::default(),
+            pacer: pacing::Pacer::default(),
             clusters: BTreeMap::new(),
+            reachable_clusters: 0,
             drained: BTreeSet::new(),
             next_request,
             plans: BTreeMap::new(),
             next_plan: 0,
             backups: BTreeMap::new(),
-            keepers: Vec::new(),
+            keepers: keepers::Keepers::default(),
             pending_backup_deletions: BTreeMap::new(),
             contacts: BTreeMap::new(),
             brake: brake::HomeBrake::default(),
-            peers: adoption::PeerTracker::default(),
+            peers: peers::PeerTracker::default(),
             next_full_pass: BootTime(0),
             tombstones: tombstones::Tombstones::default(),
             founded: BTreeSet::new(),
@@ -524,67 +544,23 @@ impl Home {
         for record in records {
             home.replay(record);
         }
-        for app in home.apps.values_mut() {
+        for (uid, app) in &mut home.apps {
             // No backup has been sent in this life, whose first revision exceeds those of all earlier lives.
             app.backup.revision = home.config.first_revision;
             app.backup.spec_revision = home.config.first_revision;
             app.inherited = true;
             app.assume_offers();
             app.begin_inquiry();
+            app.sync_replica_entries();
+            home.index.update(*uid, Some(app));
         }
-        home.sync_replica_entries();
+        home.index.begin_changes();
         home
     }
 
     /// Feeds one input. Outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
         self.handle_all(now, vec![input], out);
-    }
-
-    /// Feeds a batch of inputs.
-    ///
-    /// Most inputs report on one replica, and only its application is then processed. Purely time-driven work
-    /// waits for the next tick; otherwise a home's cost would grow with the square of the number of replicas.
-    pub fn handle_all(&mut self, now: BootTime, inputs: Vec<HomeInput>, out: &mut Vec<HomeOutput>) {
-        // `None` once an input may affect any application, which needs a full pass.
-        let mut affected = Some(BTreeSet::new());
-        for input in inputs {
-            match (&mut affected, self.affected_app(&input)) {
-                (Some(apps), Some(app)) => drop(apps.insert(app)),
-                _ => affected = None,
-            }
-            self.handle_input(now, input, out);
-        }
-        // A full pass also runs whenever it is due.
-        match affected.filter(|_| now < self.next_full_pass) {
-            Some(apps) => {
-                for app in apps {
-                    self.run_pass(now, (Bound::Included(app), Bound::Included(app)), out);
-                }
-                self.send_backups(now, out);
-                self.complete_deletions(now, out);
-            }
-            None => self.run_full_pass(now, out),
-        }
-    }
-
-    /// Returns the application that an input affects, if it affects only one.
-    fn affected_app(&self, input: &HomeInput) -> Option<AppUid> {
-        use ControlMessage as M;
-        let HomeInput::Message { message, .. } = input else { return None };
-        match message {
-            M::Accepted { replica, .. }
-            | M::Declined { replica, .. }
-            | M::Returned { replica, .. }
-            | M::Holds { replica, .. }
-            | M::HandedBack { replica, .. } => Some(replica.app),
-            M::Bid { request, .. } => {
-                let is_bidding =
-                    |app: &App| app.bidding.as_ref().is_some_and(|round| round.request == *request);
-                self.apps.iter().find(|(_, app)| is_bidding(app)).map(|(uid, _)| *uid)
-            }
-            _ => None,
-        }
     }
 
     fn handle_input(&mut self, now: BootTime, input: HomeInput, out: &mut Vec<HomeOutput>) {
@@ -597,9 +573,13 @@ impl Home {
                 self.handle_message(now, from, &cluster, message, out);
             }
             HomeInput::Nodes(nodes) => self.set_nodes(nodes),
-            HomeInput::Keepers(members) => self.keepers = members,
+            HomeInput::Keepers(members) => self.handle_keepers(members),
             HomeInput::Peers(others) => {
                 self.handle_peers(now, others);
+                self.resolve_name_conflicts(now, out);
+            }
+            HomeInput::PeerChanges(changes) => {
+                self.handle_peer_changes(now, changes);
                 self.resolve_name_conflicts(now, out);
             }
             HomeInput::Backup { from, message } => self.handle_backup_message(now, from, message, out),
@@ -649,6 +629,7 @@ impl Home {
                 let holding = ReportedMandate { cluster, term, epoch, mandate, replica: &replica };
                 self.learn_mandate(&holding, out);
                 self.recall_if_void(&holding, out);
+                self.poll_if_unheard(now, &holding);
             }
             M::Watch { nonce, term, allowance } if term.owner == from => {
                 self.handle_watch(now, from, cluster, (nonce, term, allowance), out);
@@ -659,37 +640,11 @@ impl Home {
                 {
                     facts.term = term;
                     facts.lead = from;
+                    self.poll_cluster(now, cluster);
                 }
             }
             _ => {}
         }
-    }
-
-    fn run_full_pass(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
-        self.next_full_pass = now + self.config.resend;
-        self.inquire(now, out);
-        self.announce_take_overs(now, out);
-        self.adopt_orphans(now, out);
-        self.assume_contact(now);
-        self.pin_replicas(out);
-        self.write_off(out);
-        self.run_pass(now, ALL, out);
-        self.send_backups(now, out);
-        self.complete_deletions(now, out);
-        self.report_waiting_deletions(now, out);
-    }
-
-    fn run_pass(&mut self, now: BootTime, scope: Scope, out: &mut Vec<HomeOutput>) {
-        // Done in every pass, not only on apply: the home may have crashed between a change and its recalls.
-        self.recall_unwanted(now, scope, out);
-        if scope == ALL {
-            self.declare_lost(now, out);
-        }
-        self.reconcile(now, scope, out);
-        self.decide_bids(now, scope, out);
-        self.ask_for_bids(now, scope, out);
-        self.advance_rollouts(now, scope, out);
-        self.repeat_offers(now, scope, out);
     }
 
     /// Returns the applications.
@@ -702,29 +657,12 @@ impl Home {
         self.clusters.values()
     }
 
-    /// Finds an application by name, preferring one that is not being deleted.
-    #[must_use]
-    pub fn find(&self, namespace: &Namespace, name: &AppName) -> Option<(AppUid, &App)> {
-        self.apps()
-            .filter(|(_, app)| !app.retired)
-            .filter(|(_, app)| app.spec.context.namespace == *namespace && app.spec.context.name == *name)
-            .min_by_key(|(_, app)| app.deleting)
-    }
-
-    /// Returns the time at which the next [`HomeInput::Tick`] is due.
-    #[must_use]
-    pub fn next_tick(&self, now: BootTime) -> BootTime {
-        let mut next = if self.apps.is_empty() { now + Micros::from_secs(1) } else { self.next_full_pass };
-        for app in self.apps.values() {
-            if let Some(bidding) = &app.bidding {
-                next = next.min(bidding.deadline);
-            }
-        }
-        next.max(now + Micros::from_millis(5))
-    }
-
     fn replica_mut(&mut self, replica: &ReplicaId) -> Option<&mut HomeReplica> {
-        self.apps.get_mut(&replica.app)?.replicas.get_mut(&(replica.service.clone(), replica.index))
+        self.apps
+            .get_mut(&replica.app)?
+            .replicas
+            .get_mut(&(replica.service.clone(), replica.index))
+            .map(Box::as_mut)
     }
 }
 

@@ -103,7 +103,7 @@ impl App {
         }
     }
 
-    fn is_placed(&self) -> bool {
+    pub(super) fn is_placed(&self) -> bool {
         self.replicas.values().any(|replica| replica.newest_held().is_some())
     }
 }
@@ -114,20 +114,25 @@ impl Home {
         if self.apps.is_empty() || !Rule::LaterHomeGivesWay.is_enabled() {
             return;
         }
+        let contested = self.contested_claims();
+        let mut apps = std::mem::take(&mut self.peers.rivalled);
+        apps.extend(contested.iter().flat_map(|claim| self.index.named(&claim.namespace, &claim.name)));
         let others = &self.peers.overview;
         let mut claims: BTreeMap<_, Vec<&Claim>> = BTreeMap::new();
         // Ignore claims with an implausibly high epoch, and claims to applications that this home has
         // deleted.
-        for claim in others
-            .claims
-            .iter()
-            .filter(|claim| claim.epoch.number < NUMBER_MAX && !self.has_deleted(claim.uid))
+        for claim in
+            contested.iter().filter(|claim| claim.epoch.number < NUMBER_MAX && !self.has_deleted(claim.uid))
         {
             claims.entry((&claim.namespace, &claim.name)).or_default().push(claim);
         }
         let (mut records, mut notes) = (Vec::new(), Vec::new());
-        for (uid, app) in self.apps.iter_mut().filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers())
-        {
+        for uid in &apps {
+            let Some(app) = self.apps.get_mut(uid).filter(|app| !app.deleting) else { continue };
+            if app.is_awaiting_keepers() {
+                self.peers.rivalled.insert(*uid);
+                continue;
+            }
             let context = &app.spec.context;
             let rivals = claims.get(&(&context.namespace, &context.name)).into_iter().flatten();
             // Take the earliest rival, preferring one that is not being deleted.
@@ -140,6 +145,7 @@ impl Home {
                 .filter(|(claim, _)| earliest == Some(&claim))
                 .map_or(now, |(_, since)| *since);
             app.rival = earliest.map(|claim| ((*claim).clone(), since));
+            self.peers.rivalled.extend(earliest.map(|_| *uid));
             // The rival is gone, so a lead's refusal of the name is obsolete.
             app.name_refused.take_if(|_| earliest.is_none() && previous_rival.is_some());
             let wait = if since < app.new_until { CONFLICT_WAIT_IF_NEW } else { CONFLICT_WAIT };
@@ -167,6 +173,19 @@ impl Home {
         }
         records.into_iter().for_each(|record| self.record(record, out));
         out.extend(notes.into_iter().map(HomeOutput::Note));
+    }
+
+    /// Returns the claims of other members to names that this home has for another application.
+    fn contested_claims(&mut self) -> Vec<Claim> {
+        let changes = self.index.change_count;
+        let is_contested =
+            |claim: &&Claim| self.index.named(&claim.namespace, &claim.name).any(|uid| uid != claim.uid);
+        let claims = match self.peers.contested.take() {
+            Some((selected_at, claims)) if selected_at == changes => claims,
+            _ => self.peers.overview.claims.iter().filter(is_contested).cloned().collect(),
+        };
+        self.peers.contested = Some((changes, claims.clone()));
+        claims
     }
 
     /// Returns the home of an earlier application with the same name as `uid`. A backup may reveal it before
@@ -200,7 +219,7 @@ impl Home {
     pub(super) fn delete_earlier_namesakes(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let name_of = |app: &App| (app.spec.context.namespace.clone(), app.spec.context.name.clone());
         let Some(name) = self.apps.get(&uid).map(name_of) else { return };
-        let namesakes = self.apps().filter(|(_, app)| !app.deleting && name_of(app) == name);
+        let namesakes = self.named(&name.0, &name.1).filter(|(_, app)| !app.deleting);
         let mut namesakes: Vec<_> = namesakes.map(|(uid, app)| (app.epoch, uid)).collect();
         namesakes.sort_unstable();
         namesakes.pop();

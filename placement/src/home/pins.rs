@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bincode::{Decode, Encode};
 use codeco_protocol::api::Each;
 use codeco_protocol::demands::{HOSTNAME_LABEL, REGION_LABEL};
-use codeco_protocol::ids::{ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{Demand, NodeFacts};
 
 use super::{App, ClusterFacts, Home, HomeMandate, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
@@ -59,7 +59,7 @@ impl App {
     /// Returns the entries of a service, by index.
     fn entries(&self, service: &ServiceName) -> impl Iterator<Item = (u32, &HomeReplica)> {
         let all = self.replicas.range((service.clone(), 0)..=(service.clone(), u32::MAX));
-        all.map(|((_, index), entry)| (*index, entry))
+        all.map(|((_, index), entry)| (*index, &**entry))
     }
 
     /// Returns the indices of a service's desired replicas.
@@ -102,22 +102,23 @@ impl Home {
     /// Returns `true` if any service has one replica per node.
     #[must_use]
     pub fn wants_nodes(&self) -> bool {
-        self.apps
-            .values()
-            .flat_map(|app| &app.spec.services)
-            .any(|service| service.spec.each() == Some(Each::Node))
+        !self.index.pinning_nodes.is_empty()
     }
 
     /// Updates the known nodes like [`HomeInput::Nodes`](super::HomeInput::Nodes), but without acting on
     /// them.
     pub fn set_nodes(&mut self, nodes: Vec<ReportedNode>) {
-        self.nodes =
+        let nodes: Nodes =
             nodes.into_iter().map(|node| ((node.cluster.clone(), node.facts.name.clone()), node)).collect();
+        if nodes != self.nodes {
+            self.nodes = nodes;
+            self.agenda.wake_all(self.index.pinning_nodes.iter().copied());
+        }
     }
 
-    pub(super) fn pin_replicas(&mut self, out: &mut Vec<HomeOutput>) {
+    pub(super) fn pin_replicas(&mut self, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
+        for (uid, app) in self.among(apps).filter(|(_, app)| !app.deleting && !app.is_awaiting_keepers()) {
             records.extend(self.pin_changes(app).into_iter().map(|((service, index), pin)| {
                 HomeRecord::Pinned { replica: ReplicaId { app: *uid, service, index }, pin }
             }));
@@ -251,12 +252,16 @@ impl ReportedNode {
 }
 
 impl ClusterFacts {
+    /// Returns the first label that the service requires of a cluster and this one lacks.
+    pub(super) fn missing_label<'a>(&self, service: &'a ServiceSpec) -> Option<&'a (String, String)> {
+        service.cluster_selector.iter().find(|(key, value)| self.labels.get(key) != Some(value))
+    }
+
     /// Returns `true` if the cluster has the labels that the service requires and is not in an excluded
     /// region.
-    fn suits(&self, service: &ServiceSpec) -> bool {
+    pub(super) fn suits(&self, service: &ServiceSpec) -> bool {
         // The region matters only if the cluster has one and the service restricts its regions.
         let region = self.labels.get(REGION_LABEL).filter(|_| !service.regions.is_empty());
-        service.cluster_selector.iter().all(|(key, value)| self.labels.get(key) == Some(value))
-            && region.is_none_or(|region| service.regions.contains(region))
+        self.missing_label(service).is_none() && region.is_none_or(|region| service.regions.contains(region))
     }
 }

@@ -14,6 +14,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::bidding::{Bidding, filter_reasons};
+use super::sampling::KeysByPin;
 use super::{App, AppSpec, ClusterFacts, Home, HomeMandate, HomeOutput};
 use crate::ranking::decision::Decision;
 use crate::ranking::score::Ranking;
@@ -78,15 +79,21 @@ pub(super) struct PendingPlan {
     /// The application after the apply.
     app: App,
     pub(super) bidding: Bidding,
-    /// True if all clusters were asked because the sample had too little room.
+    /// True if more clusters were asked because the sample had too little room.
     widened: bool,
+}
+
+impl PendingPlan {
+    pub(super) fn has_expired(&self, now: BootTime) -> bool {
+        now >= self.bidding.deadline + PLAN_EXPIRY
+    }
 }
 
 impl Home {
     /// Starts a plan by requesting bids for `spec`, as an apply would. Returns the request id with which to
     /// poll [`Home::finish_plan`], or `None` if too many plans are in progress.
     pub fn begin_plan(&mut self, now: BootTime, mut spec: AppSpec, out: &mut Vec<HomeOutput>) -> Option<u64> {
-        self.plans.retain(|_, plan| now < plan.bidding.deadline + PLAN_EXPIRY);
+        self.plans.retain(|_, plan| !plan.has_expired(now));
         if self.plans.len() >= PLANS_MAX {
             return None;
         }
@@ -143,13 +150,15 @@ impl Home {
         let PendingPlan { before, app, bidding, .. } = &mut planning;
         let mandate_of = |key: &(ServiceName, u32)| before.as_ref()?.replicas.get(key)?.mandate.as_ref();
         let request = bidding.request;
+        let by_pin = KeysByPin::new(app, &bidding.wanted);
         for facts in bidders {
             let context = app.spec.context.clone();
             // Ask about an existing copy only in its own cluster, where it is replaced. Any other cluster
             // would count room for it that is never used.
             let is_asked =
                 |key: &&(ServiceName, u32)| mandate_of(key).is_none_or(|held| held.cluster == facts.name);
-            let keys: Vec<(ServiceName, u32)> = bidding.wanted.iter().filter(is_asked).cloned().collect();
+            let keys: Vec<(ServiceName, u32)> =
+                by_pin.for_cluster(&facts.name).iter().filter(is_asked).cloned().collect();
             let demands = self.demands_of(app, context.uid, &keys, facts);
             out.push(HomeOutput::Send {
                 to: facts.lead,
@@ -157,7 +166,7 @@ impl Home {
             });
             bidding.asked.insert(facts.name.clone());
         }
-        bidding.deadline = now + self.config.bid_wait;
+        bidding.deadline = now + self.bid_wait(bidders.len());
         self.plans.insert(request, planning);
     }
 
@@ -168,21 +177,21 @@ impl Home {
         }
         let planning = self.plans.remove(&request)?;
         let plan = self.build_plan(now, planning.clone());
-        let is_unasked = |facts: &&ClusterFacts| {
-            facts.reachable
-                && !self.drained.contains(&facts.name)
-                && !planning.bidding.asked.contains(&facts.name)
-        };
-        let others: Vec<ClusterFacts> = self.clusters.values().filter(is_unasked).cloned().collect();
         let could_go_elsewhere = |planned: &PlanEntry| {
             let key = (planned.replica.service.clone(), planned.replica.index);
             planned.action == PlanAction::Wait && planning.app.pin(&key).is_none()
         };
-        // The plan is final if all clusters were asked, or if no waiting replica could use another one.
-        if planning.widened || others.is_empty() || !plan.replicas.iter().any(could_go_elsewhere) {
+        // The plan is final if it was widened already, or if no waiting replica could use another one.
+        let Some(waiting) =
+            plan.replicas.iter().find(|planned| !planning.widened && could_go_elsewhere(planned))
+        else {
+            return Some(plan);
+        };
+        // A real apply would keep trying new samples, so ask more clusters.
+        let others = self.further_bidders(&planning.app, &waiting.replica.service, &planning.bidding);
+        if others.is_empty() {
             return Some(plan);
         }
-        // A real apply would keep trying new samples, so ask all remaining clusters.
         self.ask_for_plan(now, PendingPlan { widened: true, ..planning }, &others, out);
         None
     }

@@ -277,8 +277,8 @@ impl HomeRecord {
 }
 
 impl Home {
-    /// Applies a record to the state, both when it is first written and during recovery.
-    pub(super) fn replay(&mut self, record: &HomeRecord) {
+    /// Applies a record to the state. Only `replay`, which keeps the indexes, calls this.
+    pub(super) fn change_state(&mut self, record: &HomeRecord) {
         if let Some(app) = record.app().and_then(|uid| self.apps.get_mut(&uid)) {
             app.backup.revision = app.backup.revision.saturating_add(1);
         }
@@ -344,10 +344,7 @@ impl Home {
             }
             HomeRecord::Mandated { replica, mandate, cluster } => {
                 let Some(app) = self.apps.get_mut(&replica.app) else { return };
-                let entry = app
-                    .replicas
-                    .entry((replica.service.clone(), replica.index))
-                    .or_insert_with(HomeReplica::default);
+                let entry = app.replicas.entry((replica.service.clone(), replica.index)).or_default();
                 entry.next_mandate = entry.next_mandate.max(mandate.0.saturating_add(1));
                 entry.last_cluster = Some(cluster.clone());
                 entry.mandate = Some(HomeMandate::new(*mandate, cluster.clone()));
@@ -425,7 +422,7 @@ impl Home {
                 };
                 backup.adoption =
                     backup.app(*app).map(|app| super::AdoptionPolicy::of(&app)).unwrap_or_default();
-                self.backups.insert(*app, backup);
+                self.set_backup(*app, Some(backup));
             }
             HomeRecord::Adopted { app, epoch, former, records } => {
                 self.replay_adoption(*app, *epoch, *former, records);
@@ -442,7 +439,7 @@ impl Home {
             }
             HomeRecord::Retired { app, common } => self.replay_retirement(*app, common),
             HomeRecord::BackupDropped { app } => {
-                if let Some(dropped) = self.backups.remove(app) {
+                if let Some(dropped) = self.set_backup(*app, None) {
                     self.tombstones.add(*app, dropped.epoch);
                 }
             }

@@ -65,11 +65,12 @@ impl Home {
 
     /// Announces take-overs: to all leads while decisions are blocked, later only to those that have not
     /// answered an offer or a request to return a mandate.
-    pub(super) fn announce_take_overs(&mut self, now: BootTime, out: &mut Vec<HomeOutput>) {
+    pub(super) fn announce_take_overs(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         if now < self.next_announcement {
             return;
         }
-        for (uid, app) in self.apps.iter().filter(|(_, app)| app.taken_over && !app.retired) {
+        let apps = apps.iter().filter_map(|uid| self.apps.get_key_value(uid));
+        for (uid, app) in apps.filter(|(_, app)| app.taken_over && !app.retired) {
             self.next_announcement = now + self.config.resend;
             let mandates =
                 app.replicas.values().flat_map(|replica| replica.mandate.iter().chain(&replica.lost));

@@ -558,6 +558,7 @@ mod handover;
 mod lifecycle;
 mod plan;
 mod roll_call;
+mod scale;
 
 #[test]
 fn home_asks_a_new_lead_until_it_answers() {

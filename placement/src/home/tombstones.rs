@@ -6,7 +6,7 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::token::Epoch;
 
 /// Maximum number of tombstones; those of the earliest-created applications are evicted first.
-const TOMBSTONES_MAX: usize = 10_000;
+const TOMBSTONES_MAX: usize = super::APPS_MAX;
 
 /// Tombstones of this home's deleted applications and of the backups it has dropped.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_protocol::ids::{ClusterName, ReplicaId};
+use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId};
 use codeco_protocol::token::MandateId;
 
 use super::{Home, HomeOutput, HomeRecord};
@@ -50,9 +50,9 @@ impl WriteOffs {
 
 impl Home {
     /// Writes off the mandates that lost clusters hold for applications being deleted.
-    pub(super) fn write_off(&mut self, out: &mut Vec<HomeOutput>) {
+    pub(super) fn write_off(&mut self, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let mut records = Vec::new();
-        for (uid, app) in self.apps.iter().filter(|(_, app)| app.deleting && !app.retired) {
+        for (uid, app) in self.among(apps).filter(|(_, app)| app.deleting && !app.retired) {
             for ((service, index), entry) in &app.replicas {
                 for held in entry.lost.iter().filter(|held| self.written_off.clusters.contains(&held.cluster))
                 {

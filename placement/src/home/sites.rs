@@ -1,0 +1,213 @@
+//! Describes clusters as candidates for the ranking of a replica.
+
+use std::collections::BTreeMap;
+
+use codeco_protocol::ids::{ClusterName, ReplicaId, ServiceName};
+use codeco_protocol::messages::{BidLine, FilterReason};
+use codeco_protocol::units::BootTime;
+use codeco_protocol::workload::ChannelSpec;
+
+use super::bidding::Bidding;
+use super::{App, ClusterFacts, Home, ServiceSpec};
+use crate::ranking::delay::Delay;
+use crate::ranking::score::{Partner, Site};
+
+/// The reason why a cluster was not asked: a sentence, or the label that it lacks.
+type Unasked<'a> = Result<&'static str, &'a (String, String)>;
+
+impl Home {
+    /// Describes each candidate cluster for the ranking of a replica, with the reason that rules it out, if
+    /// any.
+    pub(super) fn sites(
+        &self,
+        now: BootTime,
+        app: &App,
+        key: &(ServiceName, u32),
+        service: &ServiceSpec,
+        replica: &ReplicaId,
+        bidding: &Bidding,
+    ) -> Vec<Site> {
+        let declined = app.replicas.get(key).map(|r| &r.declined);
+        let colocation = app.colocation_cluster(&key.0, bidding);
+        let veto = self.veto(now, app, replica, bidding);
+        let mut copies = BTreeMap::<&ClusterName, u32>::new();
+        let pinned = app.pin(key).map(|pin| &pin.cluster);
+        for (_, held) in
+            app.mandates_of(&key.0).filter(|(_, held)| pinned.is_none_or(|pin| *pin == held.cluster))
+        {
+            *copies.entry(&held.cluster).or_default() += 1;
+        }
+        let (candidates, unasked) = self.candidates(pinned, service, bidding);
+        candidates
+            .into_iter()
+            .map(|facts| {
+                let bid_line = bidding
+                    .answers
+                    .get(&facts.name)
+                    .and_then(|lines| lines.iter().find(|line| line.replica == *replica));
+                let recent_decline =
+                    declined.and_then(|d| d.get(&facts.name)).filter(|(until, _)| *until > now);
+                let missing_label = facts.missing_label(service);
+                let current_mandate = app.replicas.get(key).and_then(|r| r.mandate.as_ref());
+                let because = |text: &str| Some(FilterReason::Other(text.to_owned()));
+                let exclusion = match (facts.reachable, missing_label, recent_decline, bid_line) {
+                    _ if self.drained.contains(&facts.name) => because("cluster is being drained"),
+                    _ if app
+                        .replicas
+                        .get(key)
+                        .is_some_and(|r| r.lost.iter().any(|l| l.cluster == facts.name)) =>
+                    {
+                        because("it has an older mandate, which must be returned first")
+                    }
+                    _ if current_mandate.is_some_and(|held| held.cluster == facts.name) => {
+                        because("it is to leave its node here, and no other node would do")
+                    }
+                    (false, ..) => because("its lead cannot be reached"),
+                    (_, Some((key, value)), ..) => {
+                        because(&format!("cluster label {key}={value} is missing"))
+                    }
+                    (_, _, Some((_, reason)), _) => because(&format!("declined a moment ago: {reason}")),
+                    (.., None) if !bidding.asked.contains(&facts.name) => {
+                        because("not in this round's sample")
+                    }
+                    (.., None) => because("did not bid in time"),
+                    (.., Some(BidLine { answer: Err(reason), .. })) => because(reason),
+                    (.., Some(BidLine { answer: Ok(_), .. })) => None,
+                };
+                // A veto takes precedence; the constraints on spread and uplinks count only if nothing else
+                // applies.
+                let exclusion = veto.clone().map(FilterReason::Other).or(exclusion);
+                let exclusion = exclusion
+                    .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
+                Site {
+                    name: facts.name.to_string(),
+                    id: facts.lead,
+                    capacity: facts.capacity.clone(),
+                    free: facts.free.clone(),
+                    labels: facts.labels.clone(),
+                    power: None,
+                    copies: copies.get(&facts.name).copied().unwrap_or(0),
+                    partners: self
+                        .partners(app, &key.0, facts)
+                        .into_iter()
+                        .chain(self.expected_partners(app, &key.0, facts, colocation.as_ref()))
+                        .collect(),
+                    bid: bid_line.and_then(|line| line.answer.as_ref().ok()).map(|(total, _)| *total),
+                    age: facts.age,
+                    ruled_out: exclusion,
+                    expected_power: bid_line.and_then(|line| line.power),
+                    cost: bid_line.and_then(|line| line.cost),
+                    // Bids are made without forecasts.
+                    outlook: Default::default(),
+                }
+            })
+            .chain(unasked)
+            .collect()
+    }
+
+    /// Returns the placed copies at the other ends of the service's channels, each with its delay from the
+    /// cluster `facts`. The delay is estimated from the leads' network coordinates, or else as half the sum
+    /// of both leads' round trips to this home.
+    pub(super) fn partners(&self, app: &App, service: &ServiceName, facts: &ClusterFacts) -> Vec<Partner> {
+        let mut partners = Vec::new();
+        for channel in &app.spec.context.channels {
+            let Some(other) = channel.other_end(service) else { continue };
+            for (key, held) in app.mandates_of(other) {
+                // A partner that will follow this service moves with it, so its present cluster rules nothing
+                // out.
+                let follows = app.will_follow(service, key, held);
+                partners.push(Partner {
+                    delay: self.delay_between(facts, &held.cluster),
+                    limit: channel.delay_max,
+                    assured: channel.assured && !follows,
+                    channel: channel.name.as_str().into(),
+                    other: format!("{other} in {}", held.cluster).into(),
+                });
+            }
+        }
+        partners
+    }
+
+    fn delay_between(&self, facts: &ClusterFacts, other: &ClusterName) -> Option<Delay> {
+        if *other == facts.name {
+            return Some(Delay::NONE);
+        }
+        let other_facts = self.clusters.get(other);
+        Delay::estimated(facts.coordinate, other_facts.and_then(|there| there.coordinate))
+            .or_else(|| Delay::through(facts.round_trip, other_facts.and_then(|there| there.round_trip)))
+    }
+
+    /// Returns the unplaced ends of `ASSURED` channels as if they were in `colocation`, the cluster preferred
+    /// for the connected services. This affects only the score. Without it the first replicas would be spread
+    /// apart, and later ones would find no valid cluster.
+    fn expected_partners<'a>(
+        &'a self,
+        app: &'a App,
+        service: &'a ServiceName,
+        facts: &'a ClusterFacts,
+        colocation: Option<&'a ClusterName>,
+    ) -> impl Iterator<Item = Partner> + 'a {
+        let expected = move |channel: &'a ChannelSpec| {
+            let (other, cluster) = (channel.other_end(service)?, colocation?);
+            let is_unplaced = channel.assured && app.mandates_of(other).next().is_none();
+            is_unplaced.then(|| Partner {
+                delay: self.delay_between(facts, cluster),
+                limit: channel.delay_max,
+                assured: false,
+                channel: channel.name.as_str().into(),
+                other: format!("{other}, expected in {cluster}").into(),
+            })
+        };
+        app.spec.context.channels.iter().filter_map(expected)
+    }
+
+    /// Returns the clusters to rank. In a large fleet these are the ones that were asked, and the others are
+    /// summed up as one ruled-out candidate for each reason.
+    fn candidates(
+        &self,
+        pinned: Option<&ClusterName>,
+        service: &ServiceSpec,
+        bidding: &Bidding,
+    ) -> (Vec<&ClusterFacts>, Vec<Site>) {
+        if let Some(cluster) = pinned {
+            return (self.clusters.get(cluster).into_iter().collect(), Vec::new());
+        }
+        if !self.is_fleet_large() {
+            return (self.clusters.values().collect(), Vec::new());
+        }
+        let (mut asked, mut unasked) = (Vec::new(), BTreeMap::<_, (usize, &ClusterFacts)>::new());
+        for facts in self.clusters.values() {
+            let reason = match facts.missing_label(service) {
+                _ if bidding.asked.contains(&facts.name) => {
+                    asked.push(facts);
+                    continue;
+                }
+                _ if self.drained.contains(&facts.name) => Ok("cluster is being drained"),
+                _ if !facts.reachable => Ok("its lead cannot be reached"),
+                Some(label) => Err(label),
+                None => Ok("not in this round's sample"),
+            };
+            unasked.entry(reason).or_insert((0, facts)).0 += 1;
+        }
+        let summary = |(reason, (count, first)): (Unasked<'_>, (usize, &ClusterFacts))| Site {
+            name: if count == 1 { first.name.to_string() } else { format!("{count} other clusters") },
+            id: first.lead,
+            capacity: first.capacity.clone(),
+            free: first.free.clone(),
+            labels: BTreeMap::new(),
+            power: None,
+            copies: 0,
+            partners: Vec::new(),
+            bid: None,
+            age: first.age,
+            ruled_out: Some(FilterReason::Other(reason.map_or_else(
+                |(key, value)| format!("cluster label {key}={value} is missing"),
+                str::to_owned,
+            ))),
+            expected_power: None,
+            cost: None,
+            outlook: Default::default(),
+        };
+        (asked, unasked.into_iter().map(summary).collect())
+    }
+}
