@@ -16,8 +16,11 @@ use crate::rules::Rule;
 
 /// Pause between two rounds of reminders.
 pub(super) const REMIND_PAUSE: Micros = Micros::from_secs(3);
-/// A mandate not offered for this long gets a reminder. A home repeats its offers three times in this period.
+/// A mandate not offered for this long gets a reminder. A small home repeats its offers three times in this
+/// period, and a large one far more seldom.
 const REMIND_AFTER: Micros = Micros::from_secs(30);
+/// Maximum pause between rounds. It grows to this while reminders bring no offer.
+const REMIND_PAUSE_MAX: Micros = Micros::from_secs(30);
 /// Maximum number of mandates checked per round, since their home may be away for months.
 const ROUND_MAX: usize = 256;
 
@@ -66,9 +69,18 @@ impl Lead {
         }
         let checked_after_round = checked + ROUND_MAX;
         self.reminders = (
-            now + REMIND_PAUSE,
+            now + self.remind_pause(now),
             if checked_after_round < self.mandates.len() { checked_after_round } else { 0 },
         );
+    }
+
+    /// Returns the pause after a round. It is short until every mandate was offered in this term, and if one
+    /// round does not cover all.
+    fn remind_pause(&self, now: BootTime) -> Micros {
+        let open = self.mandates.iter().take(ROUND_MAX).filter(|(_, m)| !m.recalled);
+        let oldest = open.map(|(_, m)| m.reporting.offered_at).min();
+        let oldest = oldest.filter(|at| *at >= self.leading_since && self.mandates.len() <= ROUND_MAX);
+        oldest.map_or(REMIND_PAUSE, |at| now.since(at + REMIND_AFTER).clamp(REMIND_PAUSE, REMIND_PAUSE_MAX))
     }
 
     /// Builds the reminder that this cluster holds the mandate.
