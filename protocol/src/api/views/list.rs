@@ -16,13 +16,16 @@ pub struct List<T> {
     /// Members that did not answer. If there are any, the list is incomplete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Set if more elements may follow: the value of `continue` in the request for the next page.
+    #[serde(default, rename = "continue", skip_serializing_if = "Option::is_none")]
+    pub continue_from: Option<String>,
 }
 
 impl<T> List<T> {
     /// Creates a complete list of `kind` (`App`, `Node`, …).
     #[must_use]
     pub fn new(kind: &str, items: Vec<T>) -> Self {
-        Self { kind: format!("{kind}List"), items, warnings: Vec::new() }
+        Self { kind: format!("{kind}List"), items, warnings: Vec::new(), continue_from: None }
     }
 }
 
