@@ -92,6 +92,10 @@ pub struct SharedState {
     /// True if this member's home has a service with one replica per node, and so needs the list of all
     /// nodes.
     pub(crate) home_wants_nodes: AtomicBool,
+    /// The last update of the home's view of the fleet.
+    pub(crate) home_feed: crate::acm::clusters::HomeFeed,
+    /// The index of applications in the views.
+    pub(crate) directory: crate::acm::directory::Directory,
     /// This member's network coordinate, once known.
     own_point: watch::Sender<Option<Coordinate>>,
     // Counts connections opened and closed.
@@ -166,6 +170,8 @@ impl SharedState {
             echoes: Mutex::default(),
             is_home: AtomicBool::new(false),
             home_wants_nodes: AtomicBool::new(false),
+            home_feed: Default::default(),
+            directory: Default::default(),
             own_point: watch::Sender::new(None),
             link_changes: watch::Sender::new(0),
             map_requests: Mutex::default(),
