@@ -12,7 +12,21 @@ use crate::fabric::{InspectRequest, inspect};
 /// Size limit of a page.
 const PAGE_BYTES: usize = 768 << 10;
 /// Maximum number of pages read from one home.
-const PAGES_MAX: usize = 64;
+const PAGES_MAX: usize = 128;
+
+/// A part of a list of applications in the order of their uids.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Window {
+    /// The part begins after this uid.
+    pub after: Option<AppUid>,
+    /// Maximum number of applications.
+    pub count: usize,
+}
+
+impl Window {
+    /// The whole list.
+    pub const ALL: Self = Self { after: None, count: usize::MAX };
+}
 
 /// One application of a page, as its home stores it: its records and the last reports on its copies.
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
@@ -48,19 +62,15 @@ impl WireMessage for AppPages {
 pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
     let mut pages = AppPages::default();
     let mut size = 0;
-    let owned_uids = home.apps().map(|(uid, _)| uid);
-    let mut uids: Vec<AppUid> = owned_uids.chain(home.backups().map(|(uid, _)| uid)).collect();
-    uids.sort_unstable();
-    uids.dedup();
-    for uid in uids.into_iter().filter(|uid| after.is_none_or(|after| *uid > after)) {
-        let owned = home.apps().find(|(other, _)| *other == uid).map(|(_, app)| PagedApp {
+    for uid in home.uids_after(after) {
+        let owned = home.app(uid).map(|app| PagedApp {
             uid,
             records: home.records_of(uid),
             reports: app.reported_copies(),
             keepers: app.keepers().collect(),
         });
         let from_backup = || {
-            let (_, backup) = home.backups().find(|(other, _)| *other == uid)?;
+            let backup = home.backup(uid)?;
             let AppRecords(records) = wire::decode(&backup.records).ok()?;
             Some(PagedApp { uid, records, reports: Vec::new(), keepers: Vec::new() })
         };
@@ -89,20 +99,25 @@ impl PagedApp {
     }
 }
 
-/// Asks a home for all its applications.
+/// Asks a member for those of its applications and backups that are in `window` and `is_wanted`.
 ///
 /// # Errors
-/// A message for the user if the home could not be queried.
-pub async fn ask_apps(link: &codeco_transport::PeerConnection) -> Result<Vec<(AppUid, App)>, String> {
+/// A message for the user if the member could not be queried.
+pub async fn ask_apps(
+    link: &codeco_transport::PeerConnection,
+    window: Window,
+    is_wanted: impl Fn(&App) -> bool,
+) -> Result<Vec<(AppUid, App)>, String> {
     let mut found = Vec::new();
-    let mut after = None;
+    let mut after = window.after;
     for _ in 0..PAGES_MAX {
         let answer = inspect(link, &InspectRequest::Apps(after)).await.map_err(|e| e.to_string())?;
         let pages: AppPages = wire::decode(&answer).map_err(|e| format!("its answer cannot be read: {e}"))?;
         let last = pages.apps.last().map(|page| page.uid);
-        found.extend(pages.apps.iter().filter_map(|page| Some((page.uid, page.app()?))));
+        let wanted = pages.apps.iter().filter_map(|page| Some((page.uid, page.app().filter(&is_wanted)?)));
+        found.extend(wanted.take(window.count - found.len()));
         // Also stop if the cursor does not advance, so that a faulty peer cannot repeat a page.
-        if !pages.more || last.is_none() || last <= after {
+        if !pages.more || last.is_none() || last <= after || found.len() == window.count {
             break;
         }
         after = last;

@@ -1,18 +1,47 @@
 //! The home's inputs about clusters, nodes and other members, derived from gossip views.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_membership::{Liveness, View};
-use codeco_placement::clusters::{PeerConnectivity, clusters_of, keepers_of, others_of};
-use codeco_placement::home::{ClusterFacts, HomeInput, PeerOverview, ReportedNode};
+use codeco_placement::clusters::{PeerConnectivity, clusters_of, keepers_of, members_of, peer_changes_of};
+use codeco_placement::home::{ClusterFacts, Home, HomeInput, PeerOverview, ReportedNode};
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::directory::own_node_view;
 use super::home::HomeRef;
 use crate::clock::boot_now;
 use crate::fabric::SharedState;
-use crate::swm::actor::CoreMessage;
+use crate::swm::actor::{CoreMessage, Job};
+
+/// Pause between two updates of the home, for each member that an update reads.
+const PAUSE_PER_MEMBER: Micros = Micros(200);
+/// Pauses shorter than this are not kept: the updates of a small fleet are cheap.
+const PAUSE_MIN: Micros = Micros::from_millis(50);
+/// Maximum pause before a change reaches the home.
+const PAUSE_MAX: Micros = Micros::from_secs(1);
+/// Time after which a large fleet is read again although nothing has changed but ages and round trips.
+const REFRESH: Micros = Micros::from_secs(5);
+
+/// The time of the last update of the home, and the counts of changes to the fleet and to sessions by then.
+#[derive(Debug, Default)]
+pub(crate) struct HomeFeed(Mutex<Option<(BootTime, [u64; 2])>>);
+
+impl HomeFeed {
+    /// Returns `true` if an update is due, and notes it.
+    fn try_update(&self, now: BootTime, members: usize, changes: [u64; 2]) -> bool {
+        let pause = Micros(PAUSE_PER_MEMBER.0 * members as u64).min(PAUSE_MAX);
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = pause < PAUSE_MIN
+            || last.is_none_or(|(at, seen)| now.since(at) >= if seen == changes { REFRESH } else { pause });
+        if is_due {
+            *last = Some((now, changes));
+        }
+        is_due
+    }
+}
 
 impl PeerConnectivity for SharedState {
     fn has_session(&self, other: &Identity) -> bool {
@@ -36,24 +65,35 @@ impl PeerConnectivity for SharedState {
 }
 
 /// Sends the home the current clusters, keepers and other members. A restarting home gets them on the next
-/// call.
-pub fn update_home(shared_state: &SharedState, home: &HomeRef) {
+/// update. In a large fleet most calls are skipped.
+pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
+    let changes = [shared_state.fleet_change_count(), *shared_state.sessions.subscribe_changes().borrow()];
+    if !shared_state.home_feed.try_update(boot_now(), shared_state.links().len(), changes) {
+        return;
+    }
     let inputs = [
         HomeInput::Clusters(cluster_facts(shared_state, boot_now())),
         HomeInput::Keepers(keepers(shared_state)),
-        HomeInput::Peers(others(shared_state)),
     ];
     // The list of all nodes is built only if the home has asked for it.
     let nodes =
         shared_state.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(shared_state)));
-    for input in inputs.into_iter().chain(nodes) {
-        let _ = home.try_send(CoreMessage::Input(input));
-    }
+    let shared_state = Arc::clone(shared_state);
+    // The changes are read inside the actor, against what the home has, so a lost update loses none.
+    let job: Job<Home> = Box::new(move |home, now, out| {
+        let (own, forgotten) = (&shared_state.own, shared_state.forgotten());
+        let peers =
+            shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
+        let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes);
+        home.handle_all(now, inputs.collect(), out);
+        Box::new(|| {})
+    });
+    let _ = home.try_send(CoreMessage::Job("update_home", job));
 }
 
 /// Returns the nodes that are alive, with the facts that they report.
 pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
-    let own_view = shared_state.own_view(boot_now());
+    let own_view = own_node_view(shared_state, boot_now());
     let reported_node = |view: &View| {
         let (cluster, facts) = (view.identity.cluster()?.clone(), view.member()?.node.as_ref()?);
         Some(ReportedNode { cluster, id: view.identity.id, facts: facts.clone() })
@@ -69,7 +109,7 @@ pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
 /// Returns the clusters known to this process, sorted by name.
 #[must_use]
 pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
-    let own_view = shared_state.own_view(now);
+    let own_view = own_node_view(shared_state, now);
     shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now))
 }
 
@@ -81,10 +121,29 @@ pub fn keepers(shared_state: &SharedState) -> Vec<MemberId> {
     keepers_of(&shared_state.own, connected, shared_state)
 }
 
-/// Returns an overview of the other members and their applications, and of members that an operator has
+/// Returns an overview of the other members, without their applications, and of members that an operator has
 /// removed ("forgotten").
 #[must_use]
 pub fn others(shared_state: &SharedState) -> PeerOverview {
     let forgotten = shared_state.forgotten();
-    shared_state.with_views(|views| others_of(&shared_state.own, views, forgotten, shared_state))
+    shared_state.with_views(|views| members_of(&shared_state.own, views, forgotten, shared_state))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_fleet_is_read_after_a_change_and_rarely_otherwise() {
+        // Counts the updates in ten seconds with a call every 50 ms.
+        let updates = |members, changes: fn(u64) -> u64| {
+            let feed = HomeFeed::default();
+            (0..200)
+                .filter(|call| feed.try_update(BootTime(call * 50_000), members, [changes(*call), 0]))
+                .count()
+        };
+        assert_eq!(updates(10, |_| 0), 200);
+        assert_eq!(updates(1_000, |_| 0), 2);
+        assert_eq!(updates(1_000, |call| call), 50);
+    }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use codeco_membership::{Liveness, View};
-use codeco_placement::home::{App, Home};
+use codeco_placement::home::{App, AppBackup, Home};
 use codeco_protocol::api::{Condition, ConditionStatus, EventType};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
@@ -14,6 +14,7 @@ use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::answers::{display_name, tracking_failure};
+use super::directory::own_node_view;
 use crate::clock::{boot_now, wall_now};
 use crate::evidence::NewEvent;
 use crate::fabric::SharedState;
@@ -21,6 +22,8 @@ use crate::process::{Member, Metric, catalog};
 
 /// Interval between scans.
 const SCAN_INTERVAL: Micros = Micros::from_secs(1);
+/// Number of applications that add one interval to the pause after a scan that found nothing.
+const APPS_PER_INTERVAL: usize = 500;
 /// Time for which two copies must be seen before they are reported. After a move or a crash, the report of
 /// the old copy's end may arrive later than that of the new copy.
 const CONFIRM_AFTER: Micros = Micros::from_secs(4);
@@ -54,8 +57,10 @@ impl DuplicateReplicas {
         if now < *next_scan {
             return;
         }
-        *next_scan = now + SCAN_INTERVAL;
         let found = fenced_twice(&member.shared_state, home, now);
+        let apps =
+            if found.is_empty() { home.apps().size_hint().0 + home.backups().size_hint().0 } else { 0 };
+        *next_scan = now + Micros(SCAN_INTERVAL.0 * (1 + apps / APPS_PER_INTERVAL) as u64);
         // Forget duplicates that have ended, or whose copies have changed: those must be confirmed anew.
         duplicates.retain(|name, duplicate| found.get(name) == Some(&duplicate.copies));
         for (name, copies) in found {
@@ -117,24 +122,19 @@ fn fenced_services(app: &App) -> impl Iterator<Item = &ServiceName> {
 
 /// Returns the `fence` replicas that have more than one ready copy, each with a description of its copies.
 fn fenced_twice(shared_state: &SharedState, home: &Home, now: BootTime) -> BTreeMap<Name, String> {
-    let owned: BTreeMap<_, _> =
-        home.apps().filter(|(_, app)| fenced_services(app).next().is_some()).collect();
     // On a hub, backups of `fence` applications count too: a hub has views of all nodes, so it can check for
     // a home that is an agent.
-    let backups: BTreeMap<_, _> =
-        home.backups().filter(|(_, backup)| backup.adoption.fenced && shared_state.own.is_hub()).collect();
-    if owned.is_empty() && backups.is_empty() {
+    let counts = |backup: &&AppBackup| backup.adoption.fenced && shared_state.own.is_hub();
+    if !home.apps().any(|(_, app)| fenced_services(app).next().is_some())
+        && !home.backups().any(|(_, backup)| counts(&backup))
+    {
         return BTreeMap::new();
     }
     let is_fenced = |uid, service: &ServiceName| {
-        let backup = backups.get(&uid).and_then(|backup| backup.app(uid));
-        owned
-            .get(&uid)
-            .copied()
-            .or(backup.as_ref())
-            .is_some_and(|app| fenced_services(app).any(|name| name == service))
+        let backup = home.backup(uid).filter(counts).and_then(|backup| backup.app(uid));
+        home.app(uid).or(backup.as_ref()).is_some_and(|app| fenced_services(app).any(|name| name == service))
     };
-    let own_view = shared_state.own_view(now);
+    let own_view = own_node_view(shared_state, now);
     shared_state.with_views(|views| {
         let is_alive = |view: &&View| shared_state.liveness(view.identity.id) == Some(Liveness::Alive);
         // The ready copies of each replica name, on living nodes whose reports can be trusted.

@@ -66,8 +66,11 @@ pub struct Filter {
     pub cluster: Option<ClusterName>,
     /// Only of this node.
     pub node: Option<NodeName>,
-    /// Maximum number of results; the newest are kept.
+    /// Maximum number of results: the newest events or decisions, or one page of another list.
     pub limit: Option<u32>,
+    /// The token with which the previous page ended; empty for the first page.
+    #[serde(rename = "continue")]
+    pub continue_from: Option<String>,
     /// Only nodes whose labels or facts match this Kubernetes selector.
     pub selector: Option<String>,
     /// Only decisions about this replica: `SERVICE-INDEX`.

@@ -1,15 +1,13 @@
 //! The home actor of a member: recovery from its journal, and the effects of its outputs.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use codeco_placement::facts::{AppDigest, app_digests, app_facts};
+use codeco_placement::facts::PublishedApps;
 use codeco_placement::home::{Home, HomeConfig, HomeInput, HomeNote, HomeOutput};
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::{Fact, FactKey};
-use codeco_protocol::ids::AppUid;
 use futures::FutureExt as _;
 
 use crate::clock::wall_now;
@@ -62,7 +60,7 @@ struct HomeEffects {
     /// The member that hosts the home.
     member: Arc<Member>,
     /// The last published summary of each application.
-    published: Mutex<BTreeMap<AppUid, AppDigest>>,
+    published: Mutex<PublishedApps>,
 }
 
 impl HomeEffects {
@@ -73,25 +71,24 @@ impl HomeEffects {
 
     /// Publishes facts about the applications that this member owns or keeps backups of.
     fn publish_apps(&self, home: &Home) {
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
-        let apps = app_digests(home);
-        if *published == apps {
+        let updates = self.published.lock().unwrap_or_else(PoisonError::into_inner).updates(home);
+        if updates.is_empty() {
             return;
         }
         self.member.shared_state.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
         // Records whether this member is the home of any application.
         self.member.shared_state.set_home(home.apps().next().is_some());
         self.member.shared_state.publish(|state| {
-            for uid in published.keys().filter(|uid| !apps.contains_key(uid)) {
-                state.remove(&FactKey::App(*uid));
-            }
-            for fact in app_facts(home, |uid| published.get(uid) != apps.get(uid)) {
-                self.member.learn_app(fact.uid, &fact.name);
-                state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
+            for (uid, fact) in updates {
+                let Some(fact) = fact else {
+                    state.remove(&FactKey::App(uid));
+                    continue;
+                };
+                self.member.learn_app(uid, &fact.name);
+                state.set(&FactKey::App(uid), Fact::App(Box::new(fact)));
             }
         });
         self.member.shared_state.flush_facts_soon();
-        *published = apps;
     }
 }
 

@@ -20,11 +20,10 @@ use crate::swm::actor::ask;
 #[must_use]
 pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
     let (shared_state, now) = (&member.shared_state, boot_now());
-    let own = shared_state.own_view(now);
     if shared_state.own.is_hub() {
-        return shared_state.with_views(|views| of_clusters(views.iter(), now));
+        return shared_state.with_views(|views| of_clusters(views.cluster_publishers(), now));
     }
-    let mut metrics = of_clusters([&own], now);
+    let mut metrics = of_clusters([&shared_state.own_view(now)], now);
     // The time since the lead's last report is meaningless on the lead itself.
     metrics.retain(|metric| metric.spec != catalog::CLUSTER_HEARD_SECONDS);
     metrics

@@ -25,6 +25,7 @@ pub mod answers;
 pub mod api;
 pub mod apps;
 pub mod clusters;
+pub(crate) mod directory;
 pub mod duplicates;
 pub mod fleet;
 pub mod home;

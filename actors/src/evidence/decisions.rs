@@ -11,9 +11,9 @@ use codeco_placement::ranking::decision::{Decision, Level};
 use codeco_placement::ranking::score;
 use codeco_protocol::api;
 use codeco_protocol::api::{
-    Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ScorePart,
+    Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ReplicaView, ScorePart,
 };
-use codeco_protocol::ids::{AppName, DecisionId, Namespace};
+use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace};
 use codeco_protocol::messages::Profile;
 
 use super::ring::RingFile;
@@ -205,6 +205,28 @@ impl DecisionLog {
             inner.0.pop_front();
         }
         id
+    }
+
+    /// Gives each row the id of the latest decision about its replica.
+    pub fn name_latest(&self, rows: &mut [ReplicaView]) {
+        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        // Of equal keys the last one stays, which is the newest.
+        let latest: BTreeMap<_, _> = inner
+            .0
+            .iter()
+            .map(|view| ((&view.app, &view.namespace, &view.service, view.index), view.id))
+            .collect();
+        for row in rows {
+            row.decision = latest.get(&(&row.app, &row.namespace, &row.service, row.index)).copied();
+        }
+    }
+
+    /// Returns the clusters that were chosen for applications of this name.
+    #[must_use]
+    pub fn chosen_clusters(&self, app: &AppName) -> Vec<ClusterName> {
+        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let about = inner.0.iter().filter(|view| view.app == *app && view.level == DecisionLevel::Cluster);
+        about.filter_map(|view| ClusterName::new(view.chosen.clone()?).ok()).collect()
     }
 
     /// Decisions, newest first: of one application, or of all.

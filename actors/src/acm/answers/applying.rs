@@ -10,12 +10,19 @@ use codeco_protocol::ids::{AppName, AppUid};
 
 use super::fleet::{MemberFleet, error};
 use super::intents::{process_runtime_warnings, without_effect};
+use crate::acm::directory::own_node_view;
 use crate::acm::fleet::{ApiError, Applied};
 use crate::clock::{boot_now, wall_now};
 use crate::swm::actor::ask;
 
 /// Time that an apply waits for a second member to store the specification.
 const DURABLE_WAIT: Duration = Duration::from_secs(3);
+
+/// Returns the pause before the home is asked again for a result. Most results take a round trip or two, so
+/// the pauses begin short.
+pub(super) fn poll_pause(waited: Duration) -> Duration {
+    (waited / 2).clamp(Duration::from_millis(1), Duration::from_millis(10))
+}
 
 impl MemberFleet {
     /// Returns the application in typed units, or its validation errors.
@@ -38,7 +45,7 @@ impl MemberFleet {
                 host.discovered.iter().any(|found| (found.0.as_str(), found.1.as_str()) == (fact, value))
             })
         };
-        let own_view = shared_state.own_view(boot_now());
+        let own_view = own_node_view(shared_state, boot_now());
         // `None` if no node has the runtime `process`; otherwise true if all such nodes can enforce limits.
         let enforces_limits = shared_state.with_views(|views| {
             let process_nodes =
@@ -113,8 +120,7 @@ impl MemberFleet {
         // ask.
         loop {
             let found = ask(&self.home, move |home, _, _| {
-                let keepers =
-                    home.apps().find(|(app_uid, _)| *app_uid == uid).map(|(_, app)| app.keepers().count());
+                let keepers = home.app(uid).map(|app| app.keepers().count());
                 (keepers.unwrap_or(0), home.has_keepers())
             });
             let (keepers, has_keepers) = found.await.unwrap_or_default();
@@ -123,7 +129,7 @@ impl MemberFleet {
             if holders >= 2 || !has_keepers || began.elapsed() > DURABLE_WAIT {
                 return holders;
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::time::sleep(poll_pause(began.elapsed())).await;
         }
     }
 }

@@ -3,71 +3,118 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use codeco_placement::home::App;
 use codeco_protocol::api::NodeView;
 use codeco_protocol::gossip::AppFact;
-use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId};
+use codeco_protocol::ids::{AppUid, ClusterName, MemberId};
 use codeco_transport::PeerConnection;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 
-use super::fleet::{MemberFleet, matches};
+use super::fleet::MemberFleet;
+use super::listing::ASK_ALL_MAX;
 use super::naming::{QualifyNames, display_name};
 use super::views::AppSnapshot;
-use crate::acm::apps::{ask_apps, owned_by};
+use crate::acm::apps::{Window, ask_apps, owned_by};
+use crate::acm::directory::Directory;
 use crate::acm::fleet::{ApiError, Filter};
 use crate::clock::boot_now;
 use crate::fabric::{InspectError, InspectRequest, inspect};
-use crate::swm::actor::ask;
+
+/// Maximum number of applications that the warnings of one list name.
+const WARNED_APPS_MAX: usize = 100;
+
+/// A member, its name, and the applications that it listed or the reason why it did not.
+type Answer = (MemberId, String, Result<Vec<(AppUid, App)>, String>);
+
+/// Returns `true` if an application matches the filter, and its home is not among those that `answered`.
+fn is_missing(filter: &Filter, answered: &BTreeSet<MemberId>, app: &App) -> bool {
+    !answered.contains(&app.epoch.owner)
+        && filter.includes_app(&app.spec.context.namespace, &app.spec.context.name)
+}
 
 impl MemberFleet {
-    /// Returns the applications of this home and of every reachable one, with warnings for matching
-    /// applications that are missing.
+    /// Returns the matching applications of this home and of every reachable one, with warnings for those
+    /// that are missing.
     pub(super) async fn all_apps(
         &self,
         filter: &Filter,
     ) -> Result<(Vec<AppSnapshot>, Vec<String>), ApiError> {
-        let mut apps = self.apps_now().await?;
-        let (shared_state, now) = (&self.member.shared_state, boot_now());
-        let homes: Vec<(Identity, String, Vec<AppFact>)> = shared_state.with_views(|views| {
-            let with_apps = views.iter().filter(|view| view.apps().next().is_some());
-            with_apps
-                .map(|view| (view.identity.clone(), display_name(view), view.apps().cloned().collect()))
-                .collect()
+        self.apps_in(filter, Window::ALL).await
+    }
+
+    /// Asks the homes of the matching applications, and then the keepers of those that did not answer.
+    /// Returns their answers, this member's backups among them, and the members that answered.
+    async fn ask_holders(&self, filter: &Filter, window: Window) -> (Vec<Answer>, BTreeSet<MemberId>) {
+        let shared_state = &self.member.shared_state;
+        let holdings = Directory::read(shared_state, |entries, views| {
+            // In a small fleet every home is asked, because its latest application may not be gossiped yet.
+            let is_large = views.iter().nth(ASK_ALL_MAX).is_some();
+            if is_large { entries.holdings(filter) } else { entries.holdings(&Filter::default()) }
         });
-        let requests = homes.into_iter().map(|(identity, name, facts)| async move {
-            let age = shared_state.view(identity.id).map_or(0, |view| view.age(now).0 / 1_000_000);
-            let answer = match shared_state.link(identity.id) {
-                Some(link) => ask_apps(&link).await,
-                None => Err(format!("is not connected, and was last heard {age} s ago")),
-            };
-            (identity, name, facts, answer)
+        let (mut answers, mut answered) = (Vec::<Answer>::new(), BTreeSet::from([shared_state.own.id]));
+        let homes: BTreeSet<_> =
+            holdings.iter().filter(|(home, holder)| home == holder).map(|(home, _)| *home).collect();
+        let is_own =
+            |home: MemberId, app: &App| app.epoch.owner == home && is_missing(filter, &BTreeSet::new(), app);
+        let requests = homes.iter().map(|home| self.ask_holder(*home, window, move |app| is_own(*home, app)));
+        answers.extend(join_all(requests).await);
+        answered.extend(answers.iter().filter(|(.., answer)| answer.is_ok()).map(|(home, ..)| *home));
+        let has_failed = |member: &MemberId| homes.contains(member) && !answered.contains(member);
+        let orphaned =
+            holdings.iter().filter(|(home, holder)| !answered.contains(home) && !has_failed(holder));
+        let keepers: BTreeSet<_> = orphaned.map(|(_, holder)| *holder).collect();
+        let requests =
+            keepers.iter().map(|id| self.ask_holder(*id, window, |app| is_missing(filter, &answered, app)));
+        let kept = join_all(requests).await;
+        answered.extend(kept.iter().filter(|(.., answer)| answer.is_ok()).map(|(keeper, ..)| *keeper));
+        // Only a home's silence is worth a warning, and it was noted above.
+        answers.extend(kept.into_iter().filter(|(.., answer)| answer.is_ok()));
+        let (filter, covered) = (filter.clone(), answered.clone());
+        let local = self.read_home(move |home| {
+            let backups = home
+                .backups()
+                .filter(|(uid, backup)| Some(*uid) > window.after && !covered.contains(&backup.epoch.owner));
+            let apps = backups.filter_map(|(uid, backup)| Some((uid, backup.app(uid)?)));
+            apps.filter(|(_, app)| is_missing(&filter, &covered, app)).take(window.count).collect()
         });
-        let mut warnings = Vec::new();
+        answers.push((shared_state.own.id, self.member.name.clone(), Ok(local.await.unwrap_or_default())));
+        (answers, answered)
+    }
+
+    async fn ask_holder(&self, id: MemberId, window: Window, is_wanted: impl Fn(&App) -> bool) -> Answer {
+        let shared_state = &self.member.shared_state;
+        let known = shared_state
+            .with_views(|views| views.get(id).map(|view| (display_name(view), view.age(boot_now()))));
+        let (name, age) = known.map_or_else(|| (id.to_string(), 0), |(name, age)| (name, age.0 / 1_000_000));
+        let answer = match shared_state.link(id) {
+            Some(link) => ask_apps(&link, window, is_wanted).await,
+            None => Err(format!("is not connected, and was last heard {age} s ago")),
+        };
+        (id, name, answer)
+    }
+
+    /// Like `all_apps`, but only for the applications in `window`, in the order of their uids.
+    pub(super) async fn apps_in(
+        &self,
+        filter: &Filter,
+        window: Window,
+    ) -> Result<(Vec<AppSnapshot>, Vec<String>), ApiError> {
+        let mut apps = self.apps_now(filter, window).await?;
+        let (answers, answered) = self.ask_holders(filter, window).await;
         // The newest backup of each application, with the name of its keeper.
         let mut backups: BTreeMap<AppUid, (AppSnapshot, String)> = BTreeMap::new();
-        // The members that did not answer: identity, name, published application facts and the reason.
+        // The members that did not answer: id, name and the reason.
         let mut unanswered = Vec::new();
-        let mut answered: BTreeSet<MemberId> = BTreeSet::from([shared_state.own.id]);
-        let local_backups = ask(&self.home, |home, _, _| {
-            home.backups().filter_map(|(uid, backup)| Some((uid, backup.app(uid)?))).collect::<Vec<_>>()
-        });
-        // This member's own backups are merged like one more answer.
-        let local_answer = (
-            shared_state.own.clone(),
-            self.member.name.clone(),
-            Vec::new(),
-            Ok(local_backups.await.unwrap_or_default()),
-        );
-        for (identity, name, facts, answer) in join_all(requests).await.into_iter().chain([local_answer]) {
+        for (id, name, answer) in answers {
             match answer {
                 Ok(list) => {
-                    answered.insert(identity.id);
                     for (uid, app) in list {
                         let snapshot =
                             AppSnapshot { uid, app, changes: Vec::new(), home: Some(name.clone()) };
                         // A member lists the applications that it owns and its backups. Keep the newest
                         // backup of each.
-                        if snapshot.app.epoch.owner == identity.id {
+                        if snapshot.app.epoch.owner == id {
                             apps.push(snapshot);
                         } else if backups
                             .get(&uid)
@@ -77,37 +124,56 @@ impl MemberFleet {
                         }
                     }
                 }
-                Err(why) => unanswered.push((identity, name, facts, why)),
+                Err(why) => unanswered.push((id, name, why)),
             }
         }
         // A home may not know yet that another one adopted its application: the higher epoch wins.
         apps.sort_by_key(|other| (other.uid, std::cmp::Reverse(other.app.epoch)));
         apps.dedup_by_key(|other| other.uid);
+        // Each application, with the keeper if its backup is shown.
+        let mut found: BTreeMap<_, _> =
+            apps.into_iter().map(|snapshot| (snapshot.uid, (snapshot, None))).collect();
         // A backup is shown only if its home did not answer and no other home has the application.
         for (uid, (mut snapshot, keeper)) in backups {
             let owner = snapshot.app.epoch.owner;
-            let is_covered = answered.contains(&owner) || apps.iter().any(|other| other.uid == uid);
-            if is_covered || !matches(filter, &snapshot) {
-                continue;
+            if !answered.contains(&owner) {
+                snapshot.home = Some(format!("{owner} (copy at {keeper})"));
+                found.entry(uid).or_insert((snapshot, Some(keeper)));
             }
-            let context = &snapshot.app.spec.context;
-            warnings.push(format!(
-                "the home of {}/{} is unreachable: showing the backup that {keeper} keeps",
-                context.namespace, context.name
-            ));
-            snapshot.home = Some(format!("{owner} (copy at {keeper})"));
-            apps.push(snapshot);
         }
-        for (identity, name, facts, why) in unanswered {
-            let not_included = owned_by(filter, identity.id, &facts)
-                .filter(|app| apps.iter().all(|other| other.uid != app.uid));
-            let names: Vec<String> =
+        // A full window ends with its last application; the next one covers the rest.
+        let last = found.keys().nth(window.count.saturating_sub(1)).copied().unwrap_or(AppUid(u128::MAX));
+        found.retain(|uid, _| *uid <= last);
+        let shown = found
+            .values()
+            .filter_map(|(snapshot, keeper)| Some((&snapshot.app.spec.context, keeper.as_ref()?)));
+        let mut warnings: Vec<String> = shown
+            .take(WARNED_APPS_MAX)
+            .map(|(context, keeper)| {
+                let (namespace, name) = (&context.namespace, &context.name);
+                format!(
+                    "the home of {namespace}/{name} is unreachable: showing the backup that {keeper} keeps"
+                )
+            })
+            .collect();
+        for (id, name, why) in unanswered {
+            let facts: Vec<AppFact> = self.member.shared_state.with_views(|views| {
+                views.get(id).into_iter().flat_map(|view| view.apps().cloned()).collect()
+            });
+            let not_included = owned_by(filter, id, &facts).filter(|app| {
+                Some(app.uid) > window.after && app.uid <= last && !found.contains_key(&app.uid)
+            });
+            let mut names: Vec<String> =
                 not_included.map(|app| format!("{}/{}", app.namespace, app.name)).collect();
+            if names.len() > WARNED_APPS_MAX {
+                let more = names.split_off(WARNED_APPS_MAX).len();
+                names.push(format!("and {more} more"));
+            }
             if !names.is_empty() {
                 warnings.push(format!("home {name} of {}: {why}: not included", names.join(", ")));
             }
         }
-        Ok((apps, warnings))
+        Ok((found.into_values().map(|(snapshot, _)| snapshot).collect(), warnings))
     }
 
     /// Queries all other matching nodes concurrently. Returns their items, and warnings that name the nodes
@@ -119,7 +185,8 @@ impl MemberFleet {
     ) -> (Vec<T>, Vec<String>) {
         let mut warnings = Vec::new();
         let mut requests = Vec::new();
-        for node in self.nodes_now(filter) {
+        let involved = self.clusters_involved(filter).await;
+        for node in self.nodes_among(filter, involved.as_ref()) {
             if node.id == self.member.shared_state.own.id {
                 continue;
             }

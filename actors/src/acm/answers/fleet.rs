@@ -2,7 +2,7 @@
 //!
 //! Most listings return warnings beside their items, to name the members that could not be asked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,9 +19,12 @@ use codeco_protocol::ids::{
 use codeco_transport::identity::{Invitation, Registrar};
 
 use super::certs::CertAuthority;
+use super::listing::page_by_key;
 use super::node_views::{cluster_views, cordon_condition, node_view};
-use super::views::{AppSnapshot, Copies, app_view, replica_views, snapshot};
+use super::views::{AppSnapshot, snapshot};
 use crate::acm::api::{BrakeView, FaultSpec, RebalanceView};
+use crate::acm::apps::Window;
+use crate::acm::directory::own_node_view;
 use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use crate::acm::home::HomeRef;
 use crate::clock::{boot_now, wall_now};
@@ -65,21 +68,37 @@ pub(super) fn error(
 }
 
 impl MemberFleet {
-    pub(super) async fn apps_now(&self) -> Result<Vec<AppSnapshot>, ApiError> {
-        self.read_home(snapshot).await
+    pub(super) async fn apps_now(
+        &self,
+        filter: &Filter,
+        window: Window,
+    ) -> Result<Vec<AppSnapshot>, ApiError> {
+        let filter = filter.clone();
+        self.read_home(move |home| snapshot(home, &filter, window)).await
     }
 
     pub(super) fn nodes_now(&self, filter: &Filter) -> Vec<NodeView> {
+        self.nodes_among(filter, None)
+    }
+
+    /// Returns the matching nodes of the given clusters, or of all.
+    pub(super) fn nodes_among(
+        &self,
+        filter: &Filter,
+        clusters: Option<&BTreeSet<ClusterName>>,
+    ) -> Vec<NodeView> {
         let (shared_state, now) = (&self.member.shared_state, boot_now());
-        let own = shared_state.own_view(now);
+        let own = own_node_view(shared_state, now);
+        let is_selected = |cluster: &ClusterName| {
+            filter.cluster.as_ref().is_none_or(|wanted| wanted == cluster)
+                && clusters.is_none_or(|clusters| clusters.contains(cluster))
+        };
         let mut nodes: Vec<NodeView> = shared_state.with_views(|views| {
-            let all = views.iter().chain(std::iter::once(&own));
+            let all =
+                views.iter().chain([&own]).filter(|view| view.identity.cluster().is_some_and(is_selected));
             all.filter_map(|view| node_view(shared_state, view, now)).collect()
         });
-        nodes.retain(|node| {
-            filter.cluster.as_ref().is_none_or(|cluster| node.cluster == *cluster)
-                && filter.node.as_ref().is_none_or(|name| node.name == *name)
-        });
+        nodes.retain(|node| filter.node.as_ref().is_none_or(|name| node.name == *name));
         nodes.sort_by(|a, b| (&a.cluster, &a.name).cmp(&(&b.cluster, &b.name)));
         nodes
     }
@@ -188,26 +207,11 @@ fn list_with_warnings<T>(kind: &str, items: Vec<T>, warnings: Vec<String>) -> Li
 #[async_trait]
 impl Fleet for MemberFleet {
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError> {
-        let (apps, warnings) = self.all_apps(&filter).await?;
-        let copies = Copies::of(&self.member.shared_state, boot_now());
-        let views = apps
-            .iter()
-            .filter(|snapshot| matches(&filter, snapshot))
-            .map(|snapshot| app_view(snapshot, &replica_views(snapshot, &copies), &copies))
-            .map(|mut view| {
-                view.conditions.extend(self.member.duplicates.condition(&view.namespace, &view.name));
-                view
-            })
-            .collect();
-        Ok(list_with_warnings("App", views, warnings))
+        self.list_apps(&filter).await
     }
 
     async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError> {
-        let (apps, warnings) = self.all_apps(&filter).await?;
-        let wanted = apps.iter().filter(|snapshot| matches(&filter, snapshot) && !snapshot.app.deleting);
-        let manifests =
-            wanted.filter_map(|snapshot| serde_json::from_str(&snapshot.app.spec.manifest_json).ok());
-        Ok(list_with_warnings("Manifest", manifests.collect(), warnings))
+        self.list_manifests(&filter).await
     }
 
     async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError> {
@@ -291,30 +295,7 @@ impl Fleet for MemberFleet {
     }
 
     async fn replicas(&self, filter: Filter) -> Result<List<ReplicaView>, ApiError> {
-        let (apps, warnings) = self.all_apps(&filter).await?;
-        let copies = Copies::of(&self.member.shared_state, boot_now());
-        let mut rows: Vec<ReplicaView> = apps
-            .iter()
-            .filter(|snapshot| matches(&filter, snapshot))
-            .flat_map(|snapshot| replica_views(snapshot, &copies))
-            .collect();
-        let decisions = self.member.decisions.list(None);
-        for row in &mut rows {
-            row.decision = decisions
-                .iter()
-                .find(|d| {
-                    d.app == row.app
-                        && d.namespace == row.namespace
-                        && d.service == row.service
-                        && d.index == row.index
-                })
-                .map(|d| d.id);
-        }
-        rows.retain(|row| filter.cluster.is_none() || row.cluster == filter.cluster);
-        rows.retain(|row| filter.node.is_none() || row.node == filter.node);
-        // With `false`, the first rows are kept.
-        keep_newest(&mut rows, filter.limit, false);
-        Ok(list_with_warnings("Replica", rows, warnings))
+        self.list_replicas(&filter).await
     }
 
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError> {
@@ -324,8 +305,8 @@ impl Fleet for MemberFleet {
                 text.parse().map_err(|e: SelectorError| ApiError::invalid(e.to_string()))?;
             nodes.retain(|node| is_selected(node, &selector));
         }
-        keep_newest(&mut nodes, filter.limit, false);
-        Ok(List::new("Node", nodes))
+        // A reinstalled machine has the name of its predecessor, so the id is part of the key.
+        Ok(page_by_key("Node", nodes, &filter, |node| format!("{}/{}/{}", node.cluster, node.name, node.id)))
     }
 
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError> {
@@ -341,7 +322,7 @@ impl Fleet for MemberFleet {
                 wall_now(),
             ));
         }
-        Ok(List::new("Cluster", clusters))
+        Ok(page_by_key("Cluster", clusters, &filter, |cluster| cluster.name.to_string()))
     }
 
     async fn events(&self, filter: Filter) -> Result<List<EventView>, ApiError> {

@@ -11,6 +11,8 @@ use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 
 use super::fleet::{MemberFleet, error, matches};
 use super::naming::display_name;
+use crate::acm::apps::Window;
+use crate::acm::directory::Directory;
 use crate::acm::fleet::{ApiError, Filter};
 use crate::swm::actor::ask;
 
@@ -23,12 +25,11 @@ impl MemberFleet {
     /// Fails if this member is not the home of the name and another member is, or was until it vanished.
     pub(super) async fn ensure_owned(&self, namespace: &Namespace, name: &AppName) -> Result<(), ApiError> {
         let (own_id, began) = (self.member.shared_state.own.id, Instant::now());
-        let claims: Vec<_> = self.member.shared_state.with_views(|views| {
-            let facts = views.iter().flat_map(|view| view.apps().map(move |app| (view.identity.id, app)));
-            let named = facts.filter(|(_, app)| app.namespace == *namespace && app.name == *name);
+        let claims: Vec<_> = Directory::read(&self.member.shared_state, |entries, views| {
+            let named = entries.named(Some(namespace), name);
             // A claim counts if the home itself makes it. A keeper's claim counts only if the application is
             // not being deleted and there is no view of the home: the backup may have outlived a deletion.
-            let has_view = |home| views.iter().any(|view| view.identity.id == home);
+            let has_view = |home| views.get(home).is_some();
             let valid = named.filter(|(claimant, app)| {
                 *claimant == app.epoch.owner || !(app.deleting || has_view(app.epoch.owner))
             });
@@ -72,10 +73,7 @@ impl MemberFleet {
         let began = Instant::now();
         // Another home was earlier: wait to see if this one gives the application up.
         while began.elapsed() < OWNERSHIP_WAIT {
-            if !self
-                .read_home(move |home| home.apps().any(|(app_uid, app)| app_uid == uid && !app.deleting))
-                .await?
-            {
+            if !self.read_home(move |home| home.app(uid).is_some_and(|app| !app.deleting)).await? {
                 return Err(self.other_home_error(namespace, name, rival));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -104,7 +102,7 @@ impl MemberFleet {
         // `home` is `None` for the applications of this member.
         let named = apps.into_iter().filter(|found| matches(&filter, found) && found.home.is_some());
         let Some(found) = named.max_by_key(|found| found.app.epoch) else {
-            if self.apps_now().await?.iter().any(|own| matches(&filter, own)) {
+            if !self.apps_now(&filter, Window::ALL).await?.is_empty() {
                 return Ok(());
             }
             let message = format!("no member that can be asked keeps a copy of app {namespace}/{name}");

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `fleet` | the `Fleet` implementation |
 //! | `fan_out` | querying other members and merging their answers |
+//! | `listing` | lists of applications and replicas; pages |
 //! | `applying` | applying applications |
 //! | `homes` | the home of a name, and taking an application over |
 //! | `views` | conversion of the member's state to API views |
@@ -26,6 +27,7 @@ mod fan_out;
 mod fleet;
 mod homes;
 mod intents;
+mod listing;
 mod naming;
 mod node_views;
 mod planning;

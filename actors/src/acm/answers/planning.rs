@@ -10,15 +10,13 @@ use codeco_protocol::api::{
 };
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
-use super::applying::apply_error;
+use super::applying::{apply_error, poll_pause};
 use super::fleet::{MemberFleet, error};
 use crate::acm::fleet::{ApiError, Filter};
 use crate::evidence::{NewEvent, decision_view};
 use crate::fabric::InspectRequest;
 use crate::swm::actor::ask;
 
-/// Interval between polls for a finished plan.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum duration of a plan.
 const PLAN_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -65,7 +63,7 @@ impl MemberFleet {
                 None if began.elapsed() > PLAN_DEADLINE => {
                     return Err(unavailable("no answer in time".into()));
                 }
-                None => tokio::time::sleep(POLL_INTERVAL).await,
+                None => tokio::time::sleep(poll_pause(began.elapsed())).await,
             }
         };
         let Plan { generation, replicas, silent } = plan;

@@ -28,7 +28,7 @@ impl MemberFleet {
         let found = apps.iter().find(|snapshot| matches(&filter, snapshot));
         let uid = found.ok_or_else(|| not_found(format!("{object}: its application is not known")))?.uid;
         let replica = ReplicaId { app: uid, service, index };
-        let copies = Copies::of(&self.member.shared_state, boot_now());
+        let copies = Copies::of(&self.member.shared_state, boot_now(), &[uid].into());
         let (cluster, node) =
             copies.node_of(&replica).ok_or_else(|| not_found(format!("{object} is on no node now")))?;
         let (id, name) = self.find_node(&format!("{cluster}/{node}"))?;

@@ -16,6 +16,9 @@ use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
 
 use super::node_views::liveness;
+use crate::acm::apps::Window;
+use crate::acm::directory::{Directory, own_node_view};
+use crate::acm::fleet::Filter;
 use crate::clock::wall_now;
 use crate::evidence::profile_of;
 use crate::fabric::SharedState;
@@ -38,9 +41,20 @@ pub(super) struct AppSnapshot {
     pub(super) home: Option<String>,
 }
 
-/// Returns snapshots of all applications of a home.
-pub(super) fn snapshot(home: &Home) -> Vec<AppSnapshot> {
-    home.apps()
+/// Returns snapshots of a home's applications that match `filter` and are in `window`.
+pub(super) fn snapshot(home: &Home, filter: &Filter, window: Window) -> Vec<AppSnapshot> {
+    let apps: Vec<(AppUid, &App)> = match filter.namespace.as_ref().zip(filter.app.as_ref()) {
+        Some((namespace, name)) => {
+            home.named(namespace, name).filter(|(uid, _)| Some(*uid) > window.after).collect()
+        }
+        None => {
+            let own = home.uids_after(window.after).filter_map(|uid| Some((uid, home.app(uid)?)));
+            let is_selected =
+                |app: &App| filter.includes_app(&app.spec.context.namespace, &app.spec.context.name);
+            own.filter(|(_, app)| is_selected(app)).take(window.count).collect()
+        }
+    };
+    apps.into_iter()
         .map(|(uid, app)| {
             let names = app.spec.services.iter().map(|service| service.name.clone());
             let changes = names.map(|name| (name.clone(), home.progress(uid, &name))).collect();
@@ -61,33 +75,33 @@ struct Copy {
     age_ms: u64,
 }
 
-/// All copies known to this member, newest token first, and the energy use of applications as nodes report
-/// it.
+/// The known copies of some applications, newest token first, and their energy use as nodes report it.
 pub(super) struct Copies {
     by_replica: BTreeMap<ReplicaId, Vec<Copy>>,
-    energy: BTreeMap<(AppUid, EnergySource), MicroJoules>,
+    energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>>,
     /// Nodes that run copies of an application but report no energy use for it.
     unmetered: BTreeMap<AppUid, BTreeSet<String>>,
 }
 
 impl Copies {
-    pub(super) fn of(shared_state: &SharedState, now: BootTime) -> Self {
+    pub(super) fn of(shared_state: &SharedState, now: BootTime, apps: &BTreeSet<AppUid>) -> Self {
         let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
-        let mut energy: BTreeMap<(AppUid, EnergySource), MicroJoules> = BTreeMap::new();
+        let mut energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>> = BTreeMap::new();
         let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
-        let own_view = shared_state.own_view(now);
-        shared_state.with_views(|views| {
-            for view in views.iter().chain(std::iter::once(&own_view)) {
+        let own_view = own_node_view(shared_state, now);
+        Directory::read(shared_state, |entries, views| {
+            let reporters: BTreeSet<_> = apps.iter().flat_map(|app| entries.reporters(*app)).collect();
+            for view in reporters.into_iter().filter_map(|member| views.get(member)).chain([&own_view]) {
                 let Some(cluster) = view.identity.cluster() else { continue };
                 let metered = view.energy().map_or(&[][..], |fact| fact.apps.as_slice());
-                for app in metered.iter().take(APPS_METERED_MAX) {
-                    *energy.entry((app.app, app.source)).or_default() += app.energy;
+                for app in metered.iter().take(APPS_METERED_MAX).filter(|app| apps.contains(&app.app)) {
+                    *energy.entry(app.app).or_default().entry(app.source).or_default() += app.energy;
                 }
                 let node =
                     || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));
                 let liveness = liveness(shared_state, view).unwrap_or(Liveness::Dead);
                 let failure = view.member().and_then(|member| tracking_failure(member.not_ready.as_deref()?));
-                for fact in view.replicas() {
+                for fact in view.replicas().filter(|fact| apps.contains(&fact.replica.app)) {
                     if metered.iter().all(|app| app.app != fact.replica.app) {
                         unmetered.entry(fact.replica.app).or_default().insert(node());
                     }
@@ -110,11 +124,9 @@ impl Copies {
 
     /// Returns the energy that an application has used.
     fn energy_of(&self, app: AppUid) -> EnergyView {
-        let used = self.energy.iter().filter(|((owner, _), _)| *owner == app);
+        let used = self.energy.get(&app).into_iter().flatten();
         EnergyView {
-            used: used
-                .map(|((_, source), energy)| UsedEnergy { source: *source, microjoules: *energy })
-                .collect(),
+            used: used.map(|(source, energy)| UsedEnergy { source: *source, microjoules: *energy }).collect(),
             unknown_on: self.unmetered.get(&app).into_iter().flatten().cloned().collect(),
         }
     }

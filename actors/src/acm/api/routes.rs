@@ -110,7 +110,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
 }
 
 fn filter(query: FilterQuery) -> Result<Filter, ApiError> {
-    let hint = "namespace, app, cluster, node, limit, selector, replica and since are understood";
+    let hint = "namespace, app, cluster, node, limit, continue, selector, replica and since are understood";
     query
         .map(|Query(filter)| filter)
         .map_err(|rejection| ApiError::invalid(format!("the query is wrong: {rejection}")).next(hint))
