@@ -37,6 +37,13 @@ const CALL_MAX: Duration = Duration::from_secs(40);
 /// Maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
+/// Number of objects asked for at once in a list that has pages.
+const PAGE_ITEMS: u32 = 250;
+/// Maximum number of pages of one list.
+const PAGES_MAX: usize = 10_000;
+/// The lists that have pages.
+const PAGED: [&str; 5] = ["apps", "manifests", "replicas", "nodes", "clusters"];
+
 /// API client for the hub of one context. Falls back to the context's other members.
 pub(crate) struct Client {
     /// The hub, then the other members of the context.
@@ -110,6 +117,36 @@ impl Client {
     /// Lists a resource; `path` is `apps`, `nodes`, …
     pub(crate) fn list<T: DeserializeOwned>(&self, path: &str, filter: &Filter) -> Result<List<T>, Failure> {
         self.call_json(&Method::GET, &format!("{path}{}", query(filter)), &[], None)
+    }
+
+    /// Like `list`, but reads a long list page by page.
+    pub(crate) fn list_in_pages<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        filter: &Filter,
+    ) -> Result<List<T>, Failure> {
+        if filter.limit.is_some() || filter.app.is_some() || !PAGED.contains(&path) {
+            return self.list(path, filter);
+        }
+        // A member without pages refuses the empty token. A limit alone would make it cut the list silently.
+        let mut page =
+            Filter { limit: Some(PAGE_ITEMS), continue_from: Some(String::new()), ..filter.clone() };
+        let mut list: List<T> = match self.list(path, &page) {
+            Err(refusal) if refusal.body.message.contains("`continue`") => return self.list(path, filter),
+            first => first?,
+        };
+        for _ in 1..PAGES_MAX {
+            page.continue_from = list.continue_from.take();
+            if page.continue_from.is_none() {
+                break;
+            }
+            let mut next: List<T> = self.list(path, &page)?;
+            next.warnings.retain(|warning| !list.warnings.contains(warning));
+            list.items.extend(next.items);
+            list.warnings.extend(next.warnings);
+            list.continue_from = next.continue_from;
+        }
+        Ok(list)
     }
 
     /// Applies the manifests in `text`.

@@ -151,6 +151,7 @@ impl GetArgs {
             cluster: self.cluster.as_deref().map(parse_arg).transpose()?,
             node: self.node.as_deref().map(parse_arg).transpose()?,
             limit: self.limit,
+            continue_from: None,
             selector: selector.map(|selector| selector.to_string()),
             replica: self.replica.clone(),
             since: self.since.map(|seconds| now().0.saturating_sub(seconds.saturating_mul(1_000))),
@@ -165,10 +166,13 @@ impl GetArgs {
         filter: &Filter,
     ) -> Result<(), Failure> {
         let client = session.client()?;
+        // The hub finds one application by name, which spares reading them all.
+        let named = name.filter(|_| kind == Kind::App).and_then(|name| name.parse().ok());
+        let filter = &Filter { app: filter.app.clone().or(named), ..filter.clone() };
         if self.watch {
             return self.watch::<R>(session, &client, name, filter);
         }
-        let list = filter_by_name(client.list::<R>(R::PATH, filter)?, name);
+        let list = filter_by_name(client.list_in_pages::<R>(R::PATH, filter)?, name);
         session.warn(&list.warnings)?;
         if let (Some(name), true) = (name, list.items.is_empty()) {
             return Err(Failure::not_found(format!("{kind}/{name}")).next(format!("codeco get {}", R::PATH)));
@@ -208,7 +212,7 @@ impl GetArgs {
     ) -> Result<(), Failure> {
         let (mut previous_rows, mut is_unreachable, mut is_header_printed) = (Vec::new(), false, false);
         loop {
-            match client.list::<R>(R::PATH, filter) {
+            match client.list_in_pages::<R>(R::PATH, filter) {
                 Ok(list) => {
                     is_unreachable = false;
                     let list = filter_by_name(list, name);
@@ -245,7 +249,7 @@ impl GetArgs {
 /// Prints applications as YAML documents that `apply` accepts.
 fn manifests(session: &mut Session<'_>, name: Option<&str>, filter: Filter) -> Result<(), Failure> {
     let filter = Filter { app: name.map(parse_arg).transpose()?.or(filter.app), ..filter };
-    let list = session.client()?.list::<serde_json::Value>("manifests", &filter)?;
+    let list = session.client()?.list_in_pages::<serde_json::Value>("manifests", &filter)?;
     session.warn(&list.warnings)?;
     if let (Some(name), true) = (name, list.items.is_empty()) {
         return Err(Failure::not_found(format!("app/{name}")).next("codeco get apps -A"));

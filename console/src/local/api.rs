@@ -36,6 +36,19 @@ impl Api {
         Client::new(&context).map(Self).map_err(|failure| failure.to_text())
     }
 
+    /// Sends a request to a path under `/api/v1/`: a `POST` if there is a body, otherwise a `GET`.
+    ///
+    /// # Errors
+    /// The message that a command would print.
+    pub fn request<T: DeserializeOwned>(&self, path: &str, body: Option<&[u8]>) -> Result<T, String> {
+        let method = if body.is_some() { ureq::http::Method::POST } else { ureq::http::Method::GET };
+        let answer = self
+            .0
+            .call(&method, path, body.unwrap_or_default(), None)
+            .map_err(|failure| failure.to_text())?;
+        serde_json::from_slice(&answer).map_err(|e| format!("the answer to {path} is malformed: {e}"))
+    }
+
     /// Lists the objects of a kind, such as `replicas`. Namespaced kinds use the default namespace.
     ///
     /// # Errors
