@@ -11,6 +11,7 @@ mod energy;
 mod failover;
 mod forecast;
 mod gossip;
+mod hub;
 mod machine;
 mod mixed;
 mod placement_trace;
@@ -70,6 +71,8 @@ enum Bench {
     /// Measure joining, failure detection, false deaths, idle cost and partitions of real agents, against
     /// Debian's serf.
     Gossip(gossip::Options),
+    /// Measure a hub with many clusters and applications: its cost at rest, its latencies, and its restart.
+    Hub(hub::Options),
     /// Measure a short search on small fleets with every term of the objective, against the optimum.
     Mixed(mixed::Options),
     /// Place the pods of a real GPU cluster one by one, against the policies of known schedulers.
@@ -141,6 +144,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Failover(options) => Ok(Some(failover::run(options, arguments.seed, bars)?)),
         Bench::Forecast(options) => Ok(Some(forecast::run(options, arguments.seed, bars)?)),
         Bench::Gossip(options) => Ok(Some(gossip::run(options, arguments.seed, bars)?)),
+        Bench::Hub(options) => Ok(Some(hub::run(options, arguments.seed, bars)?)),
         Bench::Mixed(options) => Ok(Some(mixed::run(options, arguments.seed, bars)?)),
         Bench::PlacementTrace(options) => Ok(Some(placement_trace::run(options, arguments.seed, bars)?)),
         Bench::Pods(options) => Ok(Some(pods::run(options, arguments.seed, bars)?)),

@@ -1,0 +1,252 @@
+//! `hub`: what a hub costs with many clusters and applications, and how fast it answers and restarts.
+//!
+//! The hub is a real process, measured through its API and `/proc`. A thousand agent processes do not fit on
+//! a small machine, so the sites are members inside this process (`site.rs`). They share the machine with the
+//! hub, and their work counts in its latencies but not in its use of CPU and memory.
+
+mod lead;
+mod site;
+
+use std::time::{Duration, Instant};
+
+use codeco_console::local::{Api, LocalFleet, LocalOptions, RuntimeKind};
+use codeco_hub::fleet::{Applied, NewToken};
+use codeco_protocol::api::{AppView, ClusterStatus, ClusterView, DecisionView, List};
+use codeco_protocol::ids::{ClusterName, Role};
+use serde::de::DeserializeOwned;
+
+use crate::bars::Bars;
+use crate::report::{Report, Samples};
+use crate::testbed::{self, Error};
+use crate::usage::usage;
+
+/// Number of equal parts in which the applications are applied; each gets its own row.
+const PARTS: usize = 10;
+/// Number of requests of each kind whose latency is measured.
+const REQUESTS: usize = 500;
+/// Items in a page, as `codeco get` asks for them.
+const PAGE_ITEMS: usize = 250;
+/// Time for the last changes to reach everyone before the hub counts as at rest.
+const SETTLE: Duration = Duration::from_secs(15);
+/// A wait that takes longer aborts the run.
+const WAIT_MAX: Duration = Duration::from_secs(300);
+const CASE: &str = "hub";
+
+/// Options of `hub`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// Clusters, of one node each.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    clusters: u32,
+    /// Applications, of one replica each.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(10..=19_000))]
+    apps: u32,
+    /// Duration of the measurement at rest, in seconds.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    rest: u64,
+}
+
+/// Runs the benchmark.
+pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
+    let (clusters, apps) = (options.clusters as usize, options.apps as usize);
+    let setting = format!(
+        "{clusters} clusters, {apps} applications; sites are members inside the benchmark, each with a real home \
+         as keeper and a responder in place of lead and ledger"
+    );
+    let mut report = Report::new("hub", seed, apps as u64, &setting, bars);
+    site::raise_file_limit()?;
+    let (hub_folder, site_folder) = (tempfile::tempdir()?, site::state_folder()?);
+    let mut fleet = LocalFleet::prepare(LocalOptions {
+        program: vec![std::env::current_exe()?.into_os_string(), crate::CODECO.into()],
+        state: hub_folder.path().join("state"),
+        clusters: 0,
+        nodes: 0,
+        runtime: RuntimeKind::Simulated,
+        faults: false,
+        agent_args: Vec::new(),
+        hub_args: Vec::new(),
+    })?;
+    fleet.start()?;
+    let api = Api::new(&fleet.access()?, Vec::new())?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let mut sites = Vec::new();
+    for number in 0..clusters {
+        let cluster = ClusterName::new(format!("site-{number}"))?;
+        let request = serde_json::json!({"scope": Role::Node(cluster.clone()), "ttlSeconds": 600});
+        let token: NewToken = api.request("tokens", Some(request.to_string().as_bytes()))?;
+        let state = site_folder.path().join(cluster.as_str());
+        sites.push(runtime.block_on(site::start(cluster, token.token.parse()?, fleet.hub_udp(), state))?);
+        if (number + 1) % 100 == 0 {
+            eprintln!("hub: {} of {clusters} sites have joined", number + 1);
+        }
+    }
+    until("all clusters are ready", || Ok(ready_clusters(&api)? == clusters))?;
+    measure_growth(&api, apps, &mut report)?;
+    until("all replicas are ready", || {
+        Ok(list::<AppView>(&api, "apps")?.iter().filter(|app| app.replicas_ready == 1).count() == apps)
+    })?;
+    measure_rest(fleet.hub_pid().ok_or("the hub has exited")?, options.rest, &mut report)?;
+    measure_requests(&api, apps, seed, &mut report)?;
+    measure_restart(&mut fleet, clusters, apps, &mut report)?;
+    let still_running = fleet.stop();
+    runtime.shutdown_background();
+    if still_running.is_empty() { Ok(report) } else { Err("the hub did not stop in time".into()) }
+}
+
+fn row(case: &str, metric: &'static str, unit: &'static str, value: f64) -> Samples {
+    Samples { case: case.into(), metric, unit, values: vec![value] }
+}
+
+/// Applies the applications one by one, and compares the last part with the first.
+fn measure_growth(api: &Api, apps: usize, report: &mut Report) -> Result<(), Error> {
+    let mut medians = Vec::new();
+    for part in 0..PARTS {
+        let (first, end) = (apps * part / PARTS, apps * (part + 1) / PARTS);
+        let times = latencies(first..end, |number| apply(api, &format!("app-{number}"), "1m"))?;
+        let (median, p99) = (quantile(&times, 50), quantile(&times, 99));
+        eprintln!("hub: {end} of {apps} applications are applied: p50 {median:.1} ms, p99 {p99:.1} ms");
+        let case = format!("applications {} to {end}", first + 1);
+        report.add(&row(&case, "apply, p50", "ms", median));
+        report.add(&row(&case, "apply, p99", "ms", p99));
+        medians.push(median);
+    }
+    let [first, last] = [medians.first(), medians.last()].map(|median| median.copied().unwrap_or(f64::NAN));
+    report.compare(
+        &row("last tenth", "apply, p50", "ms", last),
+        &row("first tenth", "apply, p50", "ms", first),
+    );
+    Ok(())
+}
+
+fn measure_rest(pid: u32, seconds: u64, report: &mut Report) -> Result<(), Error> {
+    eprintln!("hub: settling for {} s, then measuring at rest for {seconds} s", SETTLE.as_secs());
+    std::thread::sleep(SETTLE);
+    let (before, began) = (usage(pid)?, Instant::now());
+    std::thread::sleep(Duration::from_secs(seconds));
+    let after = usage(pid)?;
+    let percent = (after.seconds - before.seconds) / began.elapsed().as_secs_f64() * 100.0;
+    report.against(&row(CASE, "CPU at rest", "% of a core", percent), "allowed: 2 %", 2.0);
+    let megabytes = after.memory * 1_048_576.0 / 1e6;
+    report.against(&row(CASE, "resident memory at rest", "MB", megabytes), "allowed: 200 MB", 200.0);
+    eprintln!("hub: at rest {percent:.2} % of a core, {megabytes:.0} MB");
+    Ok(())
+}
+
+fn measure_requests(api: &Api, apps: usize, seed: u64, report: &mut Report) -> Result<(), Error> {
+    eprintln!("hub: measuring requests");
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut name = || format!("app-{}", rng.usize(..apps));
+    let get_one = latencies(0..REQUESTS, |_| {
+        let found: List<AppView> = api.request(&format!("apps?namespace=default&app={}", name()), None)?;
+        if found.items.len() == 1 { Ok(()) } else { Err("an application is not listed".into()) }
+    })?;
+    let mut token = None;
+    let get_page = latencies(0..REQUESTS, |_| {
+        token = page::<AppView>(api, "apps", token.as_deref())?.continue_from;
+        Ok(())
+    })?;
+    let explain = latencies(0..REQUESTS, |_| {
+        api.request::<List<DecisionView>>(&format!("decisions?namespace=default&app={}", name()), None)?;
+        Ok(())
+    })?;
+    // Each request differs from all earlier ones, so that it changes its application.
+    let change = latencies(0..REQUESTS, |number| apply(api, &name(), &format!("{}m", number + 2)))?;
+    let kinds = [
+        ("get one application", get_one),
+        ("get one page", get_page),
+        ("explain", explain),
+        ("apply", change),
+    ];
+    for (case, times) in kinds {
+        report.add(&row(case, "latency, p50", "ms", quantile(&times, 50)));
+        report.against(&row(case, "latency, p99", "ms", quantile(&times, 99)), "allowed: 100 ms", 100.0);
+    }
+    Ok(())
+}
+
+/// Kills the hub and starts it again.
+fn measure_restart(
+    fleet: &mut LocalFleet,
+    clusters: usize,
+    apps: usize,
+    report: &mut Report,
+) -> Result<(), Error> {
+    eprintln!("hub: killing and restarting it");
+    let (api, began) = (Api::new(&fleet.access()?, Vec::new())?, Instant::now());
+    fleet.kill_hub();
+    fleet.start_hub()?;
+    fleet.wait_hub()?;
+    until("all applications are listed", || Ok(list::<AppView>(&api, "apps")?.len() == apps))?;
+    until("an apply is accepted", || apply(&api, "after-restart", "1m").map(|()| true))?;
+    let serving = began.elapsed().as_secs_f64();
+    report.against(&row(CASE, "restart until it lists and applies", "s", serving), "allowed: 10 s", 10.0);
+    until("all clusters are ready again", || Ok(ready_clusters(&api)? == clusters))?;
+    report.add(&row(CASE, "restart until all clusters are connected", "s", began.elapsed().as_secs_f64()));
+    Ok(())
+}
+
+fn apply(api: &Api, name: &str, cpu: &str) -> Result<(), Error> {
+    let container = serde_json::json!({
+        "name": "work", "command": ["work"], "resources": {"requests": {"cpu": cpu, "memory": "1Mi"}},
+    });
+    let manifest = testbed::app(name, &container, &serde_json::json!({"replicas": 1}));
+    api.request::<Vec<Applied>>("apps", Some(manifest.to_string().as_bytes()))?;
+    Ok(())
+}
+
+fn ready_clusters(api: &Api) -> Result<usize, Error> {
+    let clusters: List<ClusterView> = api.request("clusters", None)?;
+    Ok(clusters.items.iter().filter(|cluster| cluster.status == ClusterStatus::Ready).count())
+}
+
+fn page<T: DeserializeOwned>(api: &Api, path: &str, token: Option<&str>) -> Result<List<T>, Error> {
+    Ok(api.request(&format!("{path}?limit={PAGE_ITEMS}&continue={}", token.unwrap_or_default()), None)?)
+}
+
+/// Reads a whole list, page by page.
+fn list<T: DeserializeOwned>(api: &Api, path: &str) -> Result<Vec<T>, Error> {
+    let mut all = page(api, path, None)?;
+    while let Some(token) = all.continue_from {
+        let next = page(api, path, Some(&token))?;
+        all.items.extend(next.items);
+        all.continue_from = next.continue_from;
+    }
+    Ok(all.items)
+}
+
+/// Polls until a condition holds. An error counts as «not yet», because the hub may be starting.
+fn until(description: &str, holds: impl Fn() -> Result<bool, Error>) -> Result<(), Error> {
+    let began = Instant::now();
+    loop {
+        match holds() {
+            Ok(true) => return Ok(()),
+            last if began.elapsed() > WAIT_MAX => {
+                let error = last.err().map_or_else(String::new, |error| format!(": {error}"));
+                return Err(
+                    format!("waited {} s in vain until {description}{error}", WAIT_MAX.as_secs()).into()
+                );
+            }
+            _ => std::thread::sleep(Duration::from_millis(250)),
+        }
+    }
+}
+
+/// Makes one request for each number. Returns their latencies in milliseconds, sorted.
+fn latencies(
+    numbers: std::ops::Range<usize>,
+    mut request: impl FnMut(usize) -> Result<(), Error>,
+) -> Result<Vec<f64>, Error> {
+    let mut times = Vec::new();
+    for number in numbers {
+        let began = Instant::now();
+        request(number)?;
+        times.push(began.elapsed().as_secs_f64() * 1e3);
+    }
+    times.sort_by(f64::total_cmp);
+    Ok(times)
+}
+
+/// Returns a percentile of sorted values, by the nearest rank.
+fn quantile(sorted: &[f64], percent: usize) -> f64 {
+    sorted.get((sorted.len() * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or(f64::NAN)
+}

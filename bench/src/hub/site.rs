@@ -1,0 +1,114 @@
+//! A site of one node, inside the benchmark's process: a real member that joins the hub, with its own QUIC
+//! endpoint, gossip and home. Only its lead is a stand-in (`lead.rs`).
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use codeco_actors::acm::home::home_child;
+use codeco_actors::clock::wall_now;
+use codeco_actors::fabric::{InspectRequest, Inspector, LinksConfig, LinksObserver, links_child};
+use codeco_actors::process::{Member, MemberConfig};
+use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
+use codeco_actors::swm::router::Cores;
+use codeco_membership::{Liveness, RingConfig};
+use codeco_protocol::ids::{ClusterName, Identity, MemberId};
+use codeco_transport::identity::{JoinToken, MemberKey, Trust, TrustClock};
+use codeco_transport::{JoinConfig, join_fleet};
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+use super::lead::{NODE_NAME, lead_child};
+use crate::testbed::Error;
+
+const JOIN_DEADLINE: Duration = Duration::from_secs(30);
+
+/// Returns a folder for the sites' journals. It is in memory if possible: real sites do not share the hub's
+/// disk.
+pub(super) fn state_folder() -> std::io::Result<tempfile::TempDir> {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())
+}
+
+/// Allows as many open files as the system does; each site has a socket, a journal and two logs.
+pub(super) fn raise_file_limit() -> Result<(), Error> {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    Ok(setrlimit(Resource::Nofile, limit)?)
+}
+
+/// Joins the hub and starts the site. It runs as long as the result is kept.
+pub(super) async fn start(
+    cluster: ClusterName,
+    token: JoinToken,
+    hub: SocketAddr,
+    state: PathBuf,
+) -> Result<impl Sized, Error> {
+    std::fs::create_dir_all(&state)?;
+    let (listen, clock) = (SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), TrustClock::system());
+    let join = JoinConfig { bind: listen, issuer: hub, token, clock: clock.clone(), deadline: JOIN_DEADLINE };
+    let credentials = join_fleet(&join, &MemberKey::generate()?).await?;
+    let config = MemberConfig {
+        name: NODE_NAME.into(),
+        state: state.clone(),
+        listen,
+        dial_out_only: false,
+        began: wall_now(),
+        conditions: Vec::new(),
+        faults: false,
+        trust: Trust::of(&credentials)?,
+        renew: None,
+    };
+    let member = Member::start(config, &credentials, clock, None).await?;
+    let (shared_state, policy) = (&member.shared_state, Policy::default());
+    let site = Arc::new(Site(shared_state.own.id));
+    let seed = u64::try_from(shared_state.own.id.0 >> 64)?;
+    let links = LinksConfig {
+        hubs: vec![hub],
+        peers: Vec::new(),
+        relays: Vec::new(),
+        observer: site.clone(),
+        membership: RingConfig::lan(),
+        seed,
+    };
+    let (links, _) = links_child(Arc::clone(shared_state), links, policy);
+    let (home, home_ref) = home_child(&state, &member, seed, policy);
+    let (lead, lead_ref) = lead_child(&member, cluster, policy)?;
+    shared_state.router.set_cores(Cores { ledger: None, elector: Some(lead_ref), home: Some(home_ref) });
+    shared_state.inspector.get_or_init(|| site);
+    let (events, supervision) = tokio::sync::mpsc::channel(64);
+    tokio::spawn(codeco_actors::process::report_supervision(supervision, Arc::clone(&member)));
+    let children = vec![home, lead, links];
+    let spec = SupervisorSpec { name: "site".into(), strategy: Strategy::OneForOne, children, events, seed };
+    let tree = Supervisor::start(spec, &member.actors).await?;
+    member.publish_readiness();
+    Ok(tree)
+}
+
+/// The site's answers to its connections. Its one member is its lead.
+struct Site(MemberId);
+
+impl LinksObserver for Site {
+    fn lead(&self) -> Option<MemberId> {
+        Some(self.0)
+    }
+
+    fn on_liveness_change(&self, _: &Identity, _: Liveness) {}
+
+    fn on_cut_off(&self, _: bool) {}
+
+    fn on_superseded(&self) {}
+
+    fn on_peer_addresses(&self, _: Vec<SocketAddr>) {}
+}
+
+#[async_trait]
+impl Inspector for Site {
+    async fn answer(&self, _: &Identity, request: InspectRequest) -> Result<Vec<u8>, String> {
+        match request {
+            // The stand-in has one node, and so decides nothing.
+            InspectRequest::Decisions(_) | InspectRequest::Events => Ok(b"[]".to_vec()),
+            _ => Err("a site of the benchmark does not answer this request".into()),
+        }
+    }
+}
