@@ -1,6 +1,6 @@
-//! A stand-in for the lead and the ledger of a site with one node. It bids, accepts every offer, publishes the
-//! facts of cluster, node and copies, and reminds the home of its mandates as a lead does. It journals and
-//! runs nothing.
+//! A stand-in for the lead and the ledger of a site with one node. It bids, accepts every offer, publishes
+//! the facts of cluster, node and copies, and reminds the home of its mandates as a lead does. It journals
+//! and runs nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -50,8 +50,8 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
     let (clusters, apps) = (options.clusters as usize, options.apps as usize);
     let setting = format!(
-        "{clusters} clusters, {apps} applications; sites are members inside the benchmark, each with a real home \
-         as keeper and a responder in place of lead and ledger"
+        "{clusters} clusters, {apps} applications; sites are members inside the benchmark, each with a real \
+         home as keeper and a responder in place of lead and ledger"
     );
     let mut report = Report::new("hub", seed, apps as u64, &setting, bars);
     site::raise_file_limit()?;

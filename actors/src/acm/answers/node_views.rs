@@ -13,6 +13,7 @@ use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::units::{BootTime, WallTime};
 
 use super::views::count;
+use crate::acm::directory::own_node_view;
 use crate::clock::wall_now;
 use crate::fabric::SharedState;
 
@@ -140,7 +141,7 @@ pub(super) fn cluster_views(
     now: BootTime,
 ) -> Vec<ClusterView> {
     let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
-    let own_view = shared_state.own_view(now);
+    let own_view = own_node_view(shared_state, now);
     shared_state.with_views(|views| {
         for view in views.iter().chain(std::iter::once(&own_view)) {
             let Some(fact) = view.cluster() else { continue };

@@ -213,7 +213,10 @@ fn cluster_that_returns_is_polled_at_once_for_all_its_copies() {
     for reachable in [false, true] {
         fleet.run(2);
         fleet.clusters[3].reachable = reachable;
-        let is_poll = |output: &&HomeOutput| matches!(output, HomeOutput::Send { to, message: M::Offer { .. } } if *to == lead);
+        let is_poll = |output: &&HomeOutput| match output {
+            HomeOutput::Send { to, message: M::Offer { .. } } => *to == lead,
+            _ => false,
+        };
         let out = fleet.describe();
         polls += out.iter().filter(is_poll).count();
         fleet.deliver(out);
