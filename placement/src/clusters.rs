@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_membership::sites::{NEIGHBOURS_DEFAULT, position};
 use codeco_membership::{Liveness, View, Views};
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
-use crate::home::{Claim, ClusterFacts, PeerOverview};
+use crate::home::{AppsVersion, ClusterFacts, Home, PeerChanges, PeerOverview};
 
 /// A member's knowledge of its connections to other members.
 pub trait PeerConnectivity {
@@ -72,13 +73,15 @@ pub fn keepers_of<'a>(
     peers: impl Iterator<Item = &'a Identity>,
     connectivity: &impl PeerConnectivity,
 ) -> Vec<MemberId> {
-    // The flag means «in the same cluster», and `false` sorts first.
-    let mut candidates: Vec<(bool, MemberId)> = peers
-        .filter(|identity| connectivity.has_session(identity))
-        .map(|identity| (identity.cluster().is_some() && identity.cluster() == own.cluster(), identity.id))
-        .collect();
-    candidates.sort_unstable();
-    candidates.into_iter().map(|(_, id)| id).collect()
+    let mut candidates: Vec<&Identity> =
+        peers.filter(|identity| connectivity.has_session(identity)).collect();
+    // Many are in the order of the ring of sites, so that consecutive ones are connected to each other.
+    let are_many = candidates.len() > NEIGHBOURS_DEFAULT;
+    candidates.sort_by_cached_key(|identity| {
+        let is_in_own_cluster = identity.cluster().is_some() && identity.cluster() == own.cluster();
+        (is_in_own_cluster, identity.cluster().filter(|_| are_many).map(position), identity.id)
+    });
+    candidates.into_iter().map(|identity| identity.id).collect()
 }
 
 /// Collects from the gossip views of `own` which other members are alive, and which applications they store
@@ -90,29 +93,58 @@ pub fn others_of(
     forgotten: BTreeSet<MemberId>,
     connectivity: &impl PeerConnectivity,
 ) -> PeerOverview {
-    let mut others = PeerOverview { forgotten, ..PeerOverview::default() };
+    let mut others = members_of(own, views, forgotten, connectivity);
     for view in views.iter() {
-        let id = view.identity.id;
-        if !matches!(connectivity.liveness(id), Some(Liveness::Alive | Liveness::Suspect)) {
-            continue;
-        }
-        others.alive.insert(id);
-        others.hubs.extend(view.identity.is_hub().then_some(id));
-        for app in view.apps() {
-            others.holders.entry(app.uid).or_default().push((id, app.epoch));
-            // The owner of the epoch is the home; any other holder is a keeper.
-            if app.epoch.owner == id {
-                let (namespace, name) = (app.namespace.clone(), app.name.clone());
-                others.claims.push(Claim {
-                    namespace,
-                    name,
-                    uid: app.uid,
-                    epoch: app.epoch,
-                    deleting: app.deleting,
-                });
-            }
+        if others.alive.contains(&view.identity.id) {
+            view.apps().for_each(|app| others.add_app(view.identity.id, app));
         }
     }
-    others.alive.insert(own.id);
     others
+}
+
+/// Like [`others_of`], but reads the applications only of members for which `home` has another version.
+#[must_use]
+pub fn peer_changes_of(
+    home: &Home,
+    own: &Identity,
+    views: &Views,
+    forgotten: BTreeSet<MemberId>,
+    connectivity: &impl PeerConnectivity,
+) -> PeerChanges {
+    let members = members_of(own, views, forgotten, connectivity);
+    let changed = views.iter().filter(|view| {
+        members.alive.contains(&view.identity.id)
+            && home.apps_version_of(view.identity.id) != Some(apps_version(view))
+    });
+    let apps =
+        changed.map(|view| (view.identity.id, apps_version(view), view.apps().cloned().collect())).collect();
+    PeerChanges { members, apps }
+}
+
+/// Returns a value that changes whenever the applications in a view do.
+#[must_use]
+pub fn apps_version(view: &View) -> AppsVersion {
+    (view.map_version().life, view.changes())
+}
+
+/// Like [`others_of`], but without applications.
+#[must_use]
+pub fn members_of(
+    own: &Identity,
+    views: &Views,
+    forgotten: BTreeSet<MemberId>,
+    connectivity: &impl PeerConnectivity,
+) -> PeerOverview {
+    let is_alive = |member: &&Identity| {
+        matches!(connectivity.liveness(member.id), Some(Liveness::Alive | Liveness::Suspect))
+    };
+    let alive: Vec<&Identity> = views.iter().map(|view| &view.identity).filter(is_alive).collect();
+    let is_outside = |member: &Identity| member.cluster().is_none() || member.cluster() != own.cluster();
+    PeerOverview {
+        alive: alive.iter().map(|member| member.id).chain([own.id]).collect(),
+        hubs: alive.iter().filter(|member| member.is_hub()).map(|member| member.id).collect(),
+        outside: alive.iter().filter(|member| is_outside(member)).map(|member| member.id).collect(),
+        forgotten,
+        ..PeerOverview::default()
+    }
 }

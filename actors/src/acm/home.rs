@@ -1,15 +1,14 @@
 //! The home actor of a member: recovery from its journal, and the effects of its outputs.
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use codeco_membership::sites::Needs;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use codeco_placement::facts::{AppDigest, app_digests, app_facts};
+use codeco_placement::facts::PublishedApps;
 use codeco_placement::home::{Home, HomeConfig, HomeInput, HomeNote, HomeOutput};
 use codeco_protocol::api::EventType;
-use codeco_protocol::gossip::{Fact, FactKey};
-use codeco_protocol::ids::AppUid;
 use futures::FutureExt as _;
 
 use crate::clock::wall_now;
@@ -62,39 +61,43 @@ struct HomeEffects {
     /// The member that hosts the home.
     member: Arc<Member>,
     /// The last published summary of each application.
-    published: Mutex<BTreeMap<AppUid, AppDigest>>,
+    published: Mutex<PublishedApps>,
+    /// Counts the changes of those summaries.
+    changes: AtomicU64,
 }
 
 impl HomeEffects {
     /// Creates the effects for the home of `member`.
     fn new(member: Arc<Member>) -> Self {
-        Self { member, published: Mutex::default() }
+        Self { member, published: Mutex::default(), changes: AtomicU64::new(0) }
     }
 
     /// Publishes facts about the applications that this member owns or keeps backups of.
     fn publish_apps(&self, home: &Home) {
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
-        let apps = app_digests(home);
-        if *published == apps {
+        let updates = self.published.lock().unwrap_or_else(PoisonError::into_inner).updates(home);
+        if updates.is_empty() {
             return;
         }
         self.member.shared_state.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
-        // Records whether this member is the home of any application.
-        self.member.shared_state.set_needs(codeco_membership::sites::Needs {
+        self.changes.fetch_add(1, Ordering::Relaxed);
+        for (uid, fact) in &updates {
+            fact.iter().for_each(|fact| self.member.learn_app(*uid, &fact.name));
+        }
+        self.member.shared_state.publish_apps(updates);
+    }
+
+    /// Tells the fabric which other clusters the home needs. A hub dials none: all dial it.
+    fn publish_needs(&self, home: &Home) {
+        if self.member.shared_state.own.is_hub() {
+            return;
+        }
+        self.member.shared_state.set_needs(Needs {
             is_home: home.apps().next().is_some(),
-            ..Default::default()
+            clusters: home.needed_clusters().cloned().collect(),
+            members: home.needed_members(),
+            // A changed application may fit a cluster that the search has passed.
+            search: home.is_searching().then(|| self.changes.load(Ordering::Relaxed)),
         });
-        self.member.shared_state.publish(|state| {
-            for uid in published.keys().filter(|uid| !apps.contains_key(uid)) {
-                state.remove(&FactKey::App(*uid));
-            }
-            for fact in app_facts(home, |uid| published.get(uid) != apps.get(uid)) {
-                self.member.learn_app(fact.uid, &fact.name);
-                state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
-            }
-        });
-        self.member.shared_state.flush_facts_soon();
-        *published = apps;
     }
 }
 
@@ -113,6 +116,7 @@ impl Effects<Home> for HomeEffects {
         // The home has recovered, which is one condition of the member's readiness.
         self.member.readiness.met("home");
         self.publish_apps(home);
+        self.publish_needs(home);
         self.member.duplicates.scan(&self.member, home);
     }
 }

@@ -237,7 +237,13 @@ impl OwnState {
     /// Returns this map as other members would see it now.
     #[must_use]
     pub fn as_view(&self, identity: &Identity, now: BootTime) -> View {
-        View { identity: identity.clone(), fresh_at: now, map: self.map.clone(), direct: FactMap::default() }
+        View {
+            identity: identity.clone(),
+            fresh_at: now,
+            map: self.map.clone(),
+            direct: FactMap::default(),
+            direct_changes: 0,
+        }
     }
 
     /// Returns the current version.
@@ -330,6 +336,7 @@ pub struct View {
     map: Map,
     /// The facts that the member has sent to this one only. They are newer than signed ones of the same key.
     direct: FactMap,
+    direct_changes: u64,
 }
 
 impl View {
@@ -345,6 +352,12 @@ impl View {
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
         let key = &*key.text();
         self.direct.get(key).or_else(|| self.map.facts.get(key).map(|(_, fact)| fact)).map(|fact| &**fact)
+    }
+
+    /// Returns a number that grows with every change of the facts within one life.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.map.latest.version.saturating_add(self.direct_changes)
     }
 
     /// Adds the owner's direct facts to its own view.
@@ -470,6 +483,7 @@ impl Views {
             fresh_at: BootTime(0).min(now),
             map: Map::default(),
             direct: FactMap::default(),
+            direct_changes: 0,
         });
         if delta.life != local.life {
             view.direct = FactMap::default();
@@ -494,6 +508,7 @@ impl Views {
     pub fn apply_direct(&mut self, member: MemberId, delta: DirectDelta) -> Result<(), StateError> {
         let view = self.views.get_mut(&member).filter(|view| view.map.latest.life == delta.life);
         let Some(view) = view else { return Ok(()) };
+        view.direct_changes += 1;
         if delta.replaces {
             view.direct = FactMap::default();
         }
@@ -519,6 +534,7 @@ impl Views {
     /// Drops a member's direct facts, which would hide newer signed ones that others forward.
     pub fn drop_direct(&mut self, member: MemberId) {
         if let Some(view) = self.views.get_mut(&member).filter(|view| !view.direct.is_empty()) {
+            view.direct_changes += 1;
             view.direct = FactMap::default();
         }
     }

@@ -8,8 +8,7 @@ use serde::{Serialize, Serializer};
 
 use crate::units::Micros;
 
-/// Label of a cluster with the name of its group.
-pub const GROUP_LABEL: &str = "codeco.he-codeco.eu/group";
+pub use crate::demands::GROUP_LABEL;
 /// Maximum number of waves in a manifest.
 pub const WAVES_MAX: usize = 16;
 /// Default time for which a wave must be healthy before the next one starts.
