@@ -87,7 +87,7 @@ fn measure(clusters: u32, idle_seconds: u64) -> Result<Figures, Error> {
     let began = Instant::now();
     testbed.apply(&app("spread", &container, &placement))?;
     testbed.until("all replicas are ready", || {
-        let apps: Vec<codeco_protocol::api::views::AppView> = testbed.get(&["apps"])?;
+        let apps: Vec<codeco_protocol::api::AppView> = testbed.get(&["apps"])?;
         Ok(apps.first().filter(|app| app.replicas_ready == REPLICAS).map(drop))
     })?;
     let placed = began.elapsed().as_secs_f64();
