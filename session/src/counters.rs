@@ -68,6 +68,8 @@ counters! {
     /// Connections to the loopback listener, all of which are closed. The listener exists only because
     /// ractor_cluster requires one.
     sessions_uninvited,
+    /// Sessions that went on without ractor_cluster's actors after their handshake.
+    sessions_served_alone,
     /// Events dropped because the event queue was full.
     events_dropped,
 }

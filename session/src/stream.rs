@@ -161,6 +161,7 @@ impl Reader {
     /// Serves calls until the stream or the session ends. Frames for ractor_cluster are discarded.
     async fn serve_alone(mut self) {
         let (shared, session) = (Arc::clone(&self.shared), Arc::clone(&self.session));
+        shared.counters.sessions_served_alone.add_one();
         let mut discarded = [0; 256];
         let serving = async {
             while !self.has_overflowed && self.read(&mut discarded).await.is_ok_and(|count| count > 0) {}

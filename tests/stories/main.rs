@@ -39,6 +39,7 @@ mod relay;
 mod released;
 mod restart;
 mod rollout;
+mod sites;
 mod stage;
 mod supervision;
 mod traffic;
@@ -86,6 +87,7 @@ fn main() -> ExitCode {
             kinds::STORIES,
             rollout::STORIES,
             waves::STORIES,
+            sites::STORIES,
             looking::STORIES,
             hubless::STORIES,
             once::disks::STORIES,

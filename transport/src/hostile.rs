@@ -2,6 +2,7 @@
 
 pub use crate::hello::hello;
 use crate::identity::TokenBook;
+pub use crate::pulse::pulse;
 pub use crate::relay::hostile::{relayed, relayed_sample};
 
 /// Parses a join token file and returns the number of tokens.

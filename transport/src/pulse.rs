@@ -169,6 +169,15 @@ impl Pulses {
     }
 }
 
+/// Fuzzing entry point (see [`crate::hostile`]): returns a genuine pulse, and `true` if a connection that
+/// accepts that one also accepts `packet`.
+#[must_use]
+pub fn pulse(packet: &[u8]) -> (Vec<u8>, bool) {
+    let pulses = Arc::new(Pulses::default());
+    let channel = pulses.open(&[1; _], &[1; _]);
+    (channel.seal(b"ping").unwrap_or_default(), pulses.receive(packet))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

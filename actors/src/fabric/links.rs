@@ -587,7 +587,10 @@ impl LinksActor {
                     self.shared_state.set_liveness(member.clone(), liveness);
                     self.config.observer.on_liveness_change(&member, liveness);
                 }
-                MembershipOutput::CutOff(cut_off) => self.config.observer.on_cut_off(cut_off),
+                MembershipOutput::CutOff(cut_off) => {
+                    self.config.observer.on_cut_off(cut_off);
+                    self.shared_state.notify_fleet_change();
+                }
             }
         }
     }

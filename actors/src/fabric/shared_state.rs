@@ -373,12 +373,13 @@ impl SharedState {
         Ok(())
     }
 
-    /// Marks the views of these members as fresh. Each member is known to be alive, in the life that began at
-    /// the given time.
-    pub(super) fn refresh(&self, now: BootTime, members: impl Iterator<Item = (MemberId, u64)>) {
+    /// Marks the views of these members as fresh up to `until`, and lets all others age. Each member is known
+    /// to be alive, in the life that began at the given time.
+    pub(super) fn refresh(&self, now: BootTime, until: BootTime, alive: Vec<(MemberId, u64)>) {
         let mut views = self.views.write().unwrap_or_else(PoisonError::into_inner);
-        for (member, started) in members {
-            views.refresh_life(now, member, started);
+        views.let_all_age(now);
+        for (member, started) in alive {
+            views.refresh_life(until, member, started);
         }
     }
 

@@ -67,6 +67,7 @@ targets! {
     wire_inspection in crate::wire, 50_000 extremes;
     wire_learning in crate::wire, 100_000;
     relay_packets in crate::session, 100_000;
+    pulses in crate::session, 100_000;
     session_frames in crate::session, 200_000;
     guard_messages in crate::guard, 50_000;
     manifest in crate::text, 400;

@@ -247,6 +247,12 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
         GossipMessage::Have(vec![(OTHER, map_version)]),
         GossipMessage::Relay { owner: node(2), delta: delta() },
         GossipMessage::Point(coordinate()),
+        GossipMessage::Direct(codeco_protocol::gossip::DirectDelta {
+            life: 9,
+            replaces: true,
+            facts: delta().facts.into_iter().map(|(key, _, fact)| (key, fact)).collect(),
+        }),
+        GossipMessage::WantSites(24),
         GossipMessage::Offer(vec![(OTHER, map_version), (OWN, MapVersion::default())]),
     ];
     let mut state = signed_state();

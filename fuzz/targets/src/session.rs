@@ -1,4 +1,4 @@
-//! Fuzz targets for session frames and relayed packets.
+//! Fuzz targets for session frames, relayed packets and pulses.
 
 /// Feeds a sequence of (sender, packet) datagrams to a relay and to a relayed endpoint.
 pub(crate) mod relay_packets {
@@ -24,6 +24,20 @@ pub(crate) mod relay_packets {
         // Each byte names the sender of the packet after it.
         let all = Seed::default().byte(3).piece(&onward).byte(2).piece(&arrived).byte(4).piece(&onward);
         vec![all.0, Seed::default().byte(3).piece(&onward).0, Seed::default().byte(2).piece(&arrived).0]
+    }
+}
+
+/// Feeds a datagram to a connection that expects pulses.
+pub(crate) mod pulses {
+    use codeco_transport::hostile::pulse;
+
+    pub(crate) fn run(data: &[u8]) {
+        let (genuine, is_accepted) = pulse(data);
+        assert_eq!(is_accepted, data == genuine, "only the genuine pulse is accepted");
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        vec![pulse(&[]).0]
     }
 }
 

@@ -163,6 +163,7 @@ pub(crate) mod wire_probe {
             Probe::Pong { sequence: 300, view: u32::MAX },
             Probe::Echo { nonce: 9 },
             Probe::Echoed { nonce: 9 },
+            Probe::Pace { period_ms: 6_000 },
         ];
         probes.iter().flat_map(seeds_of).collect()
     }

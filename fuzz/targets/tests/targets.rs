@@ -98,6 +98,7 @@ tests! {
     arbitrary_inspections_are_read_or_refused: "wire_inspection";
     arbitrary_models_are_read_or_refused: "wire_learning";
     arbitrary_relayed_packets_are_forwarded_or_dropped: "relay_packets";
+    arbitrary_pulses_are_refused: "pulses";
     arbitrary_session_frames_are_read_or_refused: "session_frames";
     arbitrary_guard_messages_are_read_or_refused: "guard_messages";
     arbitrary_manifests_are_read_or_refused: "manifest";

@@ -331,7 +331,8 @@ pub enum StateError {
 pub struct View {
     /// The member.
     pub identity: Identity,
-    /// Last time at which the member was known to be alive. The facts count as fresh as of this time.
+    /// The facts count as fresh as of this time. It lies ahead while the failure detector vouches for the
+    /// member.
     pub fresh_at: BootTime,
     map: Map,
     /// The facts that the member has sent to this one only. They are newer than signed ones of the same key.
@@ -539,21 +540,26 @@ impl Views {
         }
     }
 
-    /// Marks a view as fresh if it belongs to the life that began at `started` (0 matches any life). A view
-    /// of an earlier life never becomes fresh.
-    pub fn refresh_life(&mut self, now: BootTime, member: MemberId, started: u64) {
+    /// Marks a view as fresh up to `until` if it belongs to the life that began at `started` (0 matches any
+    /// life). A view of an earlier life never becomes fresh.
+    pub fn refresh_life(&mut self, until: BootTime, member: MemberId, started: u64) {
         if let Some(view) = self.views.get_mut(&member)
             && (started == 0 || started == view.map.latest.life)
         {
-            view.fresh_at = now;
+            view.fresh_at = until;
         }
     }
 
     /// Marks a member's view as fresh, because the member is known to be alive.
     pub fn refresh(&mut self, now: BootTime, member: MemberId) {
         if let Some(view) = self.views.get_mut(&member) {
-            view.fresh_at = now;
+            view.fresh_at = view.fresh_at.max(now);
         }
+    }
+
+    /// Lets all views age from now on, until they are marked as fresh again.
+    pub fn let_all_age(&mut self, now: BootTime) {
+        self.views.values_mut().for_each(|view| view.fresh_at = view.fresh_at.min(now));
     }
 
     /// Forgets a member.

@@ -265,3 +265,38 @@ fn state_forwarded_in_any_order_converges() {
         assert_eq!(facts(&views[0]), facts(&views[2]), "seed {seed}");
     }
 }
+
+#[test]
+fn direct_facts_hide_signed_ones_and_end_with_their_life() {
+    use codeco_protocol::gossip::{DirectDelta, EnergyFact};
+    use codeco_protocol::ids::Role;
+
+    let energy = |problem: &str| {
+        let (source, power, range, node, apps) = Default::default();
+        Fact::Energy(Box::new(EnergyFact { source, problem: problem.into(), power, range, node, apps }))
+    };
+    let direct = |life, key: &str, fact| DirectDelta {
+        life,
+        replaces: false,
+        facts: vec![(key.into(), Some(Arc::new(fact)))],
+    };
+    let (owner, mut state, mut views) =
+        (Identity { role: Role::Hub, id: MemberId(1) }, OwnState::new(1), Views::default());
+    state.set(&FactKey::Energy, energy("signed"));
+    views.apply(BootTime(1), &owner, state.delta(0)).unwrap();
+    let facts = |views: &Views| {
+        views.get(owner.id).unwrap().facts().map(|(_, fact)| fact.clone()).collect::<Vec<_>>()
+    };
+    for ignored in [
+        direct(2, "energy", energy("later life")),
+        direct(1, "cluster", energy("key")),
+        direct(1, "energy", Fact::Dialable(true)),
+    ] {
+        views.apply_direct(owner.id, ignored).unwrap();
+        assert_eq!(facts(&views), [energy("signed")]);
+    }
+    views.apply_direct(owner.id, direct(1, "energy", energy("direct"))).unwrap();
+    assert_eq!(facts(&views), [energy("direct")]);
+    views.apply(BootTime(2), &owner, OwnState::new(2).delta(0)).unwrap();
+    assert_eq!(facts(&views), []);
+}

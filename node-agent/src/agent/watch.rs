@@ -153,7 +153,6 @@ impl LinksObserver for AgentWatcher {
 
     fn on_cut_off(&self, cut_off: bool) {
         self.member.update(|fact| fact.cut_off = cut_off);
-        self.member.shared_state.notify_fleet_change();
         let (kind, message) = if cut_off {
             (
                 EventType::Warning,

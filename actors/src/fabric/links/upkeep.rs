@@ -50,9 +50,9 @@ impl LinksActor {
             return;
         }
         state.last_upkeep = now;
-        if !state.membership.is_cut_off() {
-            self.shared_state.refresh(now, state.membership.living_since().into_iter());
-        }
+        // Each change of liveness causes an upkeep, so the views stay fresh until the next is overdue.
+        let alive = if state.membership.is_cut_off() { Vec::new() } else { state.membership.living_since() };
+        self.shared_state.refresh(now, now + INTERVAL_MAX + INTERVAL_BUSY, alive);
         self.shared_state.update_readers(self.config.observer.lead());
         self.update_pinned_targets(now, state);
         let is_busy = self.update_foreign_targets(now, state);
