@@ -17,6 +17,8 @@ use super::table::Session;
 
 /// Variant name of calls on the wire.
 pub(super) const CALL: &str = "Call";
+/// The process number by which a session without handshake addresses its peer's facade.
+pub(super) const ANY_FACADE: u64 = u64::MAX;
 /// Variant name of casts on the wire.
 pub(super) const CAST: &str = "Cast";
 

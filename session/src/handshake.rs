@@ -74,7 +74,7 @@ impl NodeEventSubscription for Handshakes {
         let Some(session) = self.session(&info) else { return };
         match find_facade(&session.identity, info.node_id) {
             Some(facade) => {
-                if session.mark_up(facade) {
+                if session.mark_up(facade.get_id().pid()) {
                     self.0.emit(Event::Up(session.identity.clone()));
                     // The peer may still lack our last frames of the handshake, but only until its timeout.
                     let timeout = self.0.limits.handshake_timeout;

@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::cluster_wire::{self, Message};
 use super::counters::{Counters, SessionCounters};
-use super::facade::{CALL, CAST, Facade, FacadeMessage};
+use super::facade::{ANY_FACADE, CALL, CAST, Facade, FacadeMessage};
 use super::frame::{self, Binding, Refusal};
 use super::handshake::{Handshakes, facade_group, node_and_host};
 use super::lane::{Lane, NotSent};
@@ -279,21 +279,9 @@ impl Sessions {
         recv: quinn::RecvStream,
         is_server: bool,
     ) -> Result<(), AttachError> {
-        if let Some(older) = self.shared.table.by_identity(&peer) {
-            self.end_and_wait(&older, DownReason::Replaced).await;
-        }
-        let (opened, outcome) = oneshot::channel();
-        let label = format!("session-{}", self.next_label.fetch_add(1, Relaxed));
+        let (session, outcome) = self.begin(&peer, binding, send).await?;
         let limits = &self.shared.limits;
-        // The lane is the sending half of the stream, with a backlog.
-        let lane = Lane::new(send);
-        let session =
-            Arc::new(Session::new(label, peer.clone(), binding, lane, limits.calls_in_flight_max, opened));
-        if !self.shared.table.insert(&session, limits.sessions_max) {
-            return Err(AttachError::TooMany { peer });
-        }
         let _closing = CloseUnlessUp { shared: &self.shared, session: &session };
-        tokio::spawn(Arc::clone(&session.lane).run());
         let shared = Arc::clone(&self.shared);
         let stream = Box::new(QuicStream { shared, session: Arc::clone(&session), recv });
         let ended = |reason| AttachError::Ended { peer: peer.clone(), reason };
@@ -307,6 +295,55 @@ impl Sessions {
             Ok(Err(_)) => Err(ended(DownReason::Lost)),
             Err(_) => Err(ended(DownReason::HandshakeTimeout)),
         }
+    }
+
+    /// Like `attach`, but without ractor_cluster's handshake; both ends must agree on that. The session is up
+    /// at once.
+    ///
+    /// Each handshake notifies all other sessions of the process (ractor's `pg::monitor`), so a hub to which
+    /// a thousand sites return would do a million steps. The certificate and the binding authenticate as before.
+    ///
+    /// # Errors
+    /// [`AttachError::TooMany`]; the streams are closed then.
+    pub async fn attach_without_handshake(
+        &self,
+        peer: Identity,
+        binding: Binding,
+        send: quinn::SendStream,
+        recv: quinn::RecvStream,
+    ) -> Result<(), AttachError> {
+        let (session, _) = self.begin(&peer, binding, send).await?;
+        session.set_named();
+        if session.mark_up(ANY_FACADE) {
+            session.dismiss_actors();
+            self.shared.emit(Event::Up(peer));
+            tokio::spawn(QuicStream { shared: Arc::clone(&self.shared), session, recv }.serve_alone());
+        }
+        Ok(())
+    }
+
+    /// Enters a new session into the table, in place of an older one. Also returns the outcome of its handshake.
+    async fn begin(
+        &self,
+        peer: &Identity,
+        binding: Binding,
+        send: quinn::SendStream,
+    ) -> Result<(Arc<Session>, oneshot::Receiver<Result<(), DownReason>>), AttachError> {
+        if let Some(older) = self.shared.table.by_identity(peer) {
+            self.end_and_wait(&older, DownReason::Replaced).await;
+        }
+        let (opened, outcome) = oneshot::channel();
+        let label = format!("session-{}", self.next_label.fetch_add(1, Relaxed));
+        let limits = &self.shared.limits;
+        // The lane is the sending half of the stream, with a backlog.
+        let lane = Lane::new(send);
+        let session =
+            Arc::new(Session::new(label, peer.clone(), binding, lane, limits.calls_in_flight_max, opened));
+        if !self.shared.table.insert(&session, limits.sessions_max) {
+            return Err(AttachError::TooMany { peer: peer.clone() });
+        }
+        tokio::spawn(Arc::clone(&session.lane).run());
+        Ok((session, outcome))
     }
 
     /// Closes the session with this peer, if there is one; calls in flight end with [`CallError::PeerGone`].
@@ -382,13 +419,13 @@ impl Sessions {
     /// Returns `true` if calls to this peer work.
     #[must_use]
     pub fn is_up(&self, peer: &Identity) -> bool {
-        self.shared.table.by_identity(peer).is_some_and(|session| session.facade().is_some())
+        self.shared.table.by_identity(peer).is_some_and(|session| session.facade_pid().is_some())
     }
 
     /// Returns `true` if either end is opening a session with this peer.
     #[must_use]
     pub fn is_opening(&self, peer: &Identity) -> bool {
-        self.shared.table.by_identity(peer).is_some_and(|session| session.facade().is_none())
+        self.shared.table.by_identity(peer).is_some_and(|session| session.facade_pid().is_none())
     }
 
     /// All sessions, by peer.
@@ -397,7 +434,7 @@ impl Sessions {
         let max = self.shared.limits.calls_in_flight_max as usize;
         let info = |session: Arc<Session>| SessionInfo {
             peer: session.identity.clone(),
-            up: session.facade().is_some(),
+            up: session.facade_pid().is_some(),
             calls_out: max - session.calls_out.available_permits(),
             calls_in: max - session.calls_in.available_permits(),
         };
@@ -474,7 +511,7 @@ struct CloseUnlessUp<'a> {
 
 impl Drop for CloseUnlessUp<'_> {
     fn drop(&mut self) {
-        if self.session.facade().is_none() {
+        if self.session.facade_pid().is_none() {
             self.shared.end(self.session, DownReason::HandshakeTimeout);
         }
     }

@@ -37,21 +37,25 @@ pub(super) struct QuicStream {
     pub(super) recv: quinn::RecvStream,
 }
 
+impl QuicStream {
+    fn into_reader(self) -> Reader {
+        let Self { shared, session, recv } = self;
+        let (input, output) = (BytesMut::new(), BytesMut::new());
+        Reader { recv, shared, session, input, output, chunk: Box::new([0; READ_LEN]), has_overflowed: false }
+    }
+
+    /// Serves a session that has no handshake.
+    pub(super) async fn serve_alone(self) {
+        self.into_reader().serve_alone().await;
+    }
+}
+
 impl ClusterBidiStream for QuicStream {
     fn split(self: Box<Self>) -> (BoxRead, BoxWrite) {
         // Twice the limit for calls, so that calls alone cannot crowd out ractor_cluster's own frames.
         let backlog_max = self.shared.limits.backlog_bytes_max.saturating_mul(2);
         let writer = Writer { session: Arc::clone(&self.session), backlog_max };
-        let reader = Reader {
-            recv: self.recv,
-            shared: self.shared,
-            session: self.session,
-            input: BytesMut::new(),
-            output: BytesMut::new(),
-            chunk: Box::new([0; READ_LEN]),
-            has_overflowed: false,
-        };
-        (Box::new(LentReader(Some(reader))), Box::new(writer))
+        (Box::new(LentReader(Some(self.into_reader()))), Box::new(writer))
     }
 
     /// ractor_cluster passes this label back with every event, which identifies the session.
@@ -197,18 +201,21 @@ impl Reader {
 
     /// Handles a frame if it belongs to a call between facades. Returns `true` in that case.
     fn try_handle(&self, payload: &[u8]) -> bool {
-        let own_facade = self.shared.facade_pid();
+        let is_own_facade = |to| {
+            self.shared.facade_pid() == Some(to)
+                || (to == facade::ANY_FACADE && self.session.is_served_alone())
+        };
         match cluster_wire::decode(payload) {
             // Tags from `OWN_TAGS` up belong to this crate's calls, lower ones to ractor_cluster's.
             Some(Message::Reply { tag, content, .. }) if tag >= OWN_TAGS => {
                 self.session.answer_call(tag, content.to_vec());
                 true
             }
-            Some(Message::Call { to, tag, content }) if own_facade == Some(to) => {
+            Some(Message::Call { to, tag, content }) if is_own_facade(to) => {
                 facade::handle(&self.shared, &self.session, content.to_vec(), Some((to, tag)));
                 true
             }
-            Some(Message::Cast { to, content }) if own_facade == Some(to) => {
+            Some(Message::Cast { to, content }) if is_own_facade(to) => {
                 facade::handle(&self.shared, &self.session, content.to_vec(), None);
                 true
             }

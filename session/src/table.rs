@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use codeco_protocol::ids::Identity;
-use ractor::{ActorCell, ActorRef};
+use ractor::ActorRef;
 use ractor_cluster::NodeSessionMessage;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
@@ -50,8 +50,8 @@ pub(super) enum Phase {
     Opening,
     /// The peer's name is verified and its requests are accepted, but its facade is not known yet.
     Named,
-    /// Open, with the peer's facade.
-    Up(ActorCell),
+    /// Open, with the process number of the peer's facade.
+    Up(u64),
     /// Ended or about to.
     Closed,
 }
@@ -121,18 +121,10 @@ impl Session {
         }
     }
 
-    /// The peer's facade while the session is up.
-    pub(super) fn facade(&self) -> Option<ActorCell> {
-        match &*lock(&self.phase) {
-            Phase::Up(facade) => Some(facade.clone()),
-            _ => None,
-        }
-    }
-
     /// Process number of the peer's facade while the session is up.
     pub(super) fn facade_pid(&self) -> Option<u64> {
         match &*lock(&self.phase) {
-            Phase::Up(facade) => Some(facade.get_id().pid()),
+            Phase::Up(facade) => Some(*facade),
             _ => None,
         }
     }
@@ -189,7 +181,7 @@ impl Session {
     }
 
     /// Marks the session as up. Returns `false` if it was closed meanwhile.
-    pub(super) fn mark_up(&self, facade: ActorCell) -> bool {
+    pub(super) fn mark_up(&self, facade: u64) -> bool {
         let mut phase = lock(&self.phase);
         if !matches!(*phase, Phase::Named) {
             return false;

@@ -190,8 +190,12 @@ pub(crate) async fn send_control(
         Sessions::start(credentials.identity(), Limits::default(), handler).await.unwrap();
     let peer = connection.identity().clone();
     let binding = Binding(connection.binding());
-    // The `false` marks this end as the one that dialled.
-    sessions.attach(peer.clone(), binding, send, receive, false).await.unwrap();
+    if peer.is_hub() {
+        sessions.attach_without_handshake(peer.clone(), binding, send, receive).await.unwrap();
+    } else {
+        // The `false` marks this end as the one that dialled.
+        sessions.attach(peer.clone(), binding, send, receive, false).await.unwrap();
+    }
     let batch = wire::encode(&ControlBatch { messages }).unwrap();
     let answer = sessions.call(&peer, &batch, Duration::from_secs(10)).await.unwrap();
     sessions.stop().await;

@@ -394,7 +394,13 @@ async fn join_session(
 ) {
     let peer: Identity = connection.identity().clone();
     let binding = Binding(connection.binding());
-    if let Err(error) = shared_state.sessions.attach(peer.clone(), binding, send, recv, is_server).await {
+    let sessions = &shared_state.sessions;
+    let attached = if connection.is_frugal() && (peer.is_hub() || shared_state.own.is_hub()) {
+        sessions.attach_without_handshake(peer.clone(), binding, send, recv).await
+    } else {
+        sessions.attach(peer.clone(), binding, send, recv, is_server).await
+    };
+    if let Err(error) = attached {
         tracing::warn!(%peer, %error, "actor session refused");
     }
 }

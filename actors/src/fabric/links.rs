@@ -527,6 +527,9 @@ impl LinksActor {
         if !from.is_hub() && from.cluster() != own.cluster() {
             return;
         }
+        // A hub names the lead first, so a starting node need not wait for gossip about it.
+        let mut seeks_lead =
+            from.is_hub() && state.addresses.is_empty() && self.config.observer.lead().is_none();
         for Hint { identity, address } in hints {
             let in_own_cluster = identity.cluster().is_some() && identity.cluster() == own.cluster();
             let has_room = state.addresses.len() < TARGETS_MAX || state.addresses.contains_key(&identity.id);
@@ -537,6 +540,9 @@ impl LinksActor {
             let previous = state.addresses.insert(identity.id, (identity.clone(), address));
             if previous.is_none_or(|(_, before)| before != address) {
                 state.has_new_addresses = true;
+                if std::mem::take(&mut seeks_lead) && self.shared_state.link(identity.id).is_none() {
+                    self.dial(now, &identity, state);
+                }
                 self.drive_membership(now, MembershipInput::Discovered(identity), state);
             }
         }
@@ -626,6 +632,6 @@ async fn watch(shared_state: Arc<SharedState>, myself: ChildRef<LinksMessage>) {
         }
         // The periodic upkeep makes up for a message that is dropped.
         let _ = myself.try_send(LinksMessage::Changed);
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(if shared_state.is_crowded() { 4 * TICK } else { TICK }).await;
     }
 }

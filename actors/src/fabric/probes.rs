@@ -25,6 +25,8 @@ const PROBES_PER_SECOND: u64 = 200;
 const DEVIATION_MIN: Duration = Duration::from_millis(3);
 /// Maximum number of echoes in a series. Each moves the estimate by an eighth (RFC 9002 §5.3).
 const SERIES_MAX: u32 = 24;
+/// Shortest and longest pause between series. It doubles while they recur, as on a busy machine.
+const SERIES_PAUSE: (Micros, Micros) = (Micros::from_secs(2), Micros::from_secs(64));
 /// Marks the nonces of a series, whose other bits count its echoes.
 const SERIES_NONCE: u32 = 0xffff_ff00;
 
@@ -40,6 +42,10 @@ struct Lane {
     was_pulse: bool,
     /// The send time of the last echo of a series.
     echo_sent: Option<BootTime>,
+    /// True if the round trip that started the series was above the estimate.
+    is_rising: bool,
+    /// The start of the last series, and the pause before the next.
+    last_series: Option<(BootTime, Micros)>,
 }
 
 impl ProbeLane {
@@ -63,12 +69,21 @@ impl ProbeLane {
             }
             _ => return None,
         };
-        let deviation = Duration::from_micros(now.since(sent).0).abs_diff(estimate);
+        let round_trip = Duration::from_micros(now.since(sent).0);
         // A series goes on to a closer match than starts one, or the next pulse would start another.
         let share = if count == 0 { 4 } else { 8 };
-        // An echo on its way belongs to a series that has not ended.
-        let is_under_way = lane.echo_sent.is_some_and(|at| now.since(at) < Micros::from_secs(3));
-        if deviation <= DEVIATION_MIN.max(estimate / share) || count >= SERIES_MAX || is_under_way {
+        if round_trip.abs_diff(estimate) <= DEVIATION_MIN.max(estimate / share) || count >= SERIES_MAX {
+            return None;
+        }
+        if count == 0 {
+            let pause = match lane.last_series {
+                Some((at, pause)) if now.since(at) < pause => return None,
+                Some((at, pause)) if now.since(at).0 < 2 * pause.0 => Micros(2 * pause.0).min(SERIES_PAUSE.1),
+                _ => SERIES_PAUSE.0,
+            };
+            (lane.last_series, lane.is_rising) = (Some((now, pause)), round_trip > estimate);
+        } else if lane.is_rising != (round_trip > estimate) {
+            // Round trips on both sides of the estimate are jitter.
             return None;
         }
         lane.echo_sent = Some(now);
@@ -109,7 +124,9 @@ pub(super) async fn receive(
                 continue;
             }
         };
-        if let Some(echo) = lane.on_probe(now, probe, is_pulse, connection.rtt()) {
+        if let Some(echo) = lane.on_probe(now, probe, is_pulse, connection.rtt())
+            && !shared_state.is_crowded()
+        {
             send_on(&connection, echo);
         }
         match probe {

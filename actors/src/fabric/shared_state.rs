@@ -12,6 +12,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
+use codeco_membership::spread::crowd::Crowd;
 use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps::{self, concerns_all, is_behind};
 use codeco_membership::spread::pacing::Pacing;
@@ -105,6 +106,7 @@ pub struct SharedState {
     link_changes: watch::Sender<u64>,
     /// Outstanding requests for other members' fact maps, with the peer that was asked.
     map_requests: Mutex<MapRequests>,
+    crowd: Mutex<Crowd>,
     /// Network coordinates of other members, each received directly from its owner.
     points: RwLock<BTreeMap<MemberId, Coordinate>>,
     /// Members that were removed permanently.
@@ -151,6 +153,7 @@ impl SharedState {
             sign: Arc::new(move |text| credentials.sign(text)),
         };
         Arc::new(Self {
+            crowd: Mutex::new(Crowd::new(own.id)),
             own,
             transport,
             router,
@@ -193,6 +196,16 @@ impl SharedState {
 
     fn state(&self) -> MutexGuard<'_, OwnState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn crowd(&self) -> MutexGuard<'_, Crowd> {
+        self.crowd.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `true` while many members of the cluster have just started. Work that can wait should.
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        self.crowd().next_round(boot_now()).is_some()
     }
 
     /// Changes this member's own facts; peers receive the change at the next flush. Returns `true` if
@@ -666,7 +679,18 @@ impl GossipSource for &SharedState {
     }
 
     fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        self.map_requests.lock().unwrap_or_else(PoisonError::into_inner).try_request(now, owner, peer)
+        let is_needed_soon = self.with_views(|views| {
+            let follows_owner = |view: &View| view.member().is_some_and(|fact| fact.lead == Some(owner));
+            views.get(owner).is_some() || views.get(peer).is_some_and(follows_owner)
+        });
+        let mut requests = self.map_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        requests.may_request(now, owner, peer)
+            && (is_needed_soon || self.crowd().try_fetch(now))
+            && requests.try_request(now, owner, peer)
+    }
+
+    fn next_round(&self, now: BootTime) -> Option<BootTime> {
+        self.crowd().next_round(now)
     }
 
     fn hints_for(&self, peer: &Identity, since: u64, sites: usize) -> Vec<Hint> {

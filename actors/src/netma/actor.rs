@@ -123,7 +123,10 @@ pub fn netma_child(
     change_driven_child("netma", policy, SAMPLE_INTERVAL, triggers, move || {
         let (tick_monitor, callback) = (Arc::clone(&shared_monitor), Arc::clone(&shared_callback));
         async move {
-            tick_monitor.sample().into_iter().for_each(|update| callback(update));
+            // Round trips in a crowd measure the members' queues and not their links.
+            if !tick_monitor.shared_state.is_crowded() {
+                tick_monitor.sample().into_iter().for_each(|update| callback(update));
+            }
             Ok(())
         }
         .boxed()

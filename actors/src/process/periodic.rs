@@ -16,6 +16,11 @@ const REST_AFTER: Duration = Duration::from_secs(15);
 /// Interval between the runs of a resting task. All share it, so they cost one wake-up.
 const REST_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Number of runs in a row, each caused by a change, after which the minimum interval grows by itself.
+const STREAK_PER_SLOWDOWN: u32 = 4;
+/// Maximum factor by which it grows.
+const SLOWDOWN_MAX: u32 = 5;
+
 /// Messages of a periodic actor.
 #[derive(Debug)]
 pub enum PeriodicMessage {
@@ -103,7 +108,7 @@ fn run_on_change(
     let (spec, child) = periodic_spec(name, policy, work);
     let ticker_ref = child.clone();
     tokio::spawn(async move {
-        let (mut changed_at, mut is_change) = (Instant::now(), true);
+        let (mut changed_at, mut is_change, mut streak) = (Instant::now(), true, 0_u32);
         loop {
             for trigger in &mut triggers {
                 trigger.mark_unchanged();
@@ -111,7 +116,11 @@ fn run_on_change(
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticker_ref.try_send(PeriodicMessage::Tick);
             if is_change {
-                tokio::time::sleep(intervals.min).await;
+                // Changes that never pause are collected for longer.
+                let slowdown = (streak / STREAK_PER_SLOWDOWN + 1).min(SLOWDOWN_MAX);
+                tokio::time::sleep((slowdown * intervals.min).min(intervals.max)).await;
+                let goes_on = triggers.iter().any(|trigger| trigger.has_changed().unwrap_or(false));
+                streak = if goes_on { streak.saturating_add(1) } else { 0 };
             }
             let interval = if changed_at.elapsed() < REST_AFTER {
                 intervals.max

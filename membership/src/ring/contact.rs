@@ -19,7 +19,7 @@ const REDIAL_MAX: Micros = Micros::from_secs(60);
 const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
 /// A member with fewer connections than this also dials unmet members: those whose life is still unknown.
-const CONTACTS: usize = 3;
+const CONTACTS: usize = 2;
 /// Time for which members must have stopped arriving before an outgrown graph is rebuilt.
 const ARRIVALS_PAUSE: Micros = Micros::from_millis(500);
 

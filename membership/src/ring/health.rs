@@ -38,6 +38,13 @@ impl LocalHealth {
         }
     }
 
+    /// Raises the multiplier to its initial value.
+    pub(super) fn keep_initial(&mut self, now: BootTime) {
+        if self.multiplier <= MULTIPLIER_INITIAL {
+            (self.multiplier, self.next_decrease) = (MULTIPLIER_INITIAL, now + FALLS_AFTER);
+        }
+    }
+
     /// Decrements the multiplier for the time that has passed.
     pub(super) fn decay(&mut self, now: BootTime) {
         while self.multiplier > 0 && now >= self.next_decrease {

@@ -270,6 +270,13 @@ impl Ring {
         }
     }
 
+    /// Keeps the timeouts as long as after a start, because the peers are known to be busy.
+    pub fn expect_slowness(&mut self, now: BootTime) {
+        self.fast_path.discount_wait(now);
+        self.exit_fast_path();
+        self.health.keep_initial(now);
+    }
+
     /// Marks all known members as alive in `life`, and rebuilds the graph.
     pub fn assume_all_alive(&mut self, life: Life) {
         self.exit_fast_path();
@@ -373,13 +380,12 @@ impl Ring {
         FastPathParams { until, view, timing: self.probe_timing(), window: self.window(), late }
     }
 
-    /// Returns `true` if a suspicion, an accusation or a resulting change is waiting on a timer.
+    /// Returns `true` if a suspicion, an accusation or isolation is waiting on a timer.
     fn has_pending_timers(&self) -> bool {
         // Votes that were withdrawn or have led to a death are retained, but need no timer.
         !self.members.suspects().is_empty()
             || !self.accused.is_empty()
             || !self.unreachable.is_empty()
-            || self.unsettled.is_some()
             || self.cut_off.is_some()
             || self.accusing.iter().any(|index| self.members.liveness(*index) == Liveness::Alive)
     }
@@ -388,6 +394,7 @@ impl Ring {
     /// all peers answer.
     fn is_steady(&self) -> bool {
         !self.has_pending_timers()
+            && self.unsettled.is_none()
             && self.accusing.is_empty()
             && self.votes.living_targets().is_empty()
             && self.edges.iter().all(|(_, edge)| edge.is_steady())
@@ -434,6 +441,7 @@ impl Ring {
         if let Some(at) = self.fast_path.next_deadline(now) {
             return at.max(soonest);
         }
+        // A view that only has to settle can wait for the regular tick.
         if self.has_pending_timers() {
             return soonest;
         }

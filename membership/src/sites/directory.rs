@@ -93,7 +93,7 @@ impl Directory {
         self.listings.get(&member).map(|(_, listing)| listing)
     }
 
-    /// Returns the hints of `own` for `peer`: the members of its cluster that changed after `since`, the leads
+    /// Returns the hints of `own` for `peer`: the members of its cluster that changed after `since`, its lead first; the leads
     /// of the `sites` clusters nearest to it, and deputies of the own cluster.
     #[must_use]
     pub fn hints_for(&self, own: &Identity, peer: &Identity, since: u64, sites: usize) -> Vec<Hint> {
@@ -102,7 +102,11 @@ impl Directory {
         let deputies = deputies.flat_map(|ours| self.members(ours, 0).take(DEPUTIES));
         let leads = nearest(&self.leads, &place(cluster), sites).into_iter().flat_map(|(_, leads)| leads);
         let foreign = deputies.chain(leads.filter_map(|id| self.listing(*id)));
-        let members = self.members(cluster, since).filter(|it| it.identity.id != peer.id);
+        let mut members: Vec<&Listing> =
+            self.members(cluster, since).filter(|it| it.identity.id != peer.id).collect();
+        // A starting node dials the first at once.
+        members.sort_by_key(|it| !it.is_lead);
+        let members = members.into_iter();
         let addresses = foreign
             .map(|it| (it, it.outside))
             .chain(members.take(MEMBERS_HINTED_MAX).map(|it| (it, it.inside)));

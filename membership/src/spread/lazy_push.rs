@@ -133,13 +133,18 @@ pub struct MapRequests {
 }
 
 impl MapRequests {
+    /// Returns `true` if no request for the map of `owner` keeps `peer` from being asked.
+    #[must_use]
+    pub fn may_request(&self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
+        self.asked.get(&owner).is_none_or(|(asked_peer, asked_at)| {
+            now.since(*asked_at) >= if *asked_peer == peer { SAME_PEER_RETRY } else { DELIVERY_TIMEOUT }
+        })
+    }
+
     /// Returns `true` if `peer` may be asked for the map of `owner`, and records the request in that case.
     pub fn try_request(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        if let Some((asked_peer, asked_at)) = self.asked.get(&owner) {
-            let wait = if *asked_peer == peer { SAME_PEER_RETRY } else { DELIVERY_TIMEOUT };
-            if now.since(*asked_at) < wait {
-                return false;
-            }
+        if !self.may_request(now, owner, peer) {
+            return false;
         }
         if self.asked.len() >= LIST_MAX {
             self.asked.retain(|_, (_, asked_at)| now.since(*asked_at) < SAME_PEER_RETRY);

@@ -45,7 +45,7 @@ const HINTS_EVERY: u32 = 3;
 const SITES_HINTED_TO_OLDER: usize = 256;
 /// Maximum number of direct facts in one message.
 const DIRECT_FACTS_PER_FRAME: usize = 256;
-/// Pause between checks for changed address hints, per hint. `HINTS_PAUSE_MAX` is the upper bound.
+/// Pause between checks for changed address hints, per hint that the peer has. `HINTS_PAUSE_MAX` is the upper bound.
 const PAUSE_PER_HINT: Micros = Micros::from_millis(10);
 const HINTS_PAUSE_MAX: Micros = Micros::from_millis(500);
 
@@ -91,6 +91,11 @@ pub trait GossipSource {
     /// Returns the number of other clusters about which this member wants hints.
     fn sites_wanted(&self) -> usize {
         SITES_HINTED
+    }
+
+    /// Returns the time of the next round of gossip while there is a [crowd](super::crowd).
+    fn next_round(&self, _now: BootTime) -> Option<BootTime> {
+        None
     }
 }
 
@@ -160,6 +165,10 @@ pub struct GossipSender {
     /// The number of other clusters that the peer wants hints about, and the number that it was asked for.
     sites_for_peer: usize,
     sites_asked: usize,
+    /// In a crowd, gossip that is not urgent waits until then.
+    quiet_until: BootTime,
+    /// True if a poll was skipped for that reason.
+    is_held: bool,
 }
 
 impl GossipSender {
@@ -198,6 +207,8 @@ impl GossipSender {
             direct_replaces: false,
             sites_for_peer: SITES_HINTED,
             sites_asked: SITES_HINTED,
+            quiet_until: BootTime(0),
+            is_held: false,
         }
     }
 
@@ -246,6 +257,11 @@ impl GossipSender {
         source: &mut impl GossipSource,
     ) -> Result<Vec<GossipMessage>, Unsigned> {
         let mut messages = Vec::new();
+        self.is_held = now < self.quiet_until && self.can_wait();
+        if self.is_held {
+            self.deliver(source, &mut messages);
+            return Ok(messages);
+        }
         // The first poll opens the stream.
         if !std::mem::replace(&mut self.opened, true) && self.same_cluster {
             // No maps are forwarded until the peer has sent its own versions.
@@ -285,6 +301,7 @@ impl GossipSender {
                 messages.push(GossipMessage::Have(std::mem::take(&mut self.map_requests)));
             }
         }
+        self.quiet_until = source.next_round(now).unwrap_or(BootTime(0));
         Ok(messages)
     }
 
@@ -292,6 +309,9 @@ impl GossipSender {
     /// rest.
     #[must_use]
     pub fn next_deadline(&self) -> Option<BootTime> {
+        if self.is_held {
+            return Some(self.quiet_until);
+        }
         let has_queued = !(self.rumors.is_empty() && self.map_requests.is_empty());
         let times = [
             self.send_own_at,
@@ -302,7 +322,20 @@ impl GossipSender {
             (!self.is_frugal).then_some(self.next_heartbeat_at),
             (self.direct_replaces || !self.direct.is_empty()).then_some(BootTime(0)),
         ];
-        times.into_iter().flatten().min()
+        times
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|at| if self.can_wait() { at.max(self.quiet_until) } else { at })
+    }
+
+    /// Returns `true` if the queued rumors only tell of arrivals. A suspicion or its refutation cannot wait.
+    fn can_wait(&self) -> bool {
+        self.quiet_until != BootTime(0)
+            && self.rumors.iter().all(|rumor| match rumor {
+                Rumor::Alive { life, .. } => life.refutations == 0,
+                other => matches!(other, Rumor::Living(_) | Rumor::Dead(_)),
+            })
     }
 
     /// Returns `true` if a change of [`GossipSource::address_changes`] must wake this sender now.
@@ -334,7 +367,9 @@ impl GossipSender {
         let target = source.flushed_version();
         if target != self.latest_version {
             self.latest_version = target;
-            self.send_own_at = self.send_own_at.or(Some(now + COALESCE));
+            // A round has collected changes already.
+            let pause = if source.next_round(now).is_some() { Micros(0) } else { COALESCE };
+            self.send_own_at = self.send_own_at.or(Some(now + pause));
         }
         if !self.own_due && self.send_own_at.is_none_or(|at| at > now) {
             return Ok(());
@@ -383,7 +418,9 @@ impl GossipSender {
             self.cluster_view_changes = view_changes;
             if self.lazy_push.peer_versions().is_some() && !self.offer_due {
                 self.offer_due = true;
-                self.next_offer_at = self.next_offer_at.max(now + COALESCE);
+                if source.next_round(now).is_none() {
+                    self.next_offer_at = self.next_offer_at.max(now + COALESCE);
+                }
             }
         }
         if self.offer_due && now >= self.next_offer_at {
@@ -441,7 +478,9 @@ impl GossipSender {
         }
         let mut hints = source.hints_for(&self.peer, self.hinted_at_change, self.sites_for_peer);
         self.hinted_at_change = address_changes;
-        let pause = Micros(PAUSE_PER_HINT.0.saturating_mul(hints.len() as u64).min(HINTS_PAUSE_MAX.0));
+        let pause = Micros(
+            PAUSE_PER_HINT.0.saturating_mul(hints.len().max(self.hinted.len()) as u64).min(HINTS_PAUSE_MAX.0),
+        );
         (self.hints_due, self.next_hints_at) = (false, now + pause);
         // Keep only the hints whose address differs from the one last sent, and remember them.
         hints.retain(|hint| self.hinted.insert(hint.identity.id, hint.address) != Some(hint.address));

@@ -72,7 +72,7 @@ impl World {
                 self.close(host, machine_of(member), DisconnectReason::Unneeded)?;
             }
             MembershipOutput::TimedOut(member) => {
-                self.close(host, machine_of(member), DisconnectReason::Lost)?
+                self.close(host, machine_of(member), DisconnectReason::Lost)?;
             }
             MembershipOutput::Changed { liveness, .. } => {
                 self.counts.deaths += u64::from(liveness == Liveness::Dead);

@@ -10,12 +10,15 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::{PeerConnection, is_relayed};
 
 use super::{LinksActor, LinksState, TICK};
+use crate::clock::wall_now;
 use crate::fabric::link::{self, SessionRole};
 
 /// Longest interval between upkeeps. One is done early if the actor is awake in the second half of it.
 const INTERVAL_MAX: Micros = Micros::from_secs(8);
 /// Interval between upkeeps while something waits for a timer.
 const INTERVAL_BUSY: Micros = Micros::from_millis(500);
+/// Shortest interval between upkeeps while many members start.
+const INTERVAL_CROWDED: Micros = Micros::from_millis(300);
 /// Shortest interval between upkeeps for each connection, because an upkeep visits them all.
 const PAUSE_PER_LINK: Micros = Micros(250);
 /// Time after which a member of another cluster that was let go is forgotten. One that still needs the
@@ -41,7 +44,8 @@ impl LinksActor {
     /// Returns the earliest time of the next upkeep.
     pub(super) fn earliest_upkeep(&self, state: &LinksState) -> BootTime {
         let pause = Micros(PAUSE_PER_LINK.0 * self.shared_state.links().len() as u64);
-        state.last_upkeep + pause.max(TICK.into())
+        state.last_upkeep
+            + pause.max(if self.shared_state.is_crowded() { INTERVAL_CROWDED } else { TICK.into() })
     }
 
     /// Does the upkeep if it is due, and schedules the next.
@@ -52,6 +56,11 @@ impl LinksActor {
         state.last_upkeep = now;
         // Each change of liveness causes an upkeep, so the views stay fresh until the next is overdue.
         let alive = if state.membership.is_cut_off() { Vec::new() } else { state.membership.living_since() };
+        let is_crowded =
+            self.shared_state.crowd().observe(wall_now(), alive.iter().map(|(_, started)| *started));
+        if is_crowded {
+            state.membership.expect_slowness(now);
+        }
         self.shared_state.refresh(now, now + INTERVAL_MAX + INTERVAL_BUSY, alive);
         self.shared_state.update_readers(self.config.observer.lead());
         self.update_pinned_targets(now, state);
@@ -68,7 +77,7 @@ impl LinksActor {
         let timers = [
             next_dial,
             state.routes.next_upgrade(now),
-            (is_busy || !state.released.is_empty()).then_some(now + INTERVAL_BUSY),
+            (is_busy || is_crowded || !state.released.is_empty()).then_some(now + INTERVAL_BUSY),
             (!state.missing.is_empty()).then_some(now),
         ];
         let next = timers.into_iter().flatten().fold(now + INTERVAL_MAX, BootTime::min);
