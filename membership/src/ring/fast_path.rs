@@ -12,15 +12,23 @@ use codeco_protocol::units::{BootTime, Micros};
 use super::probe_state::{ProbeState, ProbeTiming};
 use crate::MembershipOutput;
 
+/// Number of connections up to which one input may cost a scan of them all. A hub has thousands, and a reply
+/// from each.
+pub(super) const SCANNED_MAX: usize = 64;
+
 /// State of the fast path. The full path also uses `last_tick`, `sequence` and `rng`.
 #[derive(Debug, Clone)]
 pub(super) struct FastPath {
     /// `None` while the fast path is inactive.
     params: Option<FastPathParams>,
-    /// Connections in probe order: members of our cluster, then all others, called outsiders.
+    /// Connections in probe order: members of our cluster, then all others, called outsiders, by id.
     contacts: Vec<(MemberId, ProbeState)>,
     /// Number of `contacts` that are members of our cluster.
     peers: usize,
+    /// Number of `contacts` whose reply is outstanding.
+    awaited: usize,
+    /// Among many `contacts`, their earliest deadline as of the last scan. A sign of life only postpones one.
+    earliest: Option<BootTime>,
     pub(super) last_tick: BootTime,
     pub(super) sequence: u32,
     pub(super) rng: fastrand::Rng,
@@ -43,7 +51,8 @@ pub(super) struct FastPathParams {
 
 impl FastPath {
     pub(super) fn new(rng: fastrand::Rng, now: BootTime) -> Self {
-        Self { params: None, contacts: Vec::new(), peers: 0, last_tick: now, sequence: 0, rng }
+        let (params, contacts, earliest) = Default::default();
+        Self { params, contacts, peers: 0, awaited: 0, earliest, last_tick: now, sequence: 0, rng }
     }
 
     /// Activates the fast path.
@@ -58,6 +67,21 @@ impl FastPath {
         self.contacts.extend(peers);
         self.peers = self.contacts.len();
         self.contacts.extend(outsiders);
+        self.scan();
+    }
+
+    fn scan(&mut self) {
+        let states = || self.contacts.iter().map(|(_, state)| state);
+        self.awaited = states().filter(|state| state.awaiting.is_some()).count();
+        // A ping is repeated before its timeout, so the next ping is the earliest deadline.
+        let are_many = self.contacts.len() > SCANNED_MAX;
+        self.earliest = are_many.then(|| states().map(|state| state.next_ping).min()).flatten();
+    }
+
+    fn index_of(&self, member: MemberId) -> Option<usize> {
+        let (peers, outsiders) = self.contacts.split_at(self.peers);
+        let outsider = || outsiders.binary_search_by_key(&member, |(id, _)| *id).ok();
+        peers.iter().position(|(id, _)| *id == member).or_else(|| Some(self.peers + outsider()?))
     }
 
     /// Deactivates the fast path. Returns each connection's probe state, in the order given on entry.
@@ -69,6 +93,9 @@ impl FastPath {
     /// Returns the earliest deadline; `None` if the fast path is inactive.
     pub(super) fn next_deadline(&self, now: BootTime) -> Option<BootTime> {
         let params = self.params.as_ref()?;
+        if let Some(earliest) = self.earliest {
+            return Some(earliest.min(params.until));
+        }
         let deadlines = self.contacts.iter().map(|(_, state)| state.next_deadline(now, params.window));
         Some(deadlines.fold(params.until, BootTime::min))
     }
@@ -88,10 +115,7 @@ impl FastPath {
         self.discount_wait(now);
         // The full path takes over at its deadline, after a stall of this process, and while a reply is
         // outstanding.
-        if now >= until
-            || now.since(self.last_tick) > late
-            || self.contacts.iter().any(|(_, state)| state.awaiting.is_some())
-        {
+        if now >= until || now.since(self.last_tick) > late || self.awaited > 0 {
             return false;
         }
         self.last_tick = now;
@@ -103,6 +127,7 @@ impl FastPath {
                 out.push(MembershipOutput::Send { to: *id, probe });
             }
         }
+        self.scan();
         true
     }
 
@@ -115,7 +140,7 @@ impl FastPath {
         out: &mut Vec<MembershipOutput>,
     ) -> bool {
         let Some(FastPathParams { view, timing, .. }) = self.params else { return false };
-        let Some(index) = self.contacts.iter().position(|(id, _)| *id == from) else { return false };
+        let Some(index) = self.index_of(from) else { return false };
         // An outsider's digest covers another cluster, so it is not compared.
         let agrees = |theirs| theirs == view || index >= self.peers;
         match probe {
@@ -127,7 +152,12 @@ impl FastPath {
             Probe::Pong { view: theirs, .. } if agrees(theirs) => {}
             _ => return false,
         }
+        let was_awaited = self.contacts[index].1.awaiting.is_some();
         self.contacts[index].1.record_contact(now, &mut self.rng);
+        self.awaited -= usize::from(was_awaited);
+        if was_awaited && self.awaited == 0 && self.earliest.is_some() {
+            self.scan();
+        }
         true
     }
 }

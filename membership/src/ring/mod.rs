@@ -48,7 +48,7 @@ use codeco_protocol::gossip::{Life, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use edge::{Edge, Edges};
-use fast_path::{FastPath, FastPathParams};
+use fast_path::{FastPath, FastPathParams, SCANNED_MAX};
 pub(crate) use graph::mix;
 use graph::{Graph, Reachability};
 use health::LocalHealth;
@@ -436,6 +436,10 @@ impl Ring {
         }
         if self.has_pending_timers() {
             return soonest;
+        }
+        if self.connected_outsiders > SCANNED_MAX as u64 {
+            // The shell asks after every input, so regular ticks cost less than finding the next deadline.
+            return (self.fast_path.last_tick + self.config.retry).max(soonest);
         }
         let edges = self.edges.iter().map(|(_, edge)| edge);
         let edges = edges.chain(self.outsiders.values().map(|outsider| &outsider.edge));

@@ -95,7 +95,7 @@ impl Ring {
 
     /// Probes the outsiders that were heard longest ago. A silent member may be the first sign of a cut, and
     /// brakes must see its extent before anything counts as lost.
-    pub(super) fn sample_outsiders(&mut self, now: BootTime) {
+    pub(super) fn sample_outsiders(&mut self, now: BootTime, silent: usize) {
         let recent = self.config.retry;
         let edges = self.outsiders.values_mut().map(|outsider| &mut outsider.edge);
         let mut unasked: Vec<_> = edges
@@ -103,6 +103,6 @@ impl Ring {
             .filter(|edge| now.since(edge.probe_state.last_contact) > recent)
             .collect();
         unasked.sort_by_key(|edge| edge.probe_state.last_contact);
-        unasked.into_iter().take(SAMPLE_MAX).for_each(|edge| edge.probe_now(now));
+        unasked.into_iter().take(SAMPLE_MAX * silent).for_each(|edge| edge.probe_now(now));
     }
 }

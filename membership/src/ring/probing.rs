@@ -47,9 +47,9 @@ impl Ring {
         self.fast_path.sequence = sequence;
     }
 
-    /// Probes a connected member at once.
+    /// Probes a connected member at once, unless its reply is outstanding already.
     pub(super) fn on_doubt(&mut self, now: BootTime, member: MemberId, out: &mut Vec<MembershipOutput>) {
-        if let Some(edge) = self.edge_mut(member, now) {
+        if let Some(edge) = self.edge_mut(member, now).filter(|edge| edge.probe_state.awaiting.is_none()) {
             edge.probe_now(now);
             self.probe(now, out);
         }
@@ -175,8 +175,8 @@ impl Ring {
             out.push(MembershipOutput::Changed { member, liveness: verdict });
             new_suspects += usize::from(verdict == Liveness::Suspect);
         }
-        for _ in 0..new_suspects {
-            self.sample_outsiders(now);
+        if new_suspects > 0 {
+            self.sample_outsiders(now, new_suspects);
         }
     }
 }

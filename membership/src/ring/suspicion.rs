@@ -127,7 +127,7 @@ impl Ring {
             return;
         }
         self.next_probe_all = now + self.window();
-        self.sample_outsiders(now);
+        self.sample_outsiders(now, 1);
         let recent = self.config.retry;
         for (_, edge) in
             self.edges.iter_mut().filter(|(_, edge)| now.since(edge.probe_state.last_contact) > recent)

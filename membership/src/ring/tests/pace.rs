@@ -111,3 +111,22 @@ fn doubted_member_is_probed_at_once_and_a_silent_connection_is_given_up() {
         "{given_up:?}"
     );
 }
+
+#[test]
+fn hub_of_many_waits_for_the_last_reply_and_then_rests() {
+    let mut ring = hub_of(1_000);
+    let (mut now, mut pings) = (ms(60_000), Vec::new());
+    while pings.len() < 2 {
+        now = ring.next_tick(now);
+        pings.clear();
+        ring.handle(now, MembershipInput::Tick, &mut pings);
+    }
+    let retry_at = now + RingConfig::lan().retry;
+    for ping in pings {
+        assert_eq!(ring.next_tick(now), retry_at);
+        let MembershipOutput::Send { to, probe: Probe::Ping { sequence, view, .. } } = ping else { panic!() };
+        let probe = Probe::Pong { sequence, view };
+        ring.handle(now, MembershipInput::Probe { from: to, probe }, &mut Vec::new());
+    }
+    assert!(ring.next_tick(now) > retry_at);
+}
