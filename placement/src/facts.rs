@@ -234,12 +234,6 @@ fn copy_fact(replica: &ReplicaId, spec: &WorkloadSpec, digest: &CopyDigest) -> R
 /// backup: epoch, revision, and always `true`.
 pub type AppDigest = (Epoch, u64, bool);
 
-/// Returns digests of the applications that a home owns or keeps backups of.
-#[must_use]
-pub fn app_digests(home: &Home) -> BTreeMap<AppUid, AppDigest> {
-    home.uids_after(None).filter_map(|uid| Some((uid, app_digest(home, uid)?))).collect()
-}
-
 /// Builds the facts of the applications for which `changed` returns `true`.
 #[must_use]
 pub fn app_facts(home: &Home, changed: impl Fn(&AppUid) -> bool) -> Vec<AppFact> {

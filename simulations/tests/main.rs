@@ -11,6 +11,7 @@ mod fleet;
 mod golden;
 mod membership;
 mod rules;
+mod scale;
 mod schedules;
 mod usecases;
 mod waves;

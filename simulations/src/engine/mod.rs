@@ -1,10 +1,12 @@
 //! The parts that all simulations share: event queue, clocks, event log, container runtime, and invariant
 //! checks.
 
+pub(crate) mod alarm;
 pub(crate) mod clock;
 pub(crate) mod invariant;
 pub(crate) mod log;
 pub(crate) mod memory;
+pub(crate) mod probes;
 pub(crate) mod queue;
 pub(crate) mod replay;
 pub(crate) mod runtime;

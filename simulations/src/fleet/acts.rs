@@ -17,7 +17,7 @@ use super::machine::FOREVER;
 use super::net::{MILLION, MachineSet};
 use super::scenario::{Act, FaultKind};
 use super::world::{Core, Event, World};
-use crate::engine::invariant::Violation;
+use crate::engine::invariant::{Invariant, Violation};
 
 /// Converts seconds to microseconds.
 pub(crate) fn micros(seconds: f64) -> u64 {
@@ -68,7 +68,40 @@ impl World {
             Act::EmptyHub { .. } => Ok(()),
             Act::ClusterLost { cluster } if *cluster < self.clusters.len() => self.cluster_lost(*cluster),
             Act::ClusterLost { .. } => Ok(()),
+            Act::CutShare { percent, for_s, lot } => {
+                let clusters = self.share_of_clusters(*percent, *lot).into_iter();
+                let inside: Vec<usize> = clusters.flat_map(|cluster| self.nodes_of(cluster)).collect();
+                self.cut_off(&inside, micros(*for_s));
+                Ok(())
+            }
+            Act::LoseClusters { percent, declared_after_s, lot } => {
+                for cluster in self.share_of_clusters(*percent, *lot) {
+                    self.nodes_of(cluster).try_for_each(|host| self.lose_machine(host))?;
+                    self.after(micros(*declared_after_s), Event::Act(Box::new(Act::ClusterLost { cluster })));
+                }
+                Ok(())
+            }
+            Act::LoseHub { hub } if *hub < self.scenario.fleet.hubs => self.lose_machine(*hub),
+            Act::LoseHub { .. } => Ok(()),
+            Act::Converged => match self.find_unconverged().or_else(|| self.views_differ()) {
+                Some(problem) => Err(Violation::of(Invariant::Converges, problem)),
+                None => Ok(()),
+            },
         }
+    }
+
+    /// Draws `percent` of the clusters.
+    fn share_of_clusters(&self, percent: f64, lot: u64) -> Vec<usize> {
+        let mut clusters: Vec<usize> = (0..self.clusters.len()).collect();
+        fastrand::Rng::with_seed(lot).shuffle(&mut clusters);
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
+        clusters.truncate((clusters.len() as f64 * percent / 100.0).round() as usize);
+        clusters
+    }
+
+    fn lose_machine(&mut self, host: usize) -> Result<(), Violation> {
+        self.machines[host].down_until = FOREVER;
+        self.reboot(host)
     }
 
     fn random_node(&self, rng: &mut fastrand::Rng) -> usize {
@@ -208,12 +241,12 @@ impl World {
             .cut(MachineSet::of(count, from.iter().copied()), MachineSet::of(count, to.iter().copied()));
         self.log.line(self.now, format_args!("cut {cut} from {from:?} to {to:?}"));
         self.after(span, Event::Heal { cut });
-        self.watch_cut_links();
     }
 
     /// Cuts the machines `inside` off from all others for `span`.
     pub(crate) fn cut_off(&mut self, inside: &[usize], span: u64) {
-        let outside: Vec<usize> = (0..self.machines.len()).filter(|host| !inside.contains(host)).collect();
+        let set = MachineSet::of(self.machines.len(), inside.iter().copied());
+        let outside: Vec<usize> = (0..self.machines.len()).filter(|host| !set.contains(*host)).collect();
         self.cut(inside, &outside, span);
         self.cut(&outside, inside, span);
     }
@@ -345,20 +378,21 @@ impl World {
     }
 
     pub(crate) fn set_cluster_drained(&mut self, cluster: usize, drained: bool) -> Result<(), Violation> {
+        self.drained_clusters.insert(cluster);
         let name = self.clusters[cluster].clone();
         self.command_all_homes(|home, now, out| {
             home.drain_cluster(now, &name, drained, out);
         })
     }
 
-    /// Applies an operator's command to every running home.
+    /// Applies an operator's command to every running home that is in use.
     fn command_all_homes(
         &mut self,
         mut command: impl FnMut(&mut Home, BootTime, &mut Vec<HomeOutput>),
     ) -> Result<(), Violation> {
         for host in 0..self.machines.len() {
             let now = self.read_clock(host);
-            let process = self.machines[host].process.as_mut();
+            let process = self.machines[host].process.as_mut().filter(|it| it.home_feed.fed_at.is_some());
             let Some(home) = process.and_then(|process| process.home.as_mut()) else { continue };
             let mut out = Vec::new();
             command(home, now, &mut out);
@@ -391,7 +425,7 @@ impl World {
                 self.set_maintenance(host, Maintenance::Open)?;
             }
         }
-        for cluster in 0..self.clusters.len() {
+        for cluster in self.drained_clusters.clone() {
             self.set_cluster_drained(cluster, false)?;
         }
         self.compare_snapshots()?;

@@ -1,5 +1,7 @@
 //! Control messages between simulated processes. `from` and `to` are indices of machines.
 
+use std::collections::BTreeMap;
+
 use codeco_placement::cores::Core as _;
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::home::Home;
@@ -7,6 +9,7 @@ use codeco_placement::ledger::LedgerInput;
 use codeco_placement::senders::may_send;
 use codeco_protocol::messages::{Addressee, ControlMessage};
 
+use super::net::CALL_TIMEOUT;
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
@@ -17,11 +20,13 @@ impl World {
     /// Sends the control messages of one step, as one ordered batch per recipient.
     pub(crate) fn send_control(&mut self, from: usize, messages: Vec<(usize, ControlMessage)>) {
         let mut batches: Vec<(usize, Vec<ControlMessage>)> = Vec::new();
+        let mut positions = BTreeMap::new();
         for (to, message) in messages {
-            match batches.iter_mut().find(|(recipient, _)| *recipient == to) {
-                Some((_, batch)) => batch.push(message),
-                None => batches.push((to, vec![message])),
-            }
+            let position = *positions.entry(to).or_insert_with(|| {
+                batches.push((to, Vec::new()));
+                batches.len() - 1
+            });
+            batches[position].1.push(message);
         }
         for (to, batch) in batches {
             self.send(from, to, batch);
@@ -40,8 +45,20 @@ impl World {
         let Some(process) = &self.machines[from].process else { return };
         let now = self.now;
         // A link carries messages from `session_at` on, when its handshake is complete.
-        let is_connected = process.links.get(&to).is_some_and(|link| link.session_at <= now);
-        if !is_connected || !self.net.passes(from, to) {
+        let Some(link) = process.links.get(&to).filter(|link| link.session_at <= now).map(|link| link.id)
+        else {
+            self.counts.undelivered += count;
+            return;
+        };
+        let (passes, is_known) = (self.net.passes(from, to), self.has_link(to, from, link));
+        let is_paused = self.machines[to].paused_until > now + CALL_TIMEOUT;
+        if !passes || !is_known || is_paused || !self.net.passes(to, from) {
+            self.time_call_out(from, to);
+        }
+        if passes && !is_known {
+            self.reset(to, from, link);
+        }
+        if !passes || !is_known {
             self.counts.undelivered += count;
             return;
         }
@@ -64,6 +81,7 @@ impl World {
         let count = messages.len() as u64;
         let Some(delay) = self.net.batch_delay(from, to, &mut self.rng) else {
             self.counts.lost += count;
+            self.time_call_out(from, to);
             return;
         };
         // A delay of half a second or more counts as "delayed".

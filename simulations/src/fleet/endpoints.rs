@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use codeco_placement::spec::app_spec;
 use codeco_protocol::ids::AppUid;
-use codeco_protocol::units::WallTime;
 
 use super::scenario::Act;
 use super::world::{Event, World};
@@ -62,8 +61,8 @@ impl World {
         // The argument of `resolve` is the generation.
         let resolved = manifest.resolve(1).map_err(|errors| to_violation(format!("{errors:?}")))?;
         let spec = app_spec(resolved, &manifest, uid_of(app, instance));
-        self.inform_home(host)?;
-        let (now, wall) = (self.read_clock(host), WallTime(self.now / 1_000));
+        self.put_home_to_use(host)?;
+        let (now, wall) = (self.read_clock(host), self.wall());
         let mut out = Vec::new();
         let home = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut());
         let applied = home.map(|home| home.apply(now, wall, spec, &mut out));

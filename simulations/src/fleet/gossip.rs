@@ -7,19 +7,35 @@
 use codeco_membership::spread::sender::{GossipSource as _, Outgoing};
 use codeco_membership::{DisconnectReason, MembershipInput, StateError};
 use codeco_protocol::gossip::{Fact, FactKey, GossipMessage};
-use codeco_protocol::ids::Identity;
 
-use super::links::RECONCILE_DELAY;
 use super::planted::PlantedDefect;
 use super::process::Link;
 use super::world::{Event, World};
-use crate::engine::invariant::Violation;
+use crate::engine::invariant::{Invariant, Violation};
 
 /// Initial and maximum delay, in microseconds, before resending data that hit a network cut. The delay
 /// doubles each time.
 const RESEND: (u64, u64) = (60_000, 1_000_000);
+/// Delay before changed addresses wake the gossip senders: the least, and that for each connection. A hub
+/// takes about this long to wake them all.
+const HINTS_DELAY: (u64, u64) = (1_000, 50);
 
 impl World {
+    /// Schedules the hints that follow a change of addresses.
+    pub(super) fn schedule_hints(&mut self, host: usize) {
+        let life = self.machines[host].life;
+        let Some(process) = &mut self.machines[host].process else { return };
+        if process.ticks.hints.is_none() {
+            let when = self.now + HINTS_DELAY.0.max(HINTS_DELAY.1 * process.links.len() as u64);
+            process.ticks.hints = Some(when);
+            self.queue.push(when, Event::SendHints { host, life });
+        }
+    }
+
+    pub(super) fn wake_gossip_for_hints(&mut self, host: usize) {
+        self.wake_gossip_where(host, |link| link.sender.wakes_on_address_change());
+    }
+
     /// Wakes the gossip sender of every connection of a process.
     pub(crate) fn wake_gossip(&mut self, host: usize) {
         self.wake_gossip_where(host, |_| true);
@@ -106,10 +122,13 @@ impl World {
         link_id: u64,
         message: GossipMessage,
     ) -> Result<(), Violation> {
+        let passes = self.net.passes(from, to);
         if !self.has_link(to, from, link_id) {
+            if passes {
+                self.reset(to, from, link_id);
+            }
             return Ok(());
         }
-        let passes = self.net.passes(from, to);
         let now = self.now;
         let Some(connection) = self.machines[to].process.as_mut().and_then(|p| p.links.get_mut(&from)) else {
             return Ok(());
@@ -142,19 +161,18 @@ impl World {
         // For the view check: the owner of the facts, the version known before, and the owner's life if it
         // sent them itself.
         let mut view_check = None;
-        let owner = match &mut message {
-            GossipMessage::Sealed(sealed) => {
-                let (owner, life) = (sealed.owner.id, sealed.delta.life);
-                let before = process.knowledge.mark(owner).unwrap_or_default();
-                view_check = Some((owner, before, (owner == sender.id).then_some(life)));
-                // A deliberate defect that tests switch on.
-                if self.planted == Some(PlantedDefect::MergeIgnoresTheIncarnation) {
-                    process.knowledge.confuse_lives(sealed);
-                }
-                Some(sealed.owner.clone())
+        let mut names_apps = false;
+        if let GossipMessage::Sealed(sealed) = &mut message {
+            let facts = &sealed.delta.facts;
+            names_apps = sealed.delta.from == 0 || facts.iter().any(|(key, ..)| FactKey::is_app(key));
+            let (owner, life) = (sealed.owner.id, sealed.delta.life);
+            let before = process.knowledge.mark(owner).unwrap_or_default();
+            view_check = Some((owner, before, (owner == sender.id).then_some(life)));
+            // A deliberate defect that tests switch on.
+            if self.planted == Some(PlantedDefect::MergeIgnoresTheIncarnation) {
+                process.knowledge.confuse_lives(sealed);
             }
-            _ => None,
-        };
+        }
         match message {
             // The sender's own facts. `true` marks them as received directly.
             GossipMessage::Sealed(sealed) if sealed.owner == sender => {
@@ -227,7 +245,16 @@ impl World {
                     must_reply = true;
                 }
             }
-            GossipMessage::State(_) | GossipMessage::Relay { .. } | GossipMessage::Direct(_) => {}
+            GossipMessage::Direct(delta) => {
+                if let Err(error) = process.knowledge.views.apply_direct(sender.id, delta) {
+                    return Err(Violation::of(Invariant::Views, error.to_string()));
+                }
+                process.knowledge.change_count += 1;
+            }
+            GossipMessage::State(_) | GossipMessage::Relay { .. } => {}
+        }
+        if names_apps {
+            self.on_apps_of(to, sender.id);
         }
         if let Some((owner, before, life)) = view_check {
             self.check_received_facts(to, owner, before, life)?;
@@ -239,23 +266,18 @@ impl World {
         let knowledge = &process.knowledge;
         let (facts_changed, roster_changed) =
             (knowledge.relayed.last() != relayed_before, knowledge.directory.changes() != roster_before);
-        if facts_changed || roster_changed {
-            // A member's address concerns only its own cluster; a lead's address concerns every peer.
-            let is_lead =
-                |owner: &Identity| knowledge.views.cluster_publishers().any(|view| view.identity == *owner);
-            let to_all = owner.as_ref().is_none_or(is_lead);
-            let cluster = owner.as_ref().and_then(Identity::cluster).cloned();
-            self.wake_gossip_where(to, |link| {
-                (facts_changed && link.sender.wakes_on_view_change())
-                    || (roster_changed && (to_all || link.identity.cluster() == cluster.as_ref()))
-            });
+        if facts_changed {
+            self.wake_gossip_where(to, |link| link.sender.wakes_on_view_change());
+        }
+        if roster_changed {
+            self.schedule_hints(to);
         }
         if self.machines[to]
             .process
             .as_ref()
             .is_some_and(|process| process.knowledge.change_count != changes_before)
         {
-            self.schedule_reconcile(to, self.now + RECONCILE_DELAY);
+            self.follow_changes(to);
         }
         Ok(())
     }

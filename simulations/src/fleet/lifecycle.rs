@@ -40,7 +40,6 @@ impl World {
         if self.machines[host].process.is_none() {
             return Ok(());
         }
-        self.orphan_links(host);
         let Some(process) = self.machines[host].process.take() else { return Ok(()) };
         let was_leading = process.elector.as_ref().is_some_and(|elector| elector.is_in_charge(clock));
         self.counts.crashes += 1;
@@ -111,7 +110,7 @@ impl World {
         }
         if !machine.disk.home.records.is_empty() {
             // The seed and the first revision do not matter for the comparison.
-            let config = home_config(machine.id(), 0, 0);
+            let config = home_config(&machine.identity, 0, 0);
             let from_records = Home::recover(config.clone(), &machine.disk.home.records);
             let from_snapshot = Home::recover(config, &from_records.snapshot());
             self.counts.recoveries += 1;
@@ -150,8 +149,7 @@ impl World {
         for core in [Core::Ledger, Core::Elector, Core::Home] {
             self.start_core(host, core)?;
         }
-        let life = self.machines[host].life;
-        self.after(1, Event::Ring { host, life });
+        self.tick_ring(host)?;
         // Dial remembered peers and the hubs.
         let hubs = self.scenario.fleet.hubs;
         let remembered: Vec<_> = self.machines[host].disk.peers.iter().copied().collect();
@@ -258,7 +256,7 @@ impl World {
             return Ok(());
         }
         // The first revision grows with the time, so a later start numbers its revisions higher.
-        let config = home_config(machine.identity.id, seed, (now / 1_000) << 16);
+        let config = home_config(&machine.identity, seed, (now / 1_000) << 16);
         let home = Home::recover(config, &machine.disk.home.records);
         // Every mandate that the home has offered must have survived.
         for ((replica, mandate), term) in &machine.offered {
@@ -281,16 +279,13 @@ impl World {
             })?;
         }
         process.home = Some(home);
-        self.forget_published_apps(host);
-        self.schedule_reconcile(host, now + 1_000);
-        self.feed_home(host, HomeInput::Tick)
-    }
-
-    /// Forgets which applications were published, so that the next step publishes all of them.
-    fn forget_published_apps(&mut self, host: usize) {
-        if let Some(process) = &mut self.machines[host].process {
-            process.apps.clear();
+        self.feed_home(host, HomeInput::Tick)?;
+        // A hub's keepers may hold applications that its journal lacks.
+        if self.machines[host].node.is_none() {
+            self.put_home_to_use(host)?;
         }
+        self.feed_home_soon(host);
+        Ok(())
     }
 
     /// Checks, without a crash, that each live core's snapshot is equivalent to its journal.
@@ -307,7 +302,7 @@ impl World {
                 })?;
             }
             if let Some(home) = &process.home {
-                let config = home_config(machine.id(), 0, 0);
+                let config = home_config(&machine.identity, 0, 0);
                 let from_records = Home::recover(config.clone(), &machine.disk.home.records);
                 let from_snapshot = Home::recover(config, &home.snapshot());
                 check(from_records == from_snapshot, Invariant::Journal, || {
@@ -320,6 +315,6 @@ impl World {
     }
 }
 
-fn home_config(id: codeco_protocol::ids::MemberId, seed: u64, first_revision: u64) -> HomeConfig {
-    HomeConfig { first_revision, ..HomeConfig::new(id, seed) }
+fn home_config(own: &Identity, seed: u64, first_revision: u64) -> HomeConfig {
+    HomeConfig { first_revision, remembers_clusters: own.is_hub(), ..HomeConfig::new(own.id, seed) }
 }

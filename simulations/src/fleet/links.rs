@@ -9,14 +9,14 @@ use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::Identity;
 use codeco_protocol::units::Micros;
 
-use super::alarm::Alarm;
 use super::machine::machine_of;
+use super::net::CALL_TIMEOUT;
 use super::process::Link;
 use super::world::{Event, World};
+use crate::engine::alarm::Alarm;
 use crate::engine::invariant::Violation;
+use crate::engine::probes::{ProbeLane, RESET_DELAY};
 
-/// Idle timeout of a connection.
-const IDLE: u64 = 5_000_000;
 /// Timeout of an unanswered dial.
 const DIAL_TIMEOUT: u64 = 5_000_000;
 /// Delay before the first handshake packet is resent.
@@ -24,25 +24,41 @@ const FIRST_RETRY: u64 = 1_000_000;
 /// Initial and maximum back-off between dials of one member.
 const DIAL_PAUSE: (u64, u64) = (100_000, 5_000_000);
 /// Delay before a process reacts to changed views, so that changes are batched.
-pub(super) const RECONCILE_DELAY: u64 = 50_000;
+const RECONCILE_DELAY: u64 = 50_000;
+/// Shortest interval between reconciliations for each connection, because one visits them all.
+const PAUSE_PER_LINK: u64 = 250;
 
 impl World {
-    /// Ticks the membership core (the ring) and schedules its next tick.
-    pub(crate) fn tick_ring(&mut self, host: usize) -> Result<(), Violation> {
-        self.feed_ring(host, MembershipInput::Tick)?;
-        let now = self.read_clock(host);
-        let machine = &self.machines[host];
-        let Some(process) = &machine.process else { return Ok(()) };
-        let (when, life) = (self.true_time_of(host, process.ring.next_tick(now)), machine.life);
-        self.queue.push(when.max(self.now + 1), Event::Ring { host, life });
-        Ok(())
+    /// Handles an event of the ring's alarm. Returns `true` if its tick is due.
+    pub(crate) fn is_ring_due(&mut self, host: usize, life: u64) -> bool {
+        let machine = &mut self.machines[host];
+        let Some(process) = machine.process.as_mut().filter(|_| machine.life == life) else { return false };
+        let (is_due, next) = process.ticks.ring.on_event(self.now);
+        if let Some(when) = next {
+            self.queue.push(when, Event::Ring { host, life });
+        }
+        is_due
     }
 
+    /// Ticks the membership core (the ring).
+    pub(crate) fn tick_ring(&mut self, host: usize) -> Result<(), Violation> {
+        self.work[host].scanned += self.machines[host].process.as_ref().map_or(0, |it| it.links.len() as u64);
+        self.feed_ring(host, MembershipInput::Tick)
+    }
+
+    /// Feeds the ring one input, and schedules its next tick.
     pub(crate) fn feed_ring(&mut self, host: usize, input: MembershipInput) -> Result<(), Violation> {
         let now = self.read_clock(host);
-        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        let machine = &mut self.machines[host];
+        let Some(process) = &mut machine.process else { return Ok(()) };
         let mut out = Vec::new();
         process.ring.handle(now, input, &mut out);
+        let next = process.ring.next_tick(now);
+        let is_soon = next.since(now).0 <= self.ring.retry.0 / 2;
+        let when = machine.clock.true_time_of(next).max(self.now + 1);
+        if let Some(when) = process.ticks.ring.follow(when, is_soon) {
+            self.queue.push(when, Event::Ring { host, life: machine.life });
+        }
         for output in out {
             self.execute_ring_output(host, output)?;
         }
@@ -72,7 +88,7 @@ impl World {
                 self.close(host, machine_of(member), DisconnectReason::Unneeded)?;
             }
             MembershipOutput::TimedOut(member) => {
-                self.close(host, machine_of(member), DisconnectReason::Lost)?
+                self.close(host, machine_of(member), DisconnectReason::Lost)?;
             }
             MembershipOutput::Changed { liveness, .. } => {
                 self.counts.deaths += u64::from(liveness == Liveness::Dead);
@@ -92,13 +108,36 @@ impl World {
     }
 
     fn send_probe(&mut self, host: usize, peer: usize, probe: Probe) {
-        self.traffic.probe(&mut self.sent[host], probe);
-        let Some(process) = &self.machines[host].process else { return };
-        let Some(link) = process.links.get(&peer).map(|link| link.id) else { return };
+        let process = self.machines[host].process.as_mut();
+        let Some(link) = process.and_then(|process| process.links.get_mut(&peer)) else { return };
+        let (is_pulse, link) = (link.probes.on_send(probe), link.id);
+        self.traffic.probe(&mut self.sent[host], probe, is_pulse);
         if self.net.passes(host, peer) && !self.net.loses(&mut self.rng) {
             let delay = self.net.delay(host, peer, &mut self.rng);
-            self.after(delay, Event::Probe { to: peer, from: host, link, probe });
+            self.after(delay, Event::Probe { to: peer, from: host, link, probe, is_pulse });
         }
+    }
+
+    /// Answers a QUIC packet of a connection that `host` does not have: a running process resets it.
+    pub(super) fn reset(&mut self, host: usize, peer: usize, link: u64) {
+        if self.machines[host].process.is_some() && self.net.passes(host, peer) {
+            let delay = RESET_DELAY + self.net.stream_delay(host, peer, &mut self.rng);
+            self.after(delay, Event::Lost { host: peer, peer: host, link, reason: DisconnectReason::Lost });
+        }
+    }
+
+    /// Schedules the timeout of a call that will get no answer, unless another is pending.
+    pub(super) fn time_call_out(&mut self, host: usize, peer: usize) {
+        let process = self.machines[host].process.as_mut();
+        let Some(link) = process.and_then(|process| process.links.get_mut(&peer)) else { return };
+        if link.doubt_at <= self.now {
+            link.doubt_at = self.now + CALL_TIMEOUT;
+            self.queue.push(link.doubt_at, Event::Doubt { host, peer, link: link.id });
+        }
+    }
+
+    pub(crate) fn doubt(&mut self, host: usize, peer: usize) -> Result<(), Violation> {
+        self.feed_ring(host, MembershipInput::Doubt(self.machines[peer].id()))
     }
 
     pub(super) fn has_link(&self, host: usize, peer: usize, link: u64) -> bool {
@@ -112,10 +151,16 @@ impl World {
         from: usize,
         link: u64,
         probe: Probe,
+        is_pulse: bool,
     ) -> Result<(), Violation> {
-        if !self.has_link(to, from, link) {
+        let current = self.machines[to].process.as_mut().and_then(|process| process.links.get_mut(&from));
+        let Some(current) = current.filter(|current| current.id == link) else {
+            if !is_pulse {
+                self.reset(to, from, link);
+            }
             return Ok(());
-        }
+        };
+        current.probes.on_receive(probe, is_pulse);
         let from = self.machines[from].id();
         self.feed_ring(to, MembershipInput::Probe { from, probe })
     }
@@ -195,6 +240,8 @@ impl World {
             let session_at = self.now + delay_out + delay_back;
             let Some(process) = &mut self.machines[host].process else { continue };
             process.dials.remove(&peer);
+            process.released.remove(&peer);
+            process.knowledge.direct.remove_reader(identity.id);
             process.links.insert(
                 peer,
                 Link {
@@ -208,10 +255,14 @@ impl World {
                     last_arrival: 0,
                     blocked_until: 0,
                     resend: 0,
+                    probes: ProbeLane::default(),
+                    may_keep: identity.is_hub() == process.knowledge.own.is_hub(),
+                    doubt_at: 0,
                 },
             );
             self.schedule_gossip(host, peer);
             self.mark_views_changed(host);
+            self.after(delay_out + delay_back, Event::SessionUp { host });
             self.measure_soon(host);
             self.feed_ring(host, MembershipInput::Connected(identity))?;
         }
@@ -244,12 +295,10 @@ impl World {
     ) -> Result<(), Violation> {
         let Some(process) = &self.machines[host].process else { return Ok(()) };
         let Some(link) = process.links.get(&peer).map(|link| link.id) else { return Ok(()) };
-        // The peer learns of the close at once if packets pass, and otherwise by its idle timeout.
+        // The peer learns of the close at once if packets pass, and otherwise by a reset or by silence.
         if self.net.passes(host, peer) {
             let delay = self.net.delay(host, peer, &mut self.rng);
             self.after(delay, Event::Lost { host: peer, peer: host, link, reason });
-        } else {
-            self.after(IDLE, Event::Lost { host: peer, peer: host, link, reason: DisconnectReason::Lost });
         }
         self.lose_link(host, peer, link, reason)
     }
@@ -265,45 +314,17 @@ impl World {
             return Ok(());
         }
         let member = self.machines[peer].id();
+        let clusters = self.machines[host].cluster().zip(self.machines[peer].cluster());
         if let Some(process) = &mut self.machines[host].process {
             process.links.remove(&peer);
+            process.knowledge.direct.remove_reader(member);
+            if reason == DisconnectReason::Unneeded && clusters.is_some_and(|(ours, theirs)| ours != theirs) {
+                process.released.insert(peer, self.now);
+            }
         }
         self.mark_views_changed(host);
         self.measure_soon(host);
         self.feed_ring(host, MembershipInput::Disconnected { member, reason })
-    }
-
-    /// Schedules the idle timeout at the peers of a process that has died.
-    pub(crate) fn orphan_links(&mut self, host: usize) {
-        let Some(process) = &self.machines[host].process else { return };
-        let links: Vec<(usize, u64)> = process.links.iter().map(|(peer, link)| (*peer, link.id)).collect();
-        for (peer, link) in links {
-            self.after(IDLE, Event::Lost { host: peer, peer: host, link, reason: DisconnectReason::Lost });
-        }
-    }
-
-    /// Schedules an idle check for every connection that crosses a cut.
-    pub(crate) fn watch_cut_links(&mut self) {
-        let mut across = Vec::new();
-        for (a, machine) in self.machines.iter().enumerate() {
-            let Some(process) = &machine.process else { continue };
-            for (b, link) in process.links.range(a + 1..) {
-                if !(self.net.passes(a, *b) && self.net.passes(*b, a)) {
-                    across.push((a, *b, link.id));
-                }
-            }
-        }
-        for (a, b, link) in across {
-            self.after(IDLE, Event::Idle { a, b, link });
-        }
-    }
-
-    pub(crate) fn check_idle(&mut self, a: usize, b: usize, link: u64) -> Result<(), Violation> {
-        if !(self.net.passes(a, b) && self.net.passes(b, a)) {
-            self.lose_link(a, b, link, DisconnectReason::Lost)?;
-            self.lose_link(b, a, link, DisconnectReason::Lost)?;
-        }
-        Ok(())
     }
 
     /// Records that the process's knowledge of other members changed, and schedules a reconciliation.
@@ -311,7 +332,19 @@ impl World {
         if let Some(process) = &mut self.machines[host].process {
             process.knowledge.change_count += 1;
         }
-        self.schedule_reconcile(host, self.now + RECONCILE_DELAY);
+        self.follow_changes(host);
+    }
+
+    /// Schedules a reconciliation, and an update of the home.
+    pub(super) fn follow_changes(&mut self, host: usize) {
+        self.reconcile_soon(host);
+        self.feed_home_soon(host);
+    }
+
+    pub(super) fn reconcile_soon(&mut self, host: usize) {
+        let Some(process) = &self.machines[host].process else { return };
+        let earliest = process.reconciled_at + PAUSE_PER_LINK * process.links.len() as u64;
+        self.schedule_reconcile(host, earliest.max(self.now + RECONCILE_DELAY));
     }
 
     pub(crate) fn schedule_reconcile(&mut self, host: usize, when: u64) {

@@ -17,14 +17,14 @@
 //! |---|---|
 //! | `scenario` | the scenario, as read from TOML |
 //! | `run` | one run: a plan drawn from the seed, a fault phase, a convergence phase |
-//! | `world` | machines and events |
+//! | `world`, `event` | machines and events |
 //! | `machine`, `process` | the state that outlives a process, and the process |
 //! | `links`, `gossip`, `control` | connections and membership, gossip, control messages |
 //! | `cores` | feeding cores, writing journals and executing outputs, with a crash at any point |
 //! | `disks` | slow disks, and batches torn by a crash |
 //! | `lifecycle` | starts, crashes, recoveries |
 //! | `netma` | network measurements of a process |
-//! | `roster` | the members that a process knows of |
+//! | `direct`, `home_feed` | a hub's applications as direct facts; a home's view of the fleet |
 //! | `reconcile` | deriving lead, voters and connections from a process's views |
 //! | `workloads` | running copies, and the guard |
 //! | `acts`, `users` | faults, operators, users |
@@ -33,17 +33,20 @@
 //! | `topology` | locations of sites, and delays between them |
 //! | `invariants` | the invariants, one per file |
 //! | `speed`, `profile` | the speed of a run, and its time profile |
+//! | `scale` | costs and times to converge against the size of the fleet |
 
 mod acts;
-mod alarm;
 mod batch;
 mod builtin;
 mod control;
 mod cores;
 mod counts;
+mod direct;
 mod disks;
 mod endpoints;
+mod event;
 mod gossip;
+mod home_feed;
 pub(crate) mod invariants;
 mod kpis;
 mod lifecycle;
@@ -57,6 +60,7 @@ mod profile;
 mod reconcile;
 mod report;
 mod run;
+mod scale;
 mod scenario;
 mod series;
 mod shrink;
@@ -75,6 +79,7 @@ pub use planted::PlantedDefect;
 pub use profile::EventCost;
 pub use report::report;
 pub use run::{Convergence, Failure, Outcome, SimulationOptions, plan, run, run_plan};
+pub use scale::{Cost, HUB_SLOPE_MAX, MEMBER_SLOPE_MAX, Recovery, ScaleReport, measure_scale, slope};
 pub use scenario::{
     Act, AppShape, ClusterShape, FaultKind, KpiShape, Measure, Profile, Route, Scenario, ScenarioError, Stop,
     TimedAct,

@@ -52,7 +52,7 @@ const RESEND: u64 = 60_000;
 /// Maximum number of doublings.
 const DOUBLINGS_MAX: u32 = 4;
 /// A batch of control messages is dropped if resending makes it take longer than this.
-const CALL_TIMEOUT: u64 = 1_000_000;
+pub(super) const CALL_TIMEOUT: u64 = 1_000_000;
 
 impl Net {
     pub(crate) fn new(shape: &NetShape, sites: Vec<u32>, site_delays: Vec<Vec<u32>>) -> Self {

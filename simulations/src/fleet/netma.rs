@@ -15,13 +15,12 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::machine::machine_of;
 use super::net::Net;
-use super::process::Link;
+use super::process::{Link, interval_since_change};
 use super::world::{Event, World};
 use crate::engine::invariant::Violation;
 
-/// Sampling intervals in microseconds, as in `codeco_actors::netma`. The first is the minimum, used after a
-/// connection opens or closes; the second is the regular one.
-const SAMPLE_INTERVALS: (u64, u64) = (250_000, 1_000_000);
+/// Shortest interval between samples in microseconds, as in `codeco_actors::netma`.
+const SAMPLE_PAUSE: u64 = 250_000;
 /// Largest UDP payload of every path.
 const MTU: u16 = 1_452;
 
@@ -35,6 +34,8 @@ pub(crate) struct SimNetworkMonitor {
     echoes: BTreeMap<MemberId, Micros>,
     paths: BTreeMap<usize, PathSample>,
     sampled_at: u64,
+    /// The time at which a connection last opened or closed.
+    changed_at: u64,
 }
 
 impl SimNetworkMonitor {
@@ -43,7 +44,7 @@ impl SimNetworkMonitor {
         let mut core = Netma::new(u64::try_from(member.0 >> 96).unwrap_or(0), now);
         core.set_pace(period);
         let (points, echoes, paths) = Default::default();
-        Self { core, points, echoes, paths, sampled_at: 0 }
+        Self { core, points, echoes, paths, sampled_at: 0, changed_at: 0 }
     }
 
     /// Simulates a connection's transport statistics: one packet per sample, acknowledged if both directions
@@ -105,6 +106,7 @@ impl World {
         }
         let update = monitor.core.update(clock, &samples);
         monitor.sampled_at = self.now;
+        let interval = interval_since_change(self.now - monitor.changed_at);
         // Probe the members that the core asks for. The results go into the next sample.
         for member in update.probe {
             if let Some(round_trip) = net.round_trip(host, machine_of(member), rng) {
@@ -119,17 +121,17 @@ impl World {
         if let Some(round_trips) = update.round_trips {
             self.feed_ledger(host, LedgerInput::RoundTrips(round_trips))?;
         }
-        self.measure_at(host, self.now + SAMPLE_INTERVALS.1);
+        self.measure_at(host, self.now + interval);
         Ok(())
     }
 
     /// Schedules an early sample after a connection has opened or closed.
     pub(crate) fn measure_soon(&mut self, host: usize) {
-        let monitor =
-            self.machines[host].process.as_ref().and_then(|process| process.network_monitor.as_ref());
-        if let Some(when) = monitor.map(|monitor| monitor.sampled_at + SAMPLE_INTERVALS.0) {
-            self.measure_at(host, when.max(self.now));
-        }
+        let process = self.machines[host].process.as_mut();
+        let Some(monitor) = process.and_then(|process| process.network_monitor.as_mut()) else { return };
+        monitor.changed_at = self.now;
+        let when = monitor.sampled_at + SAMPLE_PAUSE;
+        self.measure_at(host, when.max(self.now));
     }
 
     fn measure_at(&mut self, host: usize, when: u64) {

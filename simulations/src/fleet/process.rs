@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use codeco_membership::sites::{Directory, Listing, NEIGHBOURS_DEFAULT, SITES_HINTED, Sites};
+use codeco_membership::sites::{Directory, Listing, NEIGHBOURS_DEFAULT, Needs, SITES_HINTED, Sites};
+use codeco_membership::spread::direct::DirectFacts;
 use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps;
 use codeco_membership::spread::maps::{MapChangeLog, concerns_all, is_behind};
@@ -19,19 +20,31 @@ use codeco_membership::spread::sender::{GossipSender, GossipSource, Outgoing};
 use codeco_membership::{Liveness, OwnState, Ring, Signer, StateError, View, Views};
 use codeco_placement::clusters::PeerConnectivity;
 use codeco_placement::election::elector::Elector;
-use codeco_placement::facts::{AppDigest, LeadDigest, PublishedCopies};
+use codeco_placement::facts::{LeadDigest, PublishedApps, PublishedCopies};
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::gossip::{Delta, Fact, FactKey, Hint, MapVersion, MemberFact, SealedDelta};
-use codeco_protocol::ids::{AppUid, ClusterName, Identity, MemberId, Role};
+use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
-use super::alarm::Alarm;
 use super::disks::SyncQueues;
+use super::home_feed::HomeFeed;
 use super::machine::{machine_of, member_id};
 use super::netma::SimNetworkMonitor;
+use crate::engine::alarm::Alarm;
+use crate::engine::probes::ProbeLane;
+
+/// Time without a change after which a task that changes trigger rests, as in `codeco_actors::process`.
+const REST_AFTER: u64 = 15_000_000;
+/// Interval between the runs of such a task before it rests, and at rest.
+const TASK_INTERVALS: (u64, u64) = (1_000_000, 10_000_000);
+
+/// Returns the time until the next run of a task whose last trigger was `elapsed` microseconds ago.
+pub(super) fn interval_since_change(elapsed: u64) -> u64 {
+    if elapsed < REST_AFTER { TASK_INTERVALS.0 } else { TASK_INTERVALS.1 }
+}
 
 /// A connection, as one side sees it.
 #[derive(Debug)]
@@ -51,6 +64,11 @@ pub(crate) struct Link {
     pub(crate) blocked_until: u64,
     // The current resend delay.
     pub(crate) resend: u64,
+    pub(crate) probes: ProbeLane,
+    /// True if the peer is available as a keeper. Of all agents, only a lead opens a session to a hub.
+    pub(crate) may_keep: bool,
+    /// The time at which the last unanswered call times out.
+    pub(crate) doubt_at: u64,
 }
 
 /// Dial state and back-off for a peer that is not connected.
@@ -89,6 +107,8 @@ pub(crate) struct SimGossipState {
     /// The other clusters, according to hints from peers; `None` on a hub.
     pub(crate) sites: Option<Sites>,
     pub(crate) sites_wanted: usize,
+    /// A hub's applications, and their readers.
+    pub(crate) direct: DirectFacts,
 }
 
 /// Returns a made-up address in 10.0.0.0/8 for a machine.
@@ -118,6 +138,7 @@ impl SimGossipState {
             flush_at: None,
             point: None,
             sites_wanted: SITES_HINTED,
+            direct: DirectFacts::default(),
         }
     }
 
@@ -219,6 +240,13 @@ impl SimGossipState {
         }
     }
 
+    /// Removes all that is known of a member of another cluster.
+    pub(crate) fn drop_view(&mut self, member: MemberId) {
+        self.member_count -= usize::from(self.views.get(member).is_some());
+        self.views.forget(member);
+        self.directory.remove(member);
+    }
+
     /// Stores hints about members of other clusters.
     pub(crate) fn add_foreign_hints(&mut self, now: BootTime, hints: &[Hint]) {
         let Some(sites) = &mut self.sites else { return };
@@ -288,7 +316,8 @@ impl GossipSource for SimGossipState {
         // Undo the offset of `address_changes`.
         let mut hints = self.directory.hints_for(&self.own, peer, since.saturating_sub(1), sites);
         if let Some(known) = self.sites.as_ref().filter(|_| peer.cluster() == self.own.cluster()) {
-            hints.extend(known.hints(sites));
+            let first_hand: BTreeSet<MemberId> = hints.iter().map(|hint| hint.identity.id).collect();
+            hints.extend(known.hints(sites).into_iter().filter(|it| !first_hand.contains(&it.identity.id)));
         }
         hints
     }
@@ -328,8 +357,16 @@ pub(crate) struct Process {
     pub(crate) fact: MemberFact,
     // The digest of the cluster facts last published as lead, and the time of that.
     pub(crate) lead_digest: Option<(BootTime, LeadDigest)>,
-    // The digests of the applications last published as home.
-    pub(crate) apps: BTreeMap<AppUid, AppDigest>,
+    pub(crate) apps: PublishedApps,
+    /// Counts the changes of `apps`.
+    pub(crate) app_changes: u64,
+    /// The other clusters and members that the home needs.
+    pub(crate) needs: Needs,
+    pub(crate) home_feed: HomeFeed,
+    /// Members of other clusters whose connection was let go, with the time of that.
+    pub(crate) released: BTreeMap<usize, u64>,
+    /// The time of the last reconciliation.
+    pub(crate) reconciled_at: u64,
     pub(crate) copies: PublishedCopies,
     pub(crate) cut_off: bool,
     pub(crate) syncing: SyncQueues,
@@ -342,10 +379,13 @@ pub(crate) struct Process {
 /// The next scheduled tick of each part of a process, in true time.
 #[derive(Debug, Default)]
 pub(crate) struct Ticks {
+    pub(crate) ring: Alarm,
     pub(crate) ledger: Option<u64>,
     pub(crate) elector: Option<u64>,
     pub(crate) home: Option<u64>,
     pub(crate) reconcile: Option<u64>,
+    pub(crate) home_feed: Option<u64>,
+    pub(crate) hints: Option<u64>,
     pub(crate) flush: Option<u64>,
     pub(crate) measure: Option<u64>,
 }
@@ -381,7 +421,12 @@ impl Process {
             presence: Default::default(),
             fact,
             lead_digest: None,
-            apps: BTreeMap::new(),
+            apps: PublishedApps::default(),
+            app_changes: 0,
+            needs: Needs::default(),
+            home_feed: HomeFeed::default(),
+            released: BTreeMap::new(),
+            reconciled_at: 0,
             copies: PublishedCopies::default(),
             cut_off: false,
             syncing: SyncQueues::default(),

@@ -1,40 +1,34 @@
-//! Reconciles a process with its views: derives the lead, the voters, the known clusters and the peers to
-//! dial.
+//! Reconciles a process with its views: derives the lead, the voters, and the peers to dial and to let go.
 //!
 //! A `host` is the index of a machine, and times are in microseconds. The ring is the membership core.
 
-use codeco_placement::clusters::{clusters_of, keepers_of, others_of};
+use codeco_membership::sites::{SitePeer, SitePlan};
+use codeco_membership::{DisconnectReason, MembershipInput, View};
 use codeco_placement::election::elector::ElectorInput;
 use codeco_placement::facts::{gossiped_electorate, gossiped_term};
-use codeco_placement::home::HomeInput;
 use codeco_placement::ledger::LedgerInput;
 
 use super::machine::machine_of;
-use super::process::SimConnectivity;
 use super::process::{Link, SimGossipState};
 use super::world::World;
 use crate::engine::invariant::Violation;
-use codeco_membership::sites::{Needs, SitePeer, SitePlan};
 
-/// A home reconciles at least this often, because its knowledge of clusters ages.
-const HOME_RECONCILE_INTERVAL: u64 = 1_000_000;
+/// Longest interval between reconciliations of a process that plans connections to other clusters.
+const INTERVAL_MAX: u64 = 8_000_000;
+/// Time after which a member of another cluster that was let go is forgotten.
+const FORGET_AFTER: u64 = 2_000_000;
 /// Interval between reconciliations while the plan of connections to other clusters waits for a timer.
 const BUSY_INTERVAL: u64 = 500_000;
 
 impl World {
     pub(crate) fn reconcile(&mut self, host: usize) -> Result<(), Violation> {
-        let clock = self.read_clock(host);
         let own_id = self.machines[host].id();
         let cluster = self.machines[host].identity.cluster().cloned();
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let views_changed = process.reconciled_count != process.knowledge.change_count;
         process.reconciled_count = process.knowledge.change_count;
-        // Mark the views of members that the ring sees alive as fresh. Only homes use the age of a view.
-        if process.is_home() && !process.ring.is_cut_off() {
-            for (member, started) in process.ring.living_since() {
-                process.knowledge.views.refresh_life(clock, member, started);
-            }
-        }
+        process.reconciled_at = self.now;
+        self.work[host].scanned += process.links.len() as u64;
         let leader_term = process.leader_term();
         if let Some(cluster) = &cluster {
             if views_changed {
@@ -63,6 +57,9 @@ impl World {
                     self.feed_ledger(host, LedgerInput::LeadIs(lead))?;
                 }
             }
+            if lead == Some(own_id) {
+                self.open_hub_sessions(host);
+            }
             if let Some((term, electorate)) = new_electorate {
                 self.feed_elector(host, ElectorInput::GossipedElectorate { term, electorate })?;
             }
@@ -70,55 +67,72 @@ impl World {
         if views_changed {
             self.feed_presence(host, false)?;
         }
-        self.dial_required_peers(host);
+        self.update_readers(host);
+        let plan = self.plan_sites(host);
+        for member in &plan.release {
+            self.close(host, machine_of(*member), DisconnectReason::Unneeded)?;
+        }
+        self.dial_required_peers(host, &plan);
+        self.forget_released(host)?;
         let Some(process) = &self.machines[host].process else { return Ok(()) };
-        if process.is_home() {
-            self.inform_home(host)?;
-            self.schedule_reconcile(host, self.now + HOME_RECONCILE_INTERVAL);
+        if plan.is_busy || !process.released.is_empty() {
+            self.schedule_reconcile(host, self.now + BUSY_INTERVAL);
+        } else if process.lead == Some(own_id) || process.home_feed.fed_at.is_some() {
+            self.schedule_reconcile(host, self.now + INTERVAL_MAX);
         }
         Ok(())
     }
 
-    /// Feeds a home the current view of clusters, keepers and other members.
-    pub(crate) fn inform_home(&mut self, host: usize) -> Result<(), Violation> {
-        let clock = self.read_clock(host);
-        let identity = self.machines[host].identity.clone();
-        let Some(process) = &self.machines[host].process else { return Ok(()) };
-        let (links, ring, monitor) = (&process.links, &process.ring, process.network_monitor.as_ref());
-        let connectivity = SimConnectivity { links, ring, network_monitor: monitor, now: self.now };
-        let own_view = process.knowledge.own_view(clock);
-        let clusters = clusters_of(&process.knowledge.views, &own_view, &connectivity, clock);
-        let connected = process.links.values().map(|link| &link.identity);
-        let keepers = keepers_of(&identity, connected, &connectivity);
-        let others = others_of(&identity, &process.knowledge.views, Default::default(), &connectivity);
-        self.feed_home(host, HomeInput::Clusters(clusters))?;
-        self.feed_home(host, HomeInput::Keepers(keepers))?;
-        self.feed_home(host, HomeInput::Peers(others))
+    /// Forgets the members of other clusters that were let go, so that they count neither as alive nor as
+    /// silent.
+    fn forget_released(&mut self, host: usize) -> Result<(), Violation> {
+        let now = self.now;
+        let Some(process) = &mut self.machines[host].process else { return Ok(()) };
+        let due: Vec<_> = process.released.extract_if(.., |_, since| now - *since >= FORGET_AFTER).collect();
+        for (peer, _) in due {
+            let member = self.machines[peer].id();
+            self.feed_ring(host, MembershipInput::Forget(member))?;
+            if let Some(process) = &mut self.machines[host].process {
+                process.knowledge.drop_view(member);
+                process.network_monitor.iter_mut().for_each(|monitor| _ = monitor.points.remove(&member));
+            }
+            self.mark_views_changed(host);
+        }
+        Ok(())
     }
 
+    /// Decides which members of other clusters to dial and to let go.
     fn plan_sites(&mut self, host: usize) -> SitePlan {
         let clock = self.read_clock(host);
         let Some(process) = &mut self.machines[host].process else { return SitePlan::default() };
-        let needs = Needs { is_home: process.is_home(), ..Needs::default() };
-        let SimGossipState { own, views, sites: Some(sites), .. } = &mut process.knowledge else {
+        let SimGossipState { own, views, sites: Some(sites), sites_wanted, .. } = &mut process.knowledge
+        else {
             return SitePlan::default();
         };
         let foreign =
             process.links.values().filter(|link| !link.identity.is_hub() && link.identity.role != own.role);
+        let is_lead = |view: &View| {
+            view.cluster().is_some() && view.member().is_some_and(|fact| fact.lead == Some(view.identity.id))
+        };
         let peer = |link: &Link| SitePeer {
             identity: link.identity.clone(),
-            is_lead: views.get(link.identity.id).is_some_and(|view| view.cluster().is_some()),
+            is_lead: views.get(link.identity.id).is_some_and(is_lead),
             is_dialled: link.is_dialled,
         };
-        sites.plan(clock, process.lead == Some(own.id), &needs, &foreign.map(peer).collect::<Vec<_>>())
+        let peers: Vec<SitePeer> = foreign.map(peer).collect();
+        let plan = sites.plan(clock, process.lead == Some(own.id), &process.needs, &peers);
+        if std::mem::replace(sites_wanted, sites.wanted_hints(clock)) != *sites_wanted {
+            process.knowledge.directory.touch();
+            self.schedule_hints(host);
+        }
+        plan
     }
 
     /// Dials the members that the process must stay connected to: hubs, the lead, voters and the leads of
     /// other clusters.
-    fn dial_required_peers(&mut self, host: usize) {
+    fn dial_required_peers(&mut self, host: usize, plan: &SitePlan) {
         let now = self.now;
         let hubs = self.scenario.fleet.hubs;
-        let plan = self.plan_sites(host);
         let Some(process) = &self.machines[host].process else { return };
         let mut wanted: Vec<usize> = Vec::new();
         if self.machines[host].node.is_some() {
@@ -132,7 +146,7 @@ impl World {
             // Of two hubs, the one with the lower index dials.
             wanted.extend((0..hubs).filter(|hub| *hub > host));
         }
-        let mut next_retry = plan.is_busy.then_some(now + BUSY_INTERVAL);
+        let mut next_retry: Option<u64> = None;
         let mut dials = Vec::new();
         for peer in wanted {
             if peer == host || process.links.contains_key(&peer) {

@@ -181,6 +181,14 @@ fn run_to_convergence(
     end_s: f64,
 ) -> Result<(Convergence<f64>, Vec<KpiResult>), Violation> {
     begin(world, acts, end_s);
+    await_convergence(world, end_s)
+}
+
+/// Runs a world that has begun until the fleet converges after the end of faults.
+pub(super) fn await_convergence(
+    world: &mut World,
+    end_s: f64,
+) -> Result<(Convergence<f64>, Vec<KpiResult>), Violation> {
     let faults_end = micros(end_s);
     let (time_limit, stable_for) = (micros(world.scenario.ends.within_s), micros(world.scenario.ends.rest_s));
     let check_interval = CHECK_INTERVAL_MIN.max(CHECK_INTERVAL_PER_MACHINE * world.machines.len() as u64);
@@ -197,9 +205,10 @@ fn run_to_convergence(
         // A difference resets the time; otherwise the earlier time is kept, or it starts now.
         let update_since = |since: Option<u64>, differs: bool| (!differs).then(|| since.unwrap_or(now));
         let unsettled = world.find_unconverged();
-        since.members = update_since(since.members, world.members_differ().is_some());
+        let members = world.members_differ();
+        since.members = update_since(since.members, members.is_some());
         since.workloads = update_since(since.workloads, unsettled.is_some());
-        let unsettled = unsettled.or_else(|| world.views_differ());
+        let unsettled = unsettled.or(members).or_else(|| world.facts_differ());
         since.all = update_since(since.all, unsettled.is_some());
         match unsettled {
             None => {

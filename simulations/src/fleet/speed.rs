@@ -62,7 +62,7 @@ pub fn measure_speed(scenario: &Scenario, seed: u64) -> Result<SpeedReport, Box<
     }
 }
 
-fn run_until(world: &mut World, end: u64) -> Result<Span, Violation> {
+pub(super) fn run_until(world: &mut World, end: u64) -> Result<Span, Violation> {
     let (from, began) = (world.now, Instant::now());
     while let Some((now, event)) = world.queue.pop(end) {
         world.now = now;

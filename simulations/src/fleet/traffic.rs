@@ -10,8 +10,8 @@ use codeco_protocol::gossip::{GossipMessage, Probe};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::wire;
 
-/// Overhead of a QUIC packet in bytes, including lower-layer headers.
-const PACKET: u64 = 58;
+use crate::engine::probes::{PACKET, probe_bytes};
+
 /// Bytes of a handshake with certificates, in each direction.
 const HANDSHAKE: u64 = 3_000;
 /// The size of a kind of message is measured again after this many messages.
@@ -36,11 +36,8 @@ impl TrafficMeter {
         total.1 += 1;
     }
 
-    pub(crate) fn probe(&mut self, sent: &mut (u64, u64), probe: Probe) {
-        // A pong needs its own acknowledgement packet; a ping's acknowledgement travels with the pong.
-        let ack_bytes = if matches!(probe, Probe::Pong { .. }) { PACKET } else { 0 };
-        // 16 bytes is the probe itself.
-        self.count(sent, "probes", PACKET + 16 + ack_bytes);
+    pub(crate) fn probe(&mut self, sent: &mut (u64, u64), probe: Probe, is_pulse: bool) {
+        self.count(sent, "probes", probe_bytes(probe, is_pulse));
     }
 
     pub(crate) fn handshake(&mut self, sent: &mut (u64, u64)) {

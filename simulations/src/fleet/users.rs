@@ -7,7 +7,7 @@ use codeco_protocol::demands::Demands;
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::messages::{AppContext, Profile};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, WallTime};
+use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
 use codeco_protocol::workload::{ChannelSpec, PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use super::world::World;
@@ -92,12 +92,12 @@ impl World {
         let host = if at_agent { rng.usize(hubs..self.machines.len()) } else { rng.usize(0..hubs) };
         let spec = self.random_app(rng);
         self.counts.applied += 1;
-        self.inform_home(host)?;
+        self.put_home_to_use(host)?;
         self.apply(host, spec)
     }
 
     fn apply(&mut self, host: usize, spec: AppSpec) -> Result<(), Violation> {
-        let (now, wall) = (self.read_clock(host), WallTime(self.now / 1_000));
+        let (now, wall) = (self.read_clock(host), self.wall());
         let name = spec.context.name.clone();
         let Some(home) = self.machines[host].process.as_mut().and_then(|process| process.home.as_mut())
         else {

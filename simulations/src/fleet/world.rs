@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_membership::{DisconnectReason, RingConfig};
+use codeco_membership::RingConfig;
 use codeco_placement::election::elector::{ElectorConfig, ElectorInput, founding_journal};
 use codeco_placement::election::electorate::Voter;
 use codeco_placement::home::HomeInput;
@@ -14,21 +14,19 @@ use codeco_placement::lead::LeadConfig;
 use codeco_placement::ledger::{LedgerConfig, LedgerInput};
 use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::demands::NodeTraits;
-use codeco_protocol::gossip::{GossipMessage, Probe};
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
-use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
 use codeco_protocol::resources::Resources;
-use codeco_protocol::token::Token;
-use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, MilliWatts};
+use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu, MilliWatts, WallTime};
 
 use super::counts::Counts;
+pub(crate) use super::event::Event;
 use super::invariants::Oracles;
 use super::machine::{Disk, Machine, NodePart, machine_of, member_id};
 use super::net::Net;
 use super::planted::PlantedDefect;
 use super::process::identity;
 use super::profile::Profiler;
-use super::scenario::{Act, Profile, Scenario};
+use super::scenario::{Profile, Scenario};
 use super::series::Series;
 use super::topology::site_delays;
 use crate::engine::clock::Clock;
@@ -37,165 +35,9 @@ use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::Runtime;
 
-/// An event at one point in true time. The fields `life`, `boot` and `link` name the process, boot or
-/// connection that it is for, so that it is ignored if that has ended.
-#[derive(Debug)]
-pub(crate) enum Event {
-    // A tick of the membership core. The next three are ticks of the other cores.
-    Ring {
-        host: usize,
-        life: u64,
-    },
-    Ledger {
-        host: usize,
-        life: u64,
-    },
-    Elector {
-        host: usize,
-        life: u64,
-    },
-    Home {
-        host: usize,
-        life: u64,
-    },
-    /// A process reconciles with its views of other members.
-    Reconcile {
-        host: usize,
-        life: u64,
-    },
-    /// A process flushes its published facts to its peers.
-    FlushFacts {
-        host: usize,
-        life: u64,
-    },
-    /// A process samples the network statistics of its connections.
-    Measure {
-        host: usize,
-        life: u64,
-    },
-    SendGossip {
-        host: usize,
-        peer: usize,
-        link: u64,
-    },
-    Probe {
-        to: usize,
-        from: usize,
-        link: u64,
-        probe: Probe,
-    },
-    Gossip {
-        to: usize,
-        from: usize,
-        link: u64,
-        message: Box<GossipMessage>,
-    },
-    Control {
-        to: usize,
-        from: usize,
-        messages: Vec<ControlMessage>,
-    },
-    Connect {
-        from: usize,
-        to: usize,
-        life: u64,
-    },
-    DialFailed {
-        host: usize,
-        to: usize,
-        life: u64,
-    },
-    /// The peer has closed a connection, or its idle timeout has expired.
-    Lost {
-        host: usize,
-        peer: usize,
-        link: u64,
-        reason: DisconnectReason,
-    },
-    /// The idle timeout of a connection across a cut expires. It is closed if the cut persists.
-    Idle {
-        a: usize,
-        b: usize,
-        link: u64,
-    },
-    Start {
-        host: usize,
-        life: u64,
-    },
-    /// A failed core is restarted.
-    RestartCore {
-        host: usize,
-        life: u64,
-        core: Core,
-    },
-    /// A slow disk finishes syncing a core's records.
-    Synced {
-        host: usize,
-        life: u64,
-        core: Core,
-    },
-    // The three `Process…` events concern the process of a copy, not that of the agent.
-    ProcessStarts {
-        host: usize,
-        boot: u64,
-        process: u64,
-    },
-    ProcessReady {
-        host: usize,
-        boot: u64,
-        process: u64,
-    },
-    ProcessStops {
-        host: usize,
-        boot: u64,
-        copy: Box<(ReplicaId, Token)>,
-    },
-    // The guard checks whether its lease has expired.
-    GuardFires {
-        host: usize,
-        boot: u64,
-    },
-    GuardKills {
-        host: usize,
-        boot: u64,
-    },
-    // A fault, a user request or an operator command.
-    Act(Box<Act>),
-    Heal {
-        cut: u64,
-    },
-    /// An operator releases the brake of a lead.
-    ReleaseBrake {
-        host: usize,
-        life: u64,
-    },
-    FaultsEnd,
-    Sample,
-    SampleKpis,
-    // Convergence is checked.
-    Inspect,
-}
-
-impl Event {
-    /// Returns the event's category, for profiles.
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            Self::Ring { .. } => "membership looks at the time",
-            Self::Ledger { .. } => "ledgers look at the time",
-            Self::Elector { .. } => "electors look at the time",
-            Self::Home { .. } => "homes look at the time",
-            Self::Reconcile { .. } => "what is known of others is looked at",
-            Self::FlushFacts { .. } | Self::SendGossip { .. } => "gossip is said",
-            Self::Probe { .. } => "probes arrive",
-            Self::Gossip { .. } => "gossip is heard",
-            Self::Control { .. } => "control messages arrive",
-            Self::Connect { .. } | Self::DialFailed { .. } | Self::Lost { .. } | Self::Idle { .. } => {
-                "connections"
-            }
-            _ => "all else",
-        }
-    }
-}
+/// The time at which a run begins: a day after the origin of epochs. A home restores only applications whose
+/// epoch is from a clock.
+const WALL_START: WallTime = WallTime(codeco_protocol::token::ORIGIN.0 + 86_400_000);
 
 /// A core of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -233,6 +75,9 @@ pub(crate) struct World {
     pub(crate) apps_created: u32,
     /// Bytes and messages sent by each machine.
     pub(crate) sent: Vec<(u64, u64)>,
+    pub(crate) work: Vec<super::scale::Work>,
+    /// The clusters that an operator has ever drained.
+    pub(crate) drained_clusters: BTreeSet<usize>,
     pub(crate) traffic: super::traffic::TrafficMeter,
     pub(crate) profiler: Profiler,
 }
@@ -287,6 +132,8 @@ impl World {
             faults_end: u64::MAX,
             apps_created: 0,
             sent: vec![(0, 0); count],
+            work: vec![super::scale::Work::default(); count],
+            drained_clusters: BTreeSet::new(),
             traffic: super::traffic::TrafficMeter::default(),
             profiler: Profiler::default(),
         }
@@ -299,6 +146,11 @@ impl World {
 
     pub(crate) fn read_clock(&self, host: usize) -> BootTime {
         self.machines[host].clock.read(self.now)
+    }
+
+    /// Returns the time of day, which all machines share.
+    pub(crate) fn wall(&self) -> WallTime {
+        WallTime(WALL_START.0 + self.now / 1_000)
     }
 
     /// Returns the true time at which a machine's clock reads `when`, but no earlier than now.
@@ -324,29 +176,6 @@ impl World {
         self.log.line(self.now, format_args!("{} {text}", self.machines[host].name));
     }
 
-    /// Returns the machine whose pause delays this event, if any.
-    fn target_machine(event: &Event) -> Option<usize> {
-        match event {
-            Event::Ring { host, .. }
-            | Event::Ledger { host, .. }
-            | Event::Elector { host, .. }
-            | Event::Home { host, .. }
-            | Event::Reconcile { host, .. }
-            | Event::FlushFacts { host, .. }
-            | Event::Measure { host, .. }
-            | Event::SendGossip { host, .. }
-            | Event::RestartCore { host, .. }
-            | Event::Synced { host, .. }
-            | Event::DialFailed { host, .. }
-            | Event::Lost { host, .. } => Some(*host),
-            Event::Probe { to, .. }
-            | Event::Gossip { to, .. }
-            | Event::Control { to, .. }
-            | Event::Connect { to, .. } => Some(*to),
-            _ => None,
-        }
-    }
-
     /// Like [`Self::handle`], but records the time taken in the profiler.
     pub(crate) fn handle_measured(&mut self, event: Event) -> Result<(), Violation> {
         let begun = self.profiler.before(&event);
@@ -357,7 +186,8 @@ impl World {
 
     /// Handles one event.
     pub(crate) fn handle(&mut self, event: Event) -> Result<(), Violation> {
-        if let Some(host) = Self::target_machine(&event) {
+        let target = event.target_machine();
+        if let Some(host) = target {
             let paused_until = self.machines[host].paused_until;
             if paused_until > self.now {
                 // Pauses end with the fault phase.
@@ -372,8 +202,8 @@ impl World {
             }
         }
         self.counts.events += 1;
-        match event {
-            Event::Ring { host, life } if self.is_alive(host, life) => self.tick_ring(host),
+        let result = match event {
+            Event::Ring { host, life } if self.is_ring_due(host, life) => self.tick_ring(host),
             Event::Ledger { host, life } if self.consume_due_tick(host, life, |ticks| &mut ticks.ledger) => {
                 self.feed_ledger(host, LedgerInput::Tick)
             }
@@ -390,6 +220,17 @@ impl World {
             {
                 self.reconcile(host)
             }
+            Event::FeedHome { host, life }
+                if self.consume_due_tick(host, life, |ticks| &mut ticks.home_feed) =>
+            {
+                self.inform_home(host)
+            }
+            Event::SendHints { host, life }
+                if self.consume_due_tick(host, life, |ticks| &mut ticks.hints) =>
+            {
+                self.wake_gossip_for_hints(host);
+                Ok(())
+            }
             Event::FlushFacts { host, life }
                 if self.consume_due_tick(host, life, |ticks| &mut ticks.flush) =>
             {
@@ -405,13 +246,19 @@ impl World {
                 self.send_gossip(host, peer, link);
                 Ok(())
             }
-            Event::Probe { to, from, link, probe } => self.receive_probe(to, from, link, probe),
+            Event::Probe { to, from, link, probe, is_pulse } => {
+                self.receive_probe(to, from, link, probe, is_pulse)
+            }
             Event::Gossip { to, from, link, message } => self.receive_gossip(to, from, link, *message),
             Event::Control { to, from, messages } => self.deliver(to, from, messages),
             Event::Connect { from, to, life } => self.connect(from, to, life),
+            Event::SessionUp { host } => {
+                self.feed_home_soon(host);
+                Ok(())
+            }
             Event::DialFailed { host, to, life } if self.is_alive(host, life) => self.dial_failed(host, to),
             Event::Lost { host, peer, link, reason: parting } => self.lose_link(host, peer, link, parting),
-            Event::Idle { a, b, link } => self.check_idle(a, b, link),
+            Event::Doubt { host, peer, link } if self.has_link(host, peer, link) => self.doubt(host, peer),
             Event::Start { host, life } if self.machines[host].life == life => self.start(host),
             Event::RestartCore { host, life, core } if self.is_alive(host, life) => {
                 self.start_core(host, core)
@@ -450,9 +297,13 @@ impl World {
                 Ok(())
             }
             Event::Inspect => Ok(()),
-            // The event is for a process or machine that no longer exists.
-            _ => Ok(()),
+            // The event is for a process or machine that no longer exists, or its timer has moved.
+            _ => return Ok(()),
+        };
+        if let Some(host) = target {
+            self.work[host].events += 1;
         }
+        result
     }
 
     pub(crate) fn is_alive(&self, host: usize, life: u64) -> bool {

@@ -16,10 +16,10 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::links::Links;
 use super::rumors::{RumorHandle, Rumors};
+use crate::engine::alarm::Alarm;
+use crate::engine::probes::{PACKET, RESET_DELAY, probe_bytes};
 use crate::engine::queue::Queue;
 
-/// Idle timeout of a connection.
-const IDLE: Micros = Micros::from_secs(5);
 /// Timeout of an unanswered dial.
 const DIAL_TIMEOUT: Micros = Micros::from_secs(5);
 /// Minimum and maximum one-way delay, in microseconds.
@@ -28,20 +28,17 @@ pub(super) const DELAY: (u64, u64) = (200, 1_500);
 const RESEND_DELAY: Micros = Micros::from_millis(60);
 /// Maximum reliable messages that a blocked connection queues. Further ones are dropped, as by a full outbox.
 const BLOCKED_MAX: usize = 1_024;
-/// Overhead of a QUIC packet in bytes, including lower-layer headers. Also the size of an acknowledgement.
-const PACKET: u64 = 58;
 const MILLION: u32 = 1_000_000;
 
 /// A queued event. Members are `u32` indices to save memory, because millions of events are queued.
 #[derive(Debug, Clone, Copy)]
 enum Event {
     Tick(u32),
-    Probe { from: u32, to: u32, link: u64, probe: Probe },
+    Probe { from: u32, to: u32, link: u64, probe: Probe, is_pulse: bool },
     Rumor { from: u32, to: u32, link: u64, handle: RumorHandle },
     Connect { from: u32, to: u32 },
     DialFailed { from: u32, to: u32 },
     Lost { at: u32, other: u32, link: u64, reason: DisconnectReason },
-    Idle { a: u32, b: u32, link: u64 },
 }
 
 /// A rumor blocked by a cut.
@@ -55,6 +52,7 @@ struct BlockedRumor {
 #[derive(Debug)]
 struct Host {
     ring: Ring,
+    alarm: Alarm,
     up: bool,
     paused_until: BootTime,
     /// Connections, as this side sees them.
@@ -154,11 +152,17 @@ impl World {
             if already_joined {
                 ring.assume_all_alive(Life { started: 1, refutations: 0 });
             }
-            world.hosts.push(Host { ring, up: true, paused_until: now, links: Links::default() });
+            world.hosts.push(Host {
+                ring,
+                alarm: Alarm::default(),
+                up: true,
+                paused_until: now,
+                links: Links::default(),
+            });
         }
         for at in 0..narrow(nodes) {
             let delay = Micros(world.rng.u64(0..100_000));
-            world.after(delay, Event::Tick(at));
+            world.tick_after(at, delay, false);
         }
         world
     }
@@ -184,6 +188,21 @@ impl World {
 
     fn after(&mut self, wait: Micros, event: Event) {
         self.queue.push((self.now + wait).0, event);
+    }
+
+    fn tick_after(&mut self, at: u32, wait: Micros, is_soon: bool) {
+        let when = (self.now + wait).0;
+        if let Some(when) = self.host(at).alarm.follow(when, is_soon) {
+            self.queue.push(when, Event::Tick(at));
+        }
+    }
+
+    /// Answers a QUIC packet of a connection that `at` does not have: a running process resets it.
+    fn reset(&mut self, at: u32, other: u32, link: u64) {
+        if self.host(at).up && self.passes(at, other) {
+            let wait = Micros(RESET_DELAY + self.delay().0);
+            self.after(wait, Event::Lost { at: other, other: at, link, reason: DisconnectReason::Lost });
+        }
     }
 
     /// Returns the virtual time.
@@ -258,16 +277,6 @@ impl World {
     /// Partitions the members. Packets pass only within a side.
     pub fn partition(&mut self, side_of: impl Fn(usize) -> u8) {
         self.sides = (0..self.hosts.len()).map(side_of).collect();
-        let links_of = |(a, host): (usize, &Host)| {
-            let a = narrow(a);
-            host.links.iter().map(move |(b, link)| (a, b, link)).collect::<Vec<_>>()
-        };
-        let mut links: Vec<(u32, u32, u64)> = self.hosts.iter().enumerate().flat_map(links_of).collect();
-        // Connections across the partition time out.
-        links.retain(|(a, b, _)| a < b && self.sides[*a as usize] != self.sides[*b as usize]);
-        for (a, b, link) in links {
-            self.after(IDLE, Event::Idle { a, b, link });
-        }
     }
 
     /// Heals all partitions and cuts.
@@ -309,11 +318,7 @@ impl World {
     pub fn kill(&mut self, at: usize) {
         self.hosts[at].up = false;
         let links = std::mem::take(&mut self.hosts[at].links);
-        for (other, link) in links.iter() {
-            self.drop_blocked(narrow(at), other);
-            let lost = Event::Lost { at: other, other: narrow(at), link, reason: DisconnectReason::Lost };
-            self.after(IDLE, lost);
-        }
+        links.iter().for_each(|(other, _)| self.drop_blocked(narrow(at), other));
     }
 
     /// Restarts a process with a new life.
@@ -323,7 +328,7 @@ impl World {
         host.ring = ring;
         host.up = true;
         host.paused_until = self.now;
-        self.after(Micros(1), Event::Tick(narrow(at)));
+        self.tick_after(narrow(at), Micros(1), false);
     }
 
     /// Pauses a process: it does nothing for `time`, then handles everything at once.
@@ -367,27 +372,29 @@ impl World {
             Event::Tick(at) | Event::Lost { at, .. } => at,
             Event::Probe { to, .. } | Event::Rumor { to, .. } | Event::Connect { to, .. } => to,
             Event::DialFailed { from, .. } => from,
-            Event::Idle { a, .. } => a,
         };
         let paused_until = self.host(host).paused_until;
-        if paused_until > self.now && !matches!(event, Event::Idle { .. }) {
+        if paused_until > self.now {
             self.after(Micros(paused_until.since(self.now).0 + 1), event);
             return;
         }
         match event {
             Event::Tick(at) => {
-                if self.host(at).up {
-                    self.feed(at, In::Tick);
-                    let now = self.now;
-                    let next = self.host(at).ring.next_tick(now).since(now);
-                    self.after(next, Event::Tick(at));
+                let now = self.now.0;
+                match self.host(at).alarm.on_event(now) {
+                    (true, _) => self.feed(at, In::Tick),
+                    (false, Some(when)) => self.queue.push(when, Event::Tick(at)),
+                    (false, None) => {}
                 }
             }
-            Event::Probe { from, to, link, probe } => {
-                if self.link(to, from) == Some(link) {
+            Event::Probe { from, to, link, probe, is_pulse } => match self.host(to).links.probes(from) {
+                Some((current, lane)) if current == link => {
+                    lane.on_receive(probe, is_pulse);
                     self.feed(to, In::Probe { from: member_id(from), probe });
                 }
-            }
+                _ if is_pulse => {}
+                _ => self.reset(to, from, link),
+            },
             Event::Rumor { from, to, link, handle } => {
                 let is_reachable = self.passes(from, to);
                 if !is_reachable && self.link(from, to) == Some(link) {
@@ -399,17 +406,14 @@ impl World {
                     self.feed(to, In::Rumor { from: member_id(from), rumor });
                 } else {
                     self.rumors.release(handle);
+                    if is_reachable {
+                        self.reset(to, from, link);
+                    }
                 }
             }
             Event::Connect { from, to } => self.connect(from, to),
             Event::DialFailed { from, to } => self.feed(from, In::DialFailed(member_id(to))),
             Event::Lost { at, other, link, reason } => self.lose_link(at, other, link, reason),
-            Event::Idle { a, b, link } => {
-                if !self.passes(a, b) || !self.passes(b, a) {
-                    self.lose_link(a, b, link, DisconnectReason::Lost);
-                    self.lose_link(b, a, link, DisconnectReason::Lost);
-                }
-            }
         }
     }
 
@@ -444,6 +448,8 @@ impl World {
         }
         let (now, mut out) = (self.now, std::mem::take(&mut self.out));
         self.host(at).ring.handle(now, input, &mut out);
+        let wait = self.host(at).ring.next_tick(now).since(now);
+        self.tick_after(at, wait, wait.0 <= self.config.retry.0 / 2);
         for output in out.drain(..) {
             self.execute_output(at, output);
         }
@@ -454,21 +460,14 @@ impl World {
         match output {
             Out::Send { to, probe } => {
                 let to = index(to);
-                // 16 bytes is the probe itself.
-                self.bytes += PACKET + 16;
+                let Some((link, lane)) = self.host(from).links.probes(to) else { return };
+                let is_pulse = lane.on_send(probe);
+                self.bytes += probe_bytes(probe, is_pulse);
                 self.probes += 1;
-                if matches!(probe, Probe::Pong { .. }) {
-                    // A pong needs its own acknowledgement packet; a ping's acknowledgement travels with the
-                    // pong.
-                    self.bytes += PACKET;
-                }
                 let lost = self.rng.u32(0..MILLION) < self.loss;
-                if let Some(link) = self.link(from, to)
-                    && self.passes(from, to)
-                    && !lost
-                {
+                if self.passes(from, to) && !lost {
                     let wait = self.delay();
-                    self.after(wait, Event::Probe { from, to, link, probe });
+                    self.after(wait, Event::Probe { from, to, link, probe, is_pulse });
                 }
             }
             Out::SendRumor { to, rumor } => {
@@ -499,14 +498,20 @@ impl World {
                 if let Some(link) = self.link(from, to) {
                     let reason = DisconnectReason::Unneeded;
                     self.after(Micros(1), Event::Lost { at: from, other: to, link, reason });
-                    let wait = self.delay();
-                    self.after(wait, Event::Lost { at: to, other: from, link, reason });
+                    if self.passes(from, to) {
+                        let wait = self.delay();
+                        self.after(wait, Event::Lost { at: to, other: from, link, reason });
+                    }
                 }
             }
             Out::TimedOut(member) => {
                 let (other, reason) = (index(member), DisconnectReason::Lost);
                 if let Some(link) = self.link(from, other) {
                     self.after(Micros(1), Event::Lost { at: from, other, link, reason });
+                    if self.passes(from, other) {
+                        let wait = self.delay();
+                        self.after(wait, Event::Lost { at: other, other: from, link, reason });
+                    }
                 }
             }
             Out::Changed { member, liveness } => {

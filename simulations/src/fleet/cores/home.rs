@@ -1,8 +1,7 @@
 //! Drives a simulated home. A `host` is the index of a machine, and a step is one call of the home's core.
 
-use codeco_placement::facts::{app_digests, app_facts};
+use codeco_membership::sites::Needs;
 use codeco_placement::home::{HomeInput, HomeNote, HomeOutput, HomeRecord};
-use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::messages::ControlMessage;
 
 use super::super::disks::SyncOutcome;
@@ -10,6 +9,9 @@ use super::super::machine::Machine;
 use super::super::world::{Core, Event, World};
 use super::StepExtent;
 use crate::engine::invariant::Violation;
+
+/// Replays to a home become rarer with each this many records in its journal.
+const RECORDS_PER_REPLAY: usize = 256;
 
 impl World {
     pub(crate) fn feed_home(&mut self, host: usize, input: HomeInput) -> Result<(), Violation> {
@@ -26,7 +28,7 @@ impl World {
         let Some(sample) = self.pick_random(&inputs) else { return Ok(()) };
         let now = self.read_clock(host);
         let is_message = matches!(sample, HomeInput::Message { .. } | HomeInput::Backup { .. });
-        let replayed = (is_message && self.should_replay()).then(|| sample.clone());
+        let replayed = (is_message && self.should_replay_to_home(host)).then(|| sample.clone());
         let Some(process) = &mut self.machines[host].process else { return Ok(()) };
         let Some(home) = &mut process.home else { return Ok(()) };
         let mut out = Vec::new();
@@ -38,6 +40,12 @@ impl World {
             crate::engine::replay::home(home, now, &input, timed_out)?;
         }
         self.execute_home_outputs(host, out)
+    }
+
+    /// Like `should_replay`, but rarer for a home of many applications, which is expensive to clone.
+    fn should_replay_to_home(&mut self, host: usize) -> bool {
+        let records = self.machines[host].disk.home.records.len();
+        self.should_replay() && self.rng.usize(0..=records / RECORDS_PER_REPLAY) == 0
     }
 
     pub(crate) fn execute_home_outputs(
@@ -108,16 +116,18 @@ impl World {
         if step != StepExtent::Whole {
             return self.crash(host);
         }
+        // A home that has never had a record needs neither ticks nor a view of the fleet.
+        if !self.machines[host].disk.home.records.is_empty() {
+            self.put_home_to_use(host)?;
+        }
         self.schedule_home_tick(host);
         Ok(())
     }
 
     fn schedule_home_tick(&mut self, host: usize) {
         let now = self.read_clock(host);
-        // A home without applications or backups needs no ticks.
-        let Some(process) = self.machines[host].process.as_ref().filter(|process| process.is_home()) else {
-            return;
-        };
+        let process = self.machines[host].process.as_ref();
+        let Some(process) = process.filter(|process| process.home_feed.fed_at.is_some()) else { return };
         if let Some(next) = process.home.as_ref().map(|home| home.next_tick(now)) {
             self.schedule_tick(host, next, |ticks| &mut ticks.home, |life| Event::Home { host, life });
         }
@@ -129,32 +139,28 @@ impl World {
         self.counts.compactions += u64::from(disk.home.compact(home.map(|core| || core.snapshot())));
     }
 
-    /// Publishes the facts of applications that changed, and withdraws those of applications that are gone.
+    /// Publishes the facts of applications that changed, and tells the connections what the home needs.
     fn publish_home(&mut self, host: usize) {
-        let now = self.read_clock(host);
         let Some(process) = &mut self.machines[host].process else { return };
         let Some(home) = &process.home else { return };
-        // A digest summarises an application's state, to detect changes.
-        let apps = app_digests(home);
-        if apps == process.apps {
-            return;
-        }
-        let previous = std::mem::replace(&mut process.apps, apps);
-        let apps = &process.apps;
-        let facts = app_facts(home, |uid| previous.get(uid) != apps.get(uid));
-        process.knowledge.publish(now, |state| {
-            for uid in previous.keys().filter(|uid| !apps.contains_key(uid)) {
-                state.remove(&FactKey::App(*uid));
+        let updates = process.apps.updates(home);
+        process.app_changes += u64::from(!updates.is_empty());
+        // A hub dials no cluster: all dial it.
+        if !process.knowledge.own.is_hub() {
+            let needs = Needs {
+                is_home: home.apps().next().is_some(),
+                clusters: home.needed_clusters().cloned().collect(),
+                members: home.needed_members(),
+                search: home.is_searching().then_some(process.app_changes),
+            };
+            if process.needs != needs {
+                process.needs = needs;
+                self.reconcile_soon(host);
             }
-            for fact in facts {
-                state.set(&FactKey::App(fact.uid), Fact::App(Box::new(fact)));
-            }
-        });
-        if process.knowledge.try_flush_urgently(now) {
-            self.wake_gossip(host);
         }
-        self.schedule_flush(host);
-        self.schedule_reconcile(host, self.now + 1_000);
+        if !updates.is_empty() {
+            self.publish_apps(host, updates);
+        }
     }
 
     fn on_home_note(&mut self, note: &HomeNote) {

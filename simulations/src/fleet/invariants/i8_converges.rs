@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use codeco_placement::home::{App, ServiceSpec};
 use codeco_placement::lead::Lead;
 use codeco_placement::rules::attempt::Stage;
-use codeco_protocol::ids::{AppUid, ReplicaId};
+use codeco_protocol::ids::{AppUid, ClusterName, ReplicaId};
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Token;
 
@@ -34,7 +34,7 @@ impl World {
         if let Some(machine) = down {
             return Some(format!("a core of {} is down", machine.name));
         }
-        for (index, cluster) in self.clusters.iter().enumerate() {
+        for (index, cluster) in self.remaining_clusters() {
             match self.lead_of(index) {
                 None => return Some(format!("nobody leads {cluster}")),
                 Some((_, lead)) if !lead.is_ready() => {
@@ -71,6 +71,15 @@ impl World {
             return Some(format!("{replica} is not wanted and runs: {copies:?}"));
         }
         self.leftovers()
+    }
+
+    /// Iterates over the clusters that have a machine which is not gone.
+    fn remaining_clusters(&self) -> impl Iterator<Item = (usize, &ClusterName)> {
+        self.clusters.iter().enumerate().filter(|(index, _)| !self.is_cluster_gone(*index))
+    }
+
+    fn is_cluster_gone(&self, cluster: usize) -> bool {
+        self.nodes_of(cluster).all(|host| self.machines[host].is_gone())
     }
 
     /// Returns each application with the machine of its home, taking the home with the highest epoch. A home
@@ -222,11 +231,13 @@ impl World {
         let mandate = entry.mandate.as_ref();
         let accepted = mandate.and_then(|m| m.accepted.as_ref());
         // The home must have this mandate, accepted at this generation and token, and no mandate in a lost
-        // cluster.
+        // cluster that can still hand it back.
+        let is_gone =
+            |name| self.clusters.iter().position(|it| it == name).is_some_and(|it| self.is_cluster_gone(it));
         let agrees = mandate.is_some_and(|m| m.cluster == self.clusters[cluster] && m.id == token.mandate)
             && accepted
                 .is_some_and(|(generation, _, t)| *generation == service.spec.generation && *t == token)
-            && entry.lost.is_empty();
+            && entry.lost.iter().all(|held| is_gone(&held.cluster));
         (!agrees).then(|| format!("runs under {token}, its home has {mandate:?}, lost {:?}", entry.lost))
     }
 
@@ -277,7 +288,7 @@ impl World {
             }
         }
         let apps = self.apps();
-        for (index, cluster) in self.clusters.iter().enumerate() {
+        for (index, cluster) in self.remaining_clusters() {
             for (replica, mandate) in self.lead_of(index)?.1.mandates() {
                 let at_home = apps.get(&replica.app).and_then(|(_, app)| {
                     app.replicas.get(&(replica.service.clone(), replica.index))?.mandate.as_ref()

@@ -1,8 +1,9 @@
 //! Invariant: views agree after healing. Every live member is seen as alive by the rest of its cluster and by
 //! the hubs, and all facts that it has published are known.
 
-use codeco_membership::Liveness;
-use codeco_protocol::gossip::MapVersion;
+use codeco_membership::{Liveness, View};
+use codeco_placement::home::Home;
+use codeco_protocol::gossip::{FactKey, MapVersion};
 use codeco_protocol::ids::MemberId;
 
 use super::super::machine::machine_of;
@@ -48,8 +49,10 @@ impl World {
                 let Some(own) = owner.process.as_ref().map(|p| p.knowledge.own_view(view.fresh_at)) else {
                     continue;
                 };
+                // A hub's applications are direct facts, which have no version.
+                let is_signed = |(key, _): &(&str, _)| !(view.identity.is_hub() && FactKey::is_app(key));
                 check(
-                    own.map_version() != view.map_version() || own.facts().eq(view.facts()),
+                    own.map_version() != view.map_version() || own.facts().eq(view.facts().filter(is_signed)),
                     Invariant::Views,
                     || {
                         let observer = &self.machines[observer].name;
@@ -83,8 +86,20 @@ impl World {
         None
     }
 
+    /// Returns the key of a hub's application that `host` knows in another state, or keeps and does not know.
+    fn wrong_direct_fact(&self, host: usize, hub: usize) -> Option<String> {
+        let truth = self.machines[hub].process.as_ref()?.knowledge.direct.facts();
+        let process = self.machines[host].process.as_ref()?;
+        let view = process.knowledge.views.get(self.machines[hub].id());
+        let backups = process.home.iter().flat_map(Home::backups).map(|(uid, _)| uid);
+        let keys = view.into_iter().flat_map(View::apps).map(|app| app.uid).chain(backups).map(FactKey::App);
+        keys.into_iter()
+            .find(|key| view.and_then(|view| view.fact(key)) != truth.get(&*key.text()).map(|fact| &**fact))
+            .map(|key| key.text().into_owned())
+    }
+
     /// Describes the first member or hub that lacks published facts, if there is one.
-    fn facts_differ(&self) -> Option<String> {
+    pub(crate) fn facts_differ(&self) -> Option<String> {
         for cluster in 0..self.clusters.len() {
             for observer in self.nodes_of(cluster) {
                 for owner in self.nodes_of(cluster).filter(|owner| *owner != observer) {
@@ -97,6 +112,12 @@ impl World {
         }
         for hub in 0..self.scenario.fleet.hubs {
             for (owner, machine, _) in self.nodes() {
+                if let Some(key) = self.wrong_direct_fact(owner, hub) {
+                    return Some(format!(
+                        "{} is wrong about {key} of {}",
+                        machine.name, self.machines[hub].name
+                    ));
+                }
                 if self.lags_behind(hub, owner) {
                     // For the message, each side gives the version it has and whether it is connected to the
                     // other.
