@@ -29,8 +29,8 @@ impl Alarm {
         Some(when)
     }
 
-    /// Sets the deadline of a failure detector's tick. A reply postpones the tick that would have repeated its
-    /// ping, but a tick that `is_soon` stays, or a steady flow of messages would postpone it for ever.
+    /// Sets the deadline of a failure detector's tick. A reply postpones the tick that would have repeated
+    /// its ping, but a tick that `is_soon` stays, or a steady flow of messages would postpone it for ever.
     pub(crate) fn follow(&mut self, when: u64, is_soon: bool) -> Option<u64> {
         if is_soon { self.set_no_later_than(when) } else { self.set(when) }
     }

@@ -71,6 +71,8 @@ pub(crate) enum Event {
         to: usize,
         from: usize,
         link: u64,
+        /// Position in its stream.
+        number: u32,
         message: Box<GossipMessage>,
     },
     Control {

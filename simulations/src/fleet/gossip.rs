@@ -100,10 +100,11 @@ impl World {
             };
             // A stream keeps its order, so no message arrives before the previous one.
             connection.last_arrival = arrives.max(connection.last_arrival + 1);
-            let when = connection.last_arrival;
+            let (when, number) = (connection.last_arrival, connection.sent);
+            connection.sent += 1;
             self.queue.push(
                 when,
-                Event::Gossip { to: peer, from: host, link: link_id, message: Box::new(message) },
+                Event::Gossip { to: peer, from: host, link: link_id, number, message: Box::new(message) },
             );
         }
         // Wait at least a millisecond before the next send: everything pending has just been sent.
@@ -119,7 +120,7 @@ impl World {
         &mut self,
         to: usize,
         from: usize,
-        link_id: u64,
+        (link_id, number): (u64, u32),
         message: GossipMessage,
     ) -> Result<(), Violation> {
         let passes = self.net.passes(from, to);
@@ -133,18 +134,20 @@ impl World {
         let Some(connection) = self.machines[to].process.as_mut().and_then(|p| p.links.get_mut(&from)) else {
             return Ok(());
         };
-        // The message hits a cut, or an earlier message is still waiting to be resent.
-        if !passes || connection.blocked_until > now {
+        // The message hits a cut, or an earlier message is still waiting to be resent or for a pause to end.
+        if !passes || connection.blocked_until > now || number != connection.received {
             // The message is resent until the connection is given up. Later messages wait behind it.
-            if connection.blocked_until <= now {
+            if connection.blocked_until <= now && !passes {
                 connection.resend = (2 * connection.resend).clamp(RESEND.0, RESEND.1);
                 connection.blocked_until = now + connection.resend;
             }
-            let when = connection.blocked_until;
-            self.queue.push(when, Event::Gossip { to, from, link: link_id, message: Box::new(message) });
+            let when = if connection.blocked_until > now { connection.blocked_until } else { now + 1_000 };
+            self.queue
+                .push(when, Event::Gossip { to, from, link: link_id, number, message: Box::new(message) });
             return Ok(());
         }
         connection.resend = 0;
+        connection.received += 1;
         let clock = self.read_clock(to);
         let Some(process) = &mut self.machines[to].process else { return Ok(()) };
         // Remember the change counters, to see afterwards what this message changed: any knowledge, the facts

@@ -253,6 +253,8 @@ impl World {
                     round_trip: Micros(delay_out + delay_back),
                     is_dialled: host == from,
                     last_arrival: 0,
+                    sent: 0,
+                    received: 0,
                     blocked_until: 0,
                     resend: 0,
                     probes: ProbeLane::default(),

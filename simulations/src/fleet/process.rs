@@ -60,6 +60,9 @@ pub(crate) struct Link {
     pub(crate) is_dialled: bool,
     /// Arrival time of the last message sent. Later messages arrive after it, because a stream is ordered.
     pub(crate) last_arrival: u64,
+    // Numbers of gossip messages sent and received.
+    pub(crate) sent: u32,
+    pub(crate) received: u32,
     /// Data that hit a network cut is resent at this time.
     pub(crate) blocked_until: u64,
     // The current resend delay.

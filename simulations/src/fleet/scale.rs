@@ -1,5 +1,5 @@
-//! Measures how costs and times to converge grow with the number of clusters. All costs are counted, not timed,
-//! so a seed gives the same figures on every machine.
+//! Measures how costs and times to converge grow with the number of clusters. All costs are counted, not
+//! timed, so a seed gives the same figures on every machine.
 
 use std::time::Instant;
 
@@ -183,8 +183,8 @@ fn costs_at_rest(world: &World, before: &Totals, after: &Totals) -> Vec<Cost> {
     };
     let connections = held(|process| process.links.len());
     let facts = held(|process| process.knowledge.views.iter().map(|view| view.facts().count()).sum());
-    // Every agent connects to the hub and tells it its facts. So the hub's connections and facts are linear by
-    // nature, and so is every step that goes through them all.
+    // Every agent connects to the hub and tells it its facts. So the hub's connections and facts are linear
+    // by nature, and so is every step that goes through them all.
     [
         cost_of_each(world, ("bytes sent at rest", "B/s"), &rate(0), Some(HUB_SLOPE_MAX)),
         cost_of_each(world, ("messages sent at rest", "in 1 s"), &rate(1), Some(HUB_SLOPE_MAX)),

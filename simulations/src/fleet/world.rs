@@ -249,7 +249,9 @@ impl World {
             Event::Probe { to, from, link, probe, is_pulse } => {
                 self.receive_probe(to, from, link, probe, is_pulse)
             }
-            Event::Gossip { to, from, link, message } => self.receive_gossip(to, from, link, *message),
+            Event::Gossip { to, from, link, number, message } => {
+                self.receive_gossip(to, from, (link, number), *message)
+            }
             Event::Control { to, from, messages } => self.deliver(to, from, messages),
             Event::Connect { from, to, life } => self.connect(from, to, life),
             Event::SessionUp { host } => {
