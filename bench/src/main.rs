@@ -23,6 +23,7 @@ mod reassignment;
 mod rebalance;
 mod rejoin;
 mod report;
+mod scale;
 mod simulator;
 mod sites;
 mod submit;
@@ -92,6 +93,8 @@ enum Bench {
     /// Wipe the hub's disk except its CA key, and measure the time until a new hub has the complete fleet
     /// state.
     Rejoin(rejoin::Options),
+    /// Simulate fleets of 10 to 1,000 clusters under faults, and measure how each cost grows with their size.
+    Scale(scale::Options),
     /// Measure the simulator's speed relative to real time on one core, and profile it.
     Simulator(simulator::Options),
     /// Measure the traffic, CPU and memory of a site at rest in fleets of 10 to 200 sites.
@@ -157,6 +160,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Reassignment(options) => Ok(Some(reassignment::run(options, arguments.seed, bars)?)),
         Bench::Rebalance(options) => Ok(Some(rebalance::run(options, arguments.seed, bars)?)),
         Bench::Rejoin(options) => Ok(Some(rejoin::run(options, arguments.seed, bars)?)),
+        Bench::Scale(options) => Ok(Some(scale::run(options, arguments.seed, bars)?)),
         Bench::Simulator(options) => Ok(Some(simulator::run(options, arguments.seed, bars)?)),
         Bench::Sites(options) => Ok(Some(sites::run(options, arguments.seed, bars)?)),
         Bench::Submit(options) => Ok(Some(submit::run(options, arguments.seed, bars)?)),
