@@ -198,17 +198,17 @@ fn detached_session_ends_on_both_sides_and_a_new_one_takes_its_place() {
 
 #[test]
 fn session_outlives_the_actors_of_its_handshake_and_still_ends_on_a_long_frame() {
-    let (mut ann, mut bob) = Harness::new().pair();
-    ann.dial(&mut bob);
-    for peer in [&mut ann, &mut bob] {
+    let harness = Harness::new();
+    let (mut lax, mut bob) = (harness.peer("lax"), harness.peer("bob"));
+    lax.dial(&mut bob);
+    for peer in [&mut lax, &mut bob] {
         peer.ask_until("counters", "sessions_served_alone: 1");
     }
-    assert_eq!(ann.ask("call bob 5000 echo:still"), "answer ann said echo:still");
-    assert_eq!(bob.ask("call ann 5000 echo:there"), "answer bob said echo:there");
-    let binding = ann.ask("binding bob");
-    assert_eq!(ann.ask(&format!("forge bob 01 {binding} 00001388 pad:200000")), "raw gone");
-    bob.expect("event Down ann Lost");
-    ann.expect("event Down bob Lost");
+    assert_eq!(lax.ask("call bob 5000 echo:still"), "answer lax said echo:still");
+    assert_eq!(bob.ask("call lax 5000 echo:there"), "answer bob said echo:there");
+    assert!(lax.ask("call bob 5000 pad:200000").starts_with("error"));
+    bob.expect("event Down lax Lost");
+    lax.expect("event Down bob Lost");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Shows that each rule of `codeco_placement::rules` is needed. Without the rule, one of the first thousand
+//! Shows that each rule of `codeco_placement::rules` is needed. Without the rule, one of the first 10,000
 //! schedules violates an invariant; with it, the same schedule passes. `--nocapture` prints the failures.
 //!
 //! A schedule is one seeded run with random faults. Its `Chore` is an operator action that happens amid them,
@@ -14,7 +14,7 @@ use codeco_simulations::schedules::{Chore, run};
 /// The search starts at the seed `first` and wraps around. The tests pass a seed that is known to fail, which
 /// only saves time.
 fn assert_rule_is_needed(rule: Rule, chore: Chore, invariant: Invariant, first: u64) {
-    let seeds = (first..1_000).chain(0..first).filter(|seed| Chore::for_seed(*seed) == Some(chore));
+    let seeds = (first..10_000).chain(0..first).filter(|seed| Chore::for_seed(*seed) == Some(chore));
     let mut failures = seeds.filter_map(|seed| rule.with_disabled(|| run(seed, false)).err());
     let failure = failures
         .find(|failure| failure.violation.invariant == invariant)
@@ -40,7 +40,7 @@ fn lost_site_runs_twice_unless_a_cold_start_asks() {
 
 #[test]
 fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
-    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 769);
+    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 1_000);
 }
 
 #[test]

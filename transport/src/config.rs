@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn keep_alive_longer_than_the_idle_timeout_is_refused() {
-        let limits = Limits { keep_alive: Duration::from_secs(11), ..Limits::default() };
+        let limits = Limits { keep_alive: Duration::from_secs(151), ..Limits::default() };
         assert!(limits.quic().unwrap_err().contains("keep_alive"));
         assert!(Limits::default().quic().is_ok());
     }

@@ -333,7 +333,7 @@ impl Actor for LinksActor {
         let next = state.membership.next_tick(now).min(state.next_upkeep);
         // A reply postpones the tick that would have repeated its ping. A tick that is due soon stays, or a
         // steady flow of messages would postpone it for ever.
-        if next > now + Micros::from(TICK) {
+        if next > now + Micros(self.config.membership.retry.0 / 2) {
             self.alarm.move_to(next);
         } else {
             self.alarm.set(next);

@@ -20,8 +20,9 @@ const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
 /// A member with fewer connections than this also dials unmet members: those whose life is still unknown.
 const CONTACTS: usize = 2;
-/// Time for which members must have stopped arriving before an outgrown graph is rebuilt.
-const ARRIVALS_PAUSE: Micros = Micros::from_millis(500);
+/// Time for which members must have stopped arriving before an outgrown graph is rebuilt. It exceeds the
+/// interval at which a crowd gossips.
+const ARRIVALS_PAUSE: Micros = Micros::from_millis(1_500);
 
 impl Ring {
     /// Adds a discovered member of our cluster. Its life is not known yet.
@@ -444,11 +445,11 @@ impl Ring {
     /// few members, then names the wrong neighbours.
     ///
     /// A large graph waits for a pause, because each arrival changes neighbours and each neighbour costs a
-    /// handshake.
+    /// handshake. A small one does not wait: a restarted member must soon observe its real neighbours.
     fn is_graph_outgrown(&self, now: BootTime) -> bool {
         let Some((_, last_change)) = self.unsettled else { return false };
         let living = self.members.living_count();
-        let may_rebuild = living <= self.config.mesh_max || now.since(last_change) >= ARRIVALS_PAUSE;
+        let may_rebuild = self.graph.len() <= self.config.mesh_max || now.since(last_change) >= ARRIVALS_PAUSE;
         may_rebuild && (self.graph.len() <= 2 || living >= 2 * self.graph.len())
     }
 

@@ -324,6 +324,8 @@ impl Ring {
         self.health.decay(now);
         if was_stalled {
             self.health.record_slowness(now);
+            // The probes that would show this member to be cut off start anew below, so these timers do too.
+            self.unreachable.values_mut().for_each(|since| *since = now);
         }
         self.edges.deactivate_idle(now);
         let peers = self.edges.iter_mut().map(|(_, edge)| edge);

@@ -231,6 +231,7 @@ fn millis_until_dead(is_overloaded: bool, others: &[u128], target: u128) -> u64 
         for late in (1_000..=voted_at).step_by(700) {
             feed(&mut ring, late, MembershipInput::Tick);
         }
+        assert_eq!(ring.counts().2, 0, "a stalled member cannot tell that others are unreachable");
     } else {
         run(&mut ring, 0, voted_at, others);
     }
@@ -272,11 +273,15 @@ fn membership_doubles_the_suspicion_timeout_when_overloaded() {
 fn membership_rebuilds_an_outgrown_graph_once_arrivals_pause() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 100, &[2, 3, 4]);
-    let all: Vec<(Identity, Life)> = (2..=50).map(|id| (member(id), life(1, 0))).collect();
-    feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor: Rumor::Living(all) });
-    feed(&mut ring, 550, MembershipInput::Tick);
-    assert_eq!(ring.graph.len(), 4);
-    feed(&mut ring, 600, MembershipInput::Tick);
+    for size in [20, 50] {
+        let all: Vec<(Identity, Life)> = (2..=size).map(|id| (member(id), life(1, 0))).collect();
+        feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor: Rumor::Living(all) });
+        feed(&mut ring, 100, MembershipInput::Tick);
+        assert_eq!(ring.graph.len(), 20, "only a small graph is rebuilt at once");
+    }
+    run(&mut ring, 150, 1_600, &[2, 3, 4]);
+    assert_eq!(ring.graph.len(), 20);
+    feed(&mut ring, 1_600, MembershipInput::Tick);
     assert_eq!(ring.graph.len(), 50);
 }
 

@@ -56,8 +56,12 @@ struct Node {
 
 pub(super) async fn run(role: Role) {
     let endpoint = endpoint(&role);
-    let (sessions, mut events) =
-        Sessions::start(&identity(&role.claimed), Limits::default(), handle).await.unwrap();
+    let mut limits = Limits::default();
+    // The peer `lax` sends larger messages than the others take.
+    if role.claimed == "lax" {
+        limits.message_bytes_max *= 4;
+    }
+    let (sessions, mut events) = Sessions::start(&identity(&role.claimed), limits, handle).await.unwrap();
     println!("\nlistening {}", endpoint.local_addr().unwrap().port());
     tokio::spawn(async move {
         while let Some(event) = events.recv().await {
