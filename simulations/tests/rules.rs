@@ -40,7 +40,7 @@ fn lost_site_runs_twice_unless_a_cold_start_asks() {
 
 #[test]
 fn shortened_lease_runs_twice_unless_the_longest_lease_applies() {
-    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 1_000);
+    assert_rule_is_needed(Rule::LongestLeaseCounts, Chore::ChangedLease, Invariant::Single, 1_345);
 }
 
 #[test]
@@ -70,10 +70,10 @@ fn restored_home_revives_deleted_apps_unless_it_asks_its_keepers() {
 
 #[test]
 fn restored_home_without_keepers_runs_twice_unless_it_hears_the_leads() {
-    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 22);
+    assert_rule_is_needed(Rule::HomeHearsLeads, Chore::HomeBackupAlone, Invariant::Single, 630);
 }
 
 #[test]
 fn restored_home_with_a_late_site_runs_twice_without_a_roll_call() {
-    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 534);
+    assert_rule_is_needed(Rule::HomeCallsTheRoll, Chore::HomeBackupAlone, Invariant::Single, 1_046);
 }
