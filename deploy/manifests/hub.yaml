@@ -393,6 +393,40 @@ spec:
                       type: string
                     nullable: true
                     type: array
+                  rollout:
+                    description: The pace at which a change reaches the clusters.
+                    nullable: true
+                    properties:
+                      emergency:
+                        description: A reason to ignore the clusters' maintenance
+                          windows. It covers the apply that introduces this text,
+                          and no later change.
+                        nullable: true
+                        type: string
+                      maxFailures:
+                        description: Number of failed clusters that do not stop the
+                          rollout. Defaults to 0.
+                        minimum: 0
+                        nullable: true
+                        type: integer
+                      progressDeadline:
+                        description: Time after which a cluster that makes no progress
+                          counts as failed. Defaults to ten minutes.
+                        nullable: true
+                        type: string
+                      soak:
+                        description: Time for which a wave must be healthy before
+                          the next one starts. Defaults to one minute.
+                        nullable: true
+                        type: string
+                      waves:
+                        description: 'The clusters that have the change at the end
+                          of each wave: a total such as 1 or "10%", or `{group: NAME}`.
+                          A last wave takes all others.'
+                        items:
+                          x-kubernetes-preserve-unknown-fields: true
+                        type: array
+                    type: object
                   schedule:
                     description: Schedule of a job, in cron format, in UTC.
                     nullable: true

@@ -449,7 +449,8 @@ impl Ring {
     fn is_graph_outgrown(&self, now: BootTime) -> bool {
         let Some((_, last_change)) = self.unsettled else { return false };
         let living = self.members.living_count();
-        let may_rebuild = self.graph.len() <= self.config.mesh_max || now.since(last_change) >= ARRIVALS_PAUSE;
+        let may_rebuild =
+            self.graph.len() <= self.config.mesh_max || now.since(last_change) >= ARRIVALS_PAUSE;
         may_rebuild && (self.graph.len() <= 2 || living >= 2 * self.graph.len())
     }
 
