@@ -44,6 +44,10 @@ pub trait Core: Sized + Send + 'static {
             self.handle(now, input, out);
         }
     }
+    /// Returns `true` if the next input takes so long that the shell should not do it on its network's thread.
+    fn has_long_work(&self, _now: BootTime) -> bool {
+        false
+    }
     /// Converts a control message to an input. Returns `None` if it is not for this core.
     fn message(from: &Identity, message: ControlMessage) -> Option<Self::Input>;
     /// Returns the input for a timer tick.
@@ -161,6 +165,10 @@ impl Core for Home {
 
     fn handle_all(&mut self, now: BootTime, inputs: Vec<HomeInput>, out: &mut Vec<HomeOutput>) {
         Home::handle_all(self, now, inputs, out);
+    }
+
+    fn has_long_work(&self, now: BootTime) -> bool {
+        self.is_long_pass_due(now)
     }
 
     fn message(from: &Identity, message: ControlMessage) -> Option<HomeInput> {

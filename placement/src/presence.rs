@@ -35,13 +35,22 @@ pub enum Seen {
 pub struct Presence {
     interval: Micros,
     members: Arc<BTreeMap<MemberId, Seen>>,
+    is_crowded: bool,
+    /// A digest of the lives of all living members, those outside the cluster too; `None` if they are unknown.
+    lives: Option<u64>,
 }
 
 impl Presence {
     /// Creates a presence under which resting members report every `interval`.
     #[must_use]
     pub fn new(interval: Micros, members: impl IntoIterator<Item = (MemberId, Seen)>) -> Self {
-        Self { interval, members: Arc::new(members.into_iter().collect()) }
+        Self { interval, members: Arc::new(members.into_iter().collect()), is_crowded: false, lives: None }
+    }
+
+    /// Sets whether many members have just started, so that the lead is likely to answer late.
+    #[must_use]
+    pub fn crowded(self, is_crowded: bool) -> Self {
+        Self { is_crowded, ..self }
     }
 
     /// Derives the presence of `own`'s cluster from the failure detector and gossip. A member that is cut off
@@ -54,6 +63,9 @@ impl Presence {
         views: &Views,
         is_cut_off: bool,
     ) -> Self {
+        let living = members.iter().filter(|(_, liveness)| *liveness == Liveness::Alive && !is_cut_off);
+        let lives = living.filter_map(|(member, _)| Some(views.get(member.id)?.map_version().life));
+        let lives = Some(lives.fold(0, u64::wrapping_add));
         let peers = members.into_iter().filter(|(member, _)| member.cluster() == own.cluster());
         let peers = peers.filter_map(|(member, liveness)| {
             let seen = match liveness {
@@ -66,7 +78,16 @@ impl Presence {
             Some((member.id, seen))
         });
         // A core never outlives its own process, so any life will do.
-        Self::new(interval, peers.chain([(own.id, Seen::Alive(0))]))
+        Self { lives, ..Self::new(interval, peers.chain([(own.id, Seen::Alive(0))])) }
+    }
+
+    /// Returns a value that changes when any member comes, goes or restarts.
+    pub(crate) fn lives(&self) -> Option<u64> {
+        self.lives
+    }
+
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.is_crowded
     }
 
     pub(crate) fn interval(&self) -> Micros {

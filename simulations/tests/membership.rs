@@ -1,7 +1,7 @@
 //! Checks the guarantees of the membership protocol for several seeds and cluster sizes.
 
 use codeco_membership::RingConfig;
-use codeco_simulations::membership::{CHURN, Effort, Row, run};
+use codeco_simulations::membership::{CHURN, Effort, Row, run, run_each};
 
 /// For longer runs: `cargo run --release -p codeco-simulations --bin membership -- --nodes 10,100,1000`.
 const EFFORT: Effort = Effort { kills: 4, minutes: 1 };
@@ -48,6 +48,16 @@ fn membership_detects_kills_without_false_deaths_on_lan() {
 #[test]
 fn membership_detects_kills_without_false_deaths_when_metered() {
     check(10, RingConfig::metered(), 1);
+}
+
+#[test]
+#[ignore = "full tier: .ci/run"]
+fn membership_declares_none_of_a_hundred_dead_while_they_pause() {
+    let (effort, mut false_deaths) = (Effort { kills: 0, minutes: 10 }, Vec::new());
+    run_each(100, RingConfig::lan(), 1, effort, Some("pauses"), &mut |row| {
+        false_deaths.push(row.false_deaths);
+    });
+    assert_eq!(false_deaths, [0]);
 }
 
 #[test]

@@ -182,7 +182,9 @@ pub(crate) async fn send_control(
     messages: Vec<ControlMessage>,
 ) -> usize {
     let (_transport, connection) = connected(credentials, to).await;
-    let (send, receive) = connection.open_bi(StreamKind::ActorSession).await.unwrap();
+    let kind =
+        if connection.identity().is_hub() { StreamKind::BareSession } else { StreamKind::ActorSession };
+    let (send, receive) = connection.open_bi(kind).await.unwrap();
     // The handler answers every incoming call with an empty body.
     let handler =
         |_, _| -> std::pin::Pin<Box<dyn Future<Output = Vec<u8>> + Send>> { Box::pin(async { Vec::new() }) };

@@ -35,10 +35,10 @@ pub struct Limits {
     /// whole join has the same deadline. Default: 5 s.
     pub handshake_deadline: Duration,
     /// Idle time after which QUIC gives a connection up. The failure detector closes a silent one much
-    /// earlier. Default: 150 s.
+    /// earlier. Default: 11 min.
     pub idle_timeout: Duration,
     /// Idle time after which a keep-alive is sent. Probes keep NAT bindings open, but QUIC does not see those
-    /// that are pulses. Default: 60 s.
+    /// that are pulses. Default: 5 min.
     pub keep_alive: Duration,
     /// Maximum concurrent bidirectional streams per peer. Each costs every connection 75 bytes, used or not.
     /// Default: 32.
@@ -53,6 +53,9 @@ pub struct Limits {
     pub datagram_receive_bytes: usize,
     /// Buffer for unsent datagrams; the oldest are dropped first. Default: 32 KiB.
     pub datagram_send_bytes: usize,
+    /// True to send up to ten packets in one call (`UDP_SEGMENT`). That speeds up bulk data, and costs each
+    /// connection a buffer of 13 KiB. Default: true.
+    pub batches_packets: bool,
     /// Maximum connections waiting for [`accept`](super::Transport::accept). Default: 64.
     pub accept_queue_max: usize,
     /// Maximum wait for the last packets in [`close_all`](super::Transport::close_all). Default: 2 s.
@@ -67,14 +70,15 @@ impl Default for Limits {
             retry_from: 32,
             joins_max: 32,
             handshake_deadline: Duration::from_secs(5),
-            idle_timeout: Duration::from_secs(150),
-            keep_alive: Duration::from_secs(60),
+            idle_timeout: Duration::from_secs(660),
+            keep_alive: Duration::from_secs(300),
             streams_max: 32,
             stream_window_bytes: 64 << 10,
             receive_window_bytes: 256 << 10,
             send_window_bytes: 256 << 10,
             datagram_receive_bytes: 32 << 10,
             datagram_send_bytes: 32 << 10,
+            batches_packets: true,
             accept_queue_max: 64,
             close_deadline: Duration::from_secs(2),
         }
@@ -100,6 +104,7 @@ impl Limits {
             .send_window(u64::from(self.send_window_bytes))
             .datagram_receive_buffer_size(Some(self.datagram_receive_bytes))
             .datagram_send_buffer_size(self.datagram_send_bytes)
+            .enable_segmentation_offload(self.batches_packets)
             .max_idle_timeout(Some(idle_timeout))
             .keep_alive_interval(Some(self.keep_alive));
         Ok(Arc::new(config))
@@ -156,7 +161,7 @@ mod tests {
 
     #[test]
     fn keep_alive_longer_than_the_idle_timeout_is_refused() {
-        let limits = Limits { keep_alive: Duration::from_secs(151), ..Limits::default() };
+        let limits = Limits { keep_alive: Duration::from_secs(661), ..Limits::default() };
         assert!(limits.quic().unwrap_err().contains("keep_alive"));
         assert!(Limits::default().quic().is_ok());
     }

@@ -31,6 +31,9 @@ use crate::identity::{
     RenewHandler, RenewRequest, TlsError, Trust, TrustClock, member_client_config, member_server_config,
 };
 
+/// Receive buffer of the socket. The usual 208 KiB hold fewer packets than a hub gets in one burst of replies.
+/// Linux caps it at `net.core.rmem_max` without an error, and takes memory only for queued packets (socket(7)).
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 /// Placeholder for the server name that TLS requires. Never sent or checked.
 pub(super) const SERVER_NAME: &str = "codeco";
 
@@ -444,7 +447,9 @@ fn open(
     // The socket filter recognises QUIC packets by their fixed bit and version, so neither may vary.
     config.cid_generator(move || Box::new(cid_generator)).grease_quic_bit(false).supported_versions(vec![1]);
     let runtime = Arc::new(TokioRuntime);
-    let socket = runtime.wrap_udp_socket(std::net::UdpSocket::bind(addr)?)?;
+    let socket = std::net::UdpSocket::bind(addr)?;
+    rustix::net::sockopt::set_socket_recv_buffer_size(&socket, RECEIVE_BUFFER_BYTES)?;
+    let socket = runtime.wrap_udp_socket(socket)?;
     let socket = filter(socket, cid_generator);
     Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)
 }

@@ -18,6 +18,8 @@ pub enum StreamKind {
     Join = 6,
     /// A renewal request; only on renewal connections.
     Renew = 7,
+    /// A session without ractor_cluster's handshake; only between members of protocol 3.
+    BareSession = 8,
 }
 
 impl StreamKind {
@@ -38,6 +40,7 @@ impl StreamKind {
             5 => Self::Introspection,
             6 => Self::Join,
             7 => Self::Renew,
+            8 => Self::BareSession,
             _ => return None,
         })
     }
@@ -51,7 +54,7 @@ mod tests {
     fn stream_kind_round_trips_through_its_byte() {
         let known: Vec<u8> =
             (0..=255).filter(|b| StreamKind::of_byte(*b).is_some_and(|kind| kind.byte() == *b)).collect();
-        assert_eq!(known, [1, 2, 3, 4, 5, 6, 7]);
-        assert_eq!((0..=255).filter(|b| StreamKind::of_byte(*b).is_some()).count(), 7);
+        assert_eq!(known, [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!((0..=255).filter(|b| StreamKind::of_byte(*b).is_some()).count(), 8);
     }
 }

@@ -2,12 +2,13 @@
 //! With it a question about one application reads only the views that matter.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use codeco_membership::{OwnState, View, Views};
 use codeco_placement::clusters::apps_version;
 use codeco_placement::home::AppsVersion;
-use codeco_protocol::gossip::{APPS_METERED_MAX, AppFact, MapVersion};
+use codeco_protocol::gossip::{APPS_METERED_MAX, AppFact, Fact, MapVersion};
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 use codeco_protocol::units::BootTime;
 
@@ -22,14 +23,16 @@ pub(crate) struct Directory(Mutex<Entries>);
 #[derive(Debug, Default)]
 struct Listing {
     versions: Option<(MapVersion, AppsVersion)>,
-    names: Vec<(AppName, AppUid)>,
+    names: Vec<(u64, AppUid)>,
     reported: BTreeSet<AppUid>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     members: BTreeMap<MemberId, Listing>,
-    facts: BTreeMap<(AppName, AppUid, MemberId), AppFact>,
+    /// The facts of the views, by a hash of the name.
+    facts: BTreeMap<(u64, AppUid, MemberId), Arc<Fact>>,
+    hasher: RandomState,
     /// Each home with the members that hold any of its applications.
     holdings: BTreeSet<(MemberId, MemberId)>,
     /// Each application with the nodes that report copies of it, or its use of energy.
@@ -44,6 +47,13 @@ impl Directory {
             entries.catch_up(views);
             read(&entries, views)
         })
+    }
+}
+
+fn as_app(fact: &Fact) -> Option<&AppFact> {
+    match fact {
+        Fact::App(app) => Some(app),
+        _ => None,
     }
 }
 
@@ -67,9 +77,11 @@ impl Entries {
 
     fn add(&mut self, view: &View) -> Listing {
         let (id, mut listing) = (view.identity.id, Listing::default());
-        for fact in view.apps() {
-            if self.facts.insert((fact.name.clone(), fact.uid, id), fact.clone()).is_none() {
-                listing.names.push((fact.name.clone(), fact.uid));
+        for (_, shared) in view.shared_facts() {
+            let Some(fact) = as_app(shared) else { continue };
+            let name = self.hasher.hash_one(&fact.name);
+            if self.facts.insert((name, fact.uid, id), Arc::clone(shared)).is_none() {
+                listing.names.push((name, fact.uid));
                 self.holdings.insert((fact.epoch.owner, id));
             }
         }
@@ -83,7 +95,7 @@ impl Entries {
     fn remove(&mut self, id: MemberId) {
         let Some(listing) = self.members.remove(&id) else { return };
         for (name, uid) in listing.names {
-            if let Some(fact) = self.facts.remove(&(name, uid, id)) {
+            if let Some(fact) = self.facts.remove(&(name, uid, id)).as_deref().and_then(as_app) {
                 self.holdings.remove(&(fact.epoch.owner, id));
             }
         }
@@ -96,11 +108,13 @@ impl Entries {
     pub(super) fn named<'a>(
         &'a self,
         namespace: Option<&'a Namespace>,
-        name: &AppName,
+        name: &'a AppName,
     ) -> impl Iterator<Item = (MemberId, &'a AppFact)> {
-        let key = |number| (name.clone(), AppUid(number), MemberId(number));
-        let facts = self.facts.range(key(0)..=key(u128::MAX)).map(|((.., member), fact)| (*member, fact));
-        facts.filter(move |(_, fact)| namespace.is_none_or(|namespace| fact.namespace == *namespace))
+        let key = |number| (self.hasher.hash_one(name), AppUid(number), MemberId(number));
+        let facts = self.facts.range(key(0)..=key(u128::MAX));
+        facts.filter_map(|((.., member), fact)| Some((*member, as_app(fact)?))).filter(move |(_, fact)| {
+            fact.name == *name && namespace.is_none_or(|namespace| fact.namespace == *namespace)
+        })
     }
 
     /// Returns the pairs of a home and a member that holds one of its applications. A filter by name narrows
@@ -128,7 +142,7 @@ pub(super) fn own_node_view(shared_state: &SharedState, now: BootTime) -> View {
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::gossip::{Fact, FactKey};
+    use codeco_protocol::gossip::FactKey;
     use codeco_protocol::ids::{Identity, Role};
     use codeco_protocol::token::Epoch;
 

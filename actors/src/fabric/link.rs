@@ -44,6 +44,9 @@ const RUMORS_PER_SECOND: u64 = 2_000;
 const STREAMS_PER_SECOND: u64 = 50;
 /// Minimum interval between requests for all facts of one owner.
 const RESYNC_INTERVAL: Micros = Micros::from_secs(5);
+/// Number of nodes up to which sessions with their lead begin with ractor_cluster's handshake. Its cost grows
+/// with the square of the sessions, and a new lead gets them all at once.
+const HANDSHAKES_MAX: u32 = 16;
 /// Maximum number of streams of one peer that are served concurrently.
 const STREAMS_MAX: usize = 64;
 
@@ -191,7 +194,9 @@ async fn serve_streams(
             match kind {
                 StreamKind::Gossip => receive_gossip(shared_state, connection, recv, links, outbox).await,
                 // `true`: the side that accepts the stream is the session's server.
-                StreamKind::ActorSession => join_session(&shared_state, &connection, send, recv, true).await,
+                StreamKind::ActorSession | StreamKind::BareSession => {
+                    join_session(&shared_state, &connection, kind, (send, recv), true).await;
+                }
                 StreamKind::Introspection => answer_inspection(&shared_state, &connection, send, recv).await,
                 StreamKind::Control | StreamKind::ChannelTunnel | StreamKind::Join | StreamKind::Renew => {
                     let problem = format!("a stream of kind {kind:?} is not served here");
@@ -380,22 +385,30 @@ fn handle_forwarded_facts(
 }
 
 async fn open_session(shared_state: Arc<SharedState>, connection: Arc<PeerConnection>) {
-    let Ok((send, recv)) = connection.open_bi(StreamKind::ActorSession).await else { return };
+    let peer = connection.identity();
+    let nodes = shared_state.with_views(|views| Some(views.get(peer.id)?.cluster()?.nodes));
+    let has_many_sessions = peer.is_hub()
+        || shared_state.own.is_hub()
+        || shared_state.is_crowded()
+        || (peer.cluster() == shared_state.own.cluster() && nodes > Some(HANDSHAKES_MAX));
+    let is_bare = connection.is_frugal() && has_many_sessions;
+    let kind = if is_bare { StreamKind::BareSession } else { StreamKind::ActorSession };
+    let Ok(stream) = connection.open_bi(kind).await else { return };
     // `false`: the side that opens the stream is the session's client.
-    join_session(&shared_state, &connection, send, recv, false).await;
+    join_session(&shared_state, &connection, kind, stream, false).await;
 }
 
 async fn join_session(
     shared_state: &SharedState,
     connection: &PeerConnection,
-    send: SendStream,
-    recv: RecvStream,
+    kind: StreamKind,
+    (send, recv): (SendStream, RecvStream),
     is_server: bool,
 ) {
     let peer: Identity = connection.identity().clone();
     let binding = Binding(connection.binding());
     let sessions = &shared_state.sessions;
-    let attached = if connection.is_frugal() && (peer.is_hub() || shared_state.own.is_hub()) {
+    let attached = if kind == StreamKind::BareSession {
         sessions.attach_without_handshake(peer.clone(), binding, send, recv).await
     } else {
         sessions.attach(peer.clone(), binding, send, recv, is_server).await

@@ -528,8 +528,8 @@ impl LinksActor {
             return;
         }
         // A hub names the lead first, so a starting node need not wait for gossip about it.
-        let mut seeks_lead =
-            from.is_hub() && state.addresses.is_empty() && self.config.observer.lead().is_none();
+        let is_first = state.addresses.is_empty();
+        let mut seeks_lead = from.is_hub() && is_first && self.config.observer.lead().is_none();
         for Hint { identity, address } in hints {
             let in_own_cluster = identity.cluster().is_some() && identity.cluster() == own.cluster();
             let has_room = state.addresses.len() < TARGETS_MAX || state.addresses.contains_key(&identity.id);
@@ -540,11 +540,22 @@ impl LinksActor {
             let previous = state.addresses.insert(identity.id, (identity.clone(), address));
             if previous.is_none_or(|(_, before)| before != address) {
                 state.has_new_addresses = true;
-                if std::mem::take(&mut seeks_lead) && self.shared_state.link(identity.id).is_none() {
-                    self.dial(now, &identity, state);
+                let is_dialled = state.targets.get(&address).is_some_and(|target| target.dialling);
+                if std::mem::take(&mut seeks_lead)
+                    && !is_dialled
+                    && self.shared_state.link(identity.id).is_none()
+                {
+                    // As a target it is not dialled a second time when gossip names it meanwhile.
+                    let lead = Target::new(ExpectedPeer::Id(identity.clone()), now);
+                    state.targets.insert(address, Target { pinned: true, ..lead });
+                    self.dial_due(now, state);
                 }
                 self.drive_membership(now, MembershipInput::Discovered(identity), state);
             }
+        }
+        if is_first && !state.addresses.is_empty() {
+            // The first connections would fetch all facts before the next upkeep.
+            self.observe_crowd(now, &state.membership.living_since(), state);
         }
     }
 

@@ -6,6 +6,8 @@
 //! is a network coordinate, from which delays are estimated. A hint is a member's address as another member
 //! reports it.
 
+mod source;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
@@ -16,10 +18,10 @@ use codeco_membership::spread::crowd::Crowd;
 use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps::{self, concerns_all, is_behind};
 use codeco_membership::spread::pacing::Pacing;
-use codeco_membership::spread::sender::{GossipSource, Outgoing};
+use codeco_membership::spread::sender::Outgoing;
 use codeco_membership::{Liveness, OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::gossip::{Delta, DirectDelta, Fact, FactKey, Hint, MapVersion, SealedDelta};
+use codeco_protocol::gossip::{Delta, DirectDelta, Fact, FactKey, MapVersion, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::BootTime;
 use codeco_session::Sessions;
@@ -153,7 +155,7 @@ impl SharedState {
             sign: Arc::new(move |text| credentials.sign(text)),
         };
         Arc::new(Self {
-            crowd: Mutex::new(Crowd::new(own.id)),
+            crowd: Mutex::new(Crowd::new(own.id, boot_now())),
             own,
             transport,
             router,
@@ -202,10 +204,10 @@ impl SharedState {
         self.crowd.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns `true` while many members of the cluster have just started. Work that can wait should.
+    /// Returns `true` while many members of the cluster have just started, or may have. Work that can wait should.
     #[must_use]
     pub fn is_crowded(&self) -> bool {
-        self.crowd().next_round(boot_now()).is_some()
+        self.crowd().is_possible()
     }
 
     /// Changes this member's own facts; peers receive the change at the next flush. Returns `true` if
@@ -268,7 +270,7 @@ impl SharedState {
     pub(super) fn learn_sealed(
         &self,
         now: BootTime,
-        sealed: SealedDelta,
+        mut sealed: SealedDelta,
         from_owner: bool,
     ) -> Result<(), LearnError> {
         let owner = sealed.owner.clone();
@@ -284,6 +286,10 @@ impl SharedState {
                 .map_err(|e| LearnError::Forged(e.to_string()))?;
         } else if !from_owner {
             return Ok(());
+        }
+        if owner.cluster().is_none() || owner.cluster() != self.own.cluster() {
+            // Facts are forwarded only within their cluster, so no other member needs these signatures.
+            sealed.seals.iter_mut().for_each(|seal| seal.signature = Vec::new());
         }
         let concerns_fleet = is_new && concerns_all(&sealed.delta);
         let names = |is_key: fn(&str) -> bool| {
@@ -621,83 +627,5 @@ impl SharedState {
         self.publish(|state| {
             state.set(key, fact);
         });
-    }
-}
-
-/// Supplies the data that the gossip streams of this process send.
-impl GossipSource for &SharedState {
-    fn flushed_version(&self) -> u64 {
-        *self.flushed_version.borrow()
-    }
-
-    fn cluster_view_changes(&self) -> u64 {
-        *self.cluster_view_changes.borrow()
-    }
-
-    fn address_changes(&self) -> u64 {
-        *self.address_changes.borrow()
-    }
-
-    fn point(&self) -> Option<Coordinate> {
-        *self.own_point.borrow()
-    }
-
-    fn sealed(&mut self, from: u64) -> Option<SealedDelta> {
-        let credentials = self.transport.credentials();
-        let chain: Vec<Vec<u8>> = credentials.chain().iter().map(|der| der.to_vec()).collect();
-        self.state().sealed(from, &chain)
-    }
-
-    fn map_versions(&self) -> Vec<(MemberId, MapVersion)> {
-        let own = (self.own.id, self.state().map_version());
-        self.with_views(|views| maps::versions(own, self.own.cluster(), views))
-    }
-
-    fn newer_than_peer(
-        &self,
-        since: u64,
-        peer: MemberId,
-        known: &BTreeMap<MemberId, MapVersion>,
-    ) -> Vec<(MemberId, MapVersion)> {
-        self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).newer_than_peer(since, peer, known)
-    }
-
-    fn requested_deltas(
-        &self,
-        wants: &BTreeSet<MemberId>,
-        known: &BTreeMap<MemberId, MapVersion>,
-    ) -> Vec<SealedDelta> {
-        self.with_views(|views| maps::requested_deltas(self.own.cluster(), views, wants, known))
-    }
-
-    fn map_version(&self, owner: MemberId) -> Option<MapVersion> {
-        SharedState::map_version(self, owner)
-    }
-
-    fn is_news(&self, owner: MemberId, version: MapVersion) -> bool {
-        SharedState::is_news(self, owner, version)
-    }
-
-    fn may_ask(&mut self, now: BootTime, owner: MemberId, peer: MemberId) -> bool {
-        let is_needed_soon = self.with_views(|views| {
-            let follows_owner = |view: &View| view.member().is_some_and(|fact| fact.lead == Some(owner));
-            views.get(owner).is_some() || views.get(peer).is_some_and(follows_owner)
-        });
-        let mut requests = self.map_requests.lock().unwrap_or_else(PoisonError::into_inner);
-        requests.may_request(now, owner, peer)
-            && (is_needed_soon || self.crowd().try_fetch(now))
-            && requests.try_request(now, owner, peer)
-    }
-
-    fn next_round(&self, now: BootTime) -> Option<BootTime> {
-        self.crowd().next_round(now)
-    }
-
-    fn hints_for(&self, peer: &Identity, since: u64, sites: usize) -> Vec<Hint> {
-        SharedState::hints_for(self, peer, since, sites)
-    }
-
-    fn sites_wanted(&self) -> usize {
-        SharedState::sites_wanted(self)
     }
 }

@@ -37,13 +37,15 @@ pub struct TrustUpdater {
     path: PathBuf,
     /// `.0` is the version on disk, and `.1` the version whose revocations have been enforced.
     versions: Mutex<(u64, u64)>,
+    /// The counts of changes to certificates and connections when no peer had a newer list.
+    up_to_date_at: Mutex<Option<[u64; 2]>>,
 }
 
 impl TrustUpdater {
     /// Creates an updater for the list at `path`, from which `version` was loaded.
     #[must_use]
     pub fn new(path: &Path, version: u64) -> Self {
-        Self { path: path.to_owned(), versions: Mutex::new((version, 0)) }
+        Self { path: path.to_owned(), versions: Mutex::new((version, 0)), up_to_date_at: Mutex::default() }
     }
 
     /// Fetches and enforces newer lists. Call about once a second; cheap if nothing has changed.
@@ -51,12 +53,23 @@ impl TrustUpdater {
     /// # Errors
     /// If the list could not be persisted. It is in effect all the same.
     pub async fn tick(&self, member: &Arc<Member>, state: IdentityState) -> Result<(), String> {
-        for peer in peers_with_newer_list(member) {
+        for peer in self.peers_to_ask(member) {
             self.fetch(member, &peer).await;
         }
         let persisted = self.enforce(member).map_err(|e| e.to_string());
         publish(member, state);
         persisted
+    }
+
+    /// Returns a few peers with a newer list. The search reads all peers, so it is repeated only after a change.
+    fn peers_to_ask(&self, member: &Member) -> Vec<Arc<PeerConnection>> {
+        let shared_state = &member.shared_state;
+        let changes = [shared_state.subscribe_certificate_changes(), shared_state.subscribe_link_changes()];
+        let changes = Some(changes.map(|count| *count.borrow()));
+        let mut up_to_date_at = self.up_to_date_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = if *up_to_date_at == changes { Vec::new() } else { peers_with_newer_list(member) };
+        *up_to_date_at = changes.filter(|_| peers.is_empty());
+        peers
     }
 
     /// Fetches the trust list from a peer that has a newer one.
@@ -111,7 +124,8 @@ impl TrustUpdater {
             self.versions.lock().unwrap_or_else(PoisonError::into_inner).1 = version;
         }
         // Check on every tick: a connection may just have been admitted under the previous list.
-        for linked in member.shared_state.links().values() {
+        let links = trust.has_revocations().then(|| member.shared_state.links());
+        for linked in links.iter().flat_map(|links| links.values()) {
             if let Some(revoked) = trust.revoked(linked.connection.chain()) {
                 linked.connection.refuse(RefusalReason::Revoked, &format!("{revoked} was revoked"));
             }

@@ -142,7 +142,9 @@ impl Member {
         transport_config.join = join;
         transport_config.refusals = Some(refusal_sender);
         transport_config.faults = config.faults;
-        transport_config.limits = Limits { connections_max: PEERS_MAX, ..Limits::default() };
+        // Members exchange small messages, over as many connections as a lead has nodes or a hub members.
+        transport_config.limits =
+            Limits { connections_max: PEERS_MAX, batches_packets: false, ..Limits::default() };
         transport_config.life = config.began.0;
         let transport = Transport::bind(transport_config, credentials)?;
         let own = transport.identity();

@@ -294,7 +294,12 @@ impl<C: Core> Actor for CoreActor<C> {
         message: Self::Msg,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        self.handle_message(state, message.open())
+        let message = message.open();
+        if state.core.has_long_work(boot_now()) {
+            // Probes are answered meanwhile, or a busy member would lose the connections that it works for.
+            return tokio::task::block_in_place(|| self.handle_message(state, message));
+        }
+        self.handle_message(state, message)
     }
 }
 

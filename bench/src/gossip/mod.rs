@@ -33,6 +33,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Wait before a fault, so that it meets a cluster that has recovered from the last.
 const SETTLE: Duration = Duration::from_secs(8);
 
+/// Further wait before the measurement at rest. Members that start together fetch each other's facts slowly.
+const SETTLE_PER_MEMBER: Duration = Duration::from_millis(300);
+
 /// Options of `gossip`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -180,7 +183,7 @@ fn measure(
     progress(side, nodes, &format!("all members know each other after {:.2} s", figures.join));
     side.await_started()?;
     figures.ready = began.elapsed().as_secs_f64();
-    std::thread::sleep(idle::SETTLE);
+    std::thread::sleep(idle::SETTLE + SETTLE_PER_MEMBER * u32::try_from(nodes)?);
     figures.false_deaths += take_death_count(side)?;
     figures.idle = idle::measure(&side.pids(), options.idle_seconds)?;
     progress(

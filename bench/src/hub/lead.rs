@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
 use codeco_actors::clock::wall_now;
 use codeco_actors::mailbox::Tracked;
@@ -12,6 +12,7 @@ use codeco_actors::process::Member;
 use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_placement::election::elector::Elector;
+use codeco_placement::lead::remind_pause_max;
 use codeco_protocol::gossip::{ClusterFact, Fact, FactKey, ReplicaFact, ReplicaState};
 use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
 use codeco_protocol::messages::{
@@ -21,12 +22,11 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Attempt, Term, Token};
 use codeco_protocol::units::{Bytes, MilliCpu};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::sync::watch;
 
 use crate::testbed::Error;
 
 pub(super) const NODE_NAME: &str = "node-1";
-/// The interval at which a lead reminds a home that polls rarely.
-const REMIND_PAUSE: Duration = Duration::from_secs(30);
 /// The node's CPU, in millicores. A copy counts as one, whatever it requests.
 const CPU: u64 = 64_000;
 
@@ -51,14 +51,21 @@ pub(super) fn lead_child(
     let term = Term { number: 1, owner: member.shared_state.own.id };
     let lead = Lead { member: Arc::clone(member), cluster, node: NodeName::new(NODE_NAME)?, term };
     let (spec, child) = ChildSpec::tracked("lead", policy, 1_024, move || (lead.clone(), ()));
-    let reminded = child.clone();
-    tokio::spawn(async move {
-        loop {
-            tokio::time::sleep(REMIND_PAUSE).await;
-            let _ = reminded.try_send(CoreMessage::Wake);
-        }
-    });
+    tokio::spawn(schedule_reminders(child.clone(), member.shared_state.sessions.subscribe_changes()));
     Ok((spec, child))
+}
+
+/// Wakes the stand-in when a lead would remind its home: less and less often while the hub stays connected.
+async fn schedule_reminders(lead: ChildRef<Message>, mut sessions: watch::Receiver<u64>) {
+    let mut changed_at = Instant::now();
+    loop {
+        let pause = remind_pause_max(changed_at.elapsed().into()).to_duration();
+        match tokio::time::timeout(pause, sessions.changed()).await {
+            Ok(Ok(())) => changed_at = Instant::now(),
+            Ok(Err(_)) => return,
+            Err(_) => drop(lead.try_send(CoreMessage::Wake)),
+        }
+    }
 }
 
 impl Lead {

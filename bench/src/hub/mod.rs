@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use codeco_console::local::{Api, LocalFleet, LocalOptions, RuntimeKind};
 use codeco_hub::fleet::{Applied, NewToken};
-use codeco_protocol::api::{AppView, ClusterStatus, ClusterView, DecisionView, List};
+use codeco_protocol::api::{AppView, ClusterStatus, ClusterView, DecisionView, List, NodeView};
 use codeco_protocol::ids::{ClusterName, Role};
 use serde::de::DeserializeOwned;
 
@@ -22,6 +22,8 @@ use crate::usage::usage;
 
 /// Number of equal parts in which the applications are applied; each gets its own row.
 const PARTS: usize = 10;
+/// Number of sites that join together; a join mostly waits.
+const JOINS_AT_ONCE: usize = 10;
 /// Number of requests of each kind whose latency is measured.
 const REQUESTS: usize = 500;
 /// Items in a page, as `codeco get` asks for them.
@@ -70,21 +72,23 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let api = Api::new(&fleet.access()?, Vec::new())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut sites = Vec::new();
-    for number in 0..clusters {
-        let cluster = ClusterName::new(format!("site-{number}"))?;
-        let request = serde_json::json!({"scope": Role::Node(cluster.clone()), "ttlSeconds": 600});
-        let token: NewToken = api.request("tokens", Some(request.to_string().as_bytes()))?;
-        let state = site_folder.path().join(cluster.as_str());
-        sites.push(runtime.block_on(site::start(cluster, token.token.parse()?, fleet.hub_udp(), state))?);
-        if (number + 1) % 100 == 0 {
-            eprintln!("hub: {} of {clusters} sites have joined", number + 1);
+    for first in (0..clusters).step_by(JOINS_AT_ONCE) {
+        let mut joins = Vec::new();
+        for number in first..clusters.min(first + JOINS_AT_ONCE) {
+            let cluster = ClusterName::new(format!("site-{number}"))?;
+            let request = serde_json::json!({"scope": Role::Node(cluster.clone()), "ttlSeconds": 600});
+            let token: NewToken = api.request("tokens", Some(request.to_string().as_bytes()))?;
+            let state = site_folder.path().join(cluster.as_str());
+            joins.push(site::start(cluster, token.token.parse()?, fleet.hub_udp(), state));
+        }
+        sites.extend(runtime.block_on(futures::future::try_join_all(joins))?);
+        if sites.len() % 100 == 0 {
+            eprintln!("hub: {} of {clusters} sites have joined", sites.len());
         }
     }
     until("all clusters are ready", || Ok(ready_clusters(&api)? == clusters))?;
     measure_growth(&api, apps, &mut report)?;
-    until("all replicas are ready", || {
-        Ok(list::<AppView>(&api, "apps")?.iter().filter(|app| app.replicas_ready == 1).count() == apps)
-    })?;
+    until("all replicas are ready", || Ok(ready_apps(&api)? == apps))?;
     measure_rest(fleet.hub_pid().ok_or("the hub has exited")?, options.rest, &mut report)?;
     measure_requests(&api, apps, seed, &mut report)?;
     measure_restart(&mut fleet, clusters, apps, &mut report)?;
@@ -140,11 +144,9 @@ fn measure_requests(api: &Api, apps: usize, seed: u64, report: &mut Report) -> R
         let found: List<AppView> = api.request(&format!("apps?namespace=default&app={}", name()), None)?;
         if found.items.len() == 1 { Ok(()) } else { Err("an application is not listed".into()) }
     })?;
-    let mut token = None;
-    let get_page = latencies(0..REQUESTS, |_| {
-        token = page::<AppView>(api, "apps", token.as_deref())?.continue_from;
-        Ok(())
-    })?;
+    let (app_pages, cluster_pages) =
+        (page_latencies::<AppView>(api, "apps")?, page_latencies::<ClusterView>(api, "clusters")?);
+    let node_pages = page_latencies::<NodeView>(api, "nodes")?;
     let explain = latencies(0..REQUESTS, |_| {
         api.request::<List<DecisionView>>(&format!("decisions?namespace=default&app={}", name()), None)?;
         Ok(())
@@ -153,7 +155,9 @@ fn measure_requests(api: &Api, apps: usize, seed: u64, report: &mut Report) -> R
     let change = latencies(0..REQUESTS, |number| apply(api, &name(), &format!("{}m", number + 2)))?;
     let kinds = [
         ("get one application", get_one),
-        ("get one page", get_page),
+        ("get a page of applications", app_pages),
+        ("get a page of clusters", cluster_pages),
+        ("get a page of nodes", node_pages),
         ("explain", explain),
         ("apply", change),
     ];
@@ -162,6 +166,15 @@ fn measure_requests(api: &Api, apps: usize, seed: u64, report: &mut Report) -> R
         report.against(&row(case, "latency, p99", "ms", quantile(&times, 99)), "allowed: 100 ms", 100.0);
     }
     Ok(())
+}
+
+/// Reads a list page by page, again and again.
+fn page_latencies<T: DeserializeOwned>(api: &Api, path: &str) -> Result<Vec<f64>, Error> {
+    let mut token = None;
+    latencies(0..REQUESTS, |_| {
+        token = page::<T>(api, path, token.as_deref())?.continue_from;
+        Ok(())
+    })
 }
 
 /// Kills the hub and starts it again.
@@ -179,9 +192,12 @@ fn measure_restart(
     until("all applications are listed", || Ok(list::<AppView>(&api, "apps")?.len() == apps))?;
     until("an apply is accepted", || apply(&api, "after-restart", "1m").map(|()| true))?;
     let serving = began.elapsed().as_secs_f64();
+    eprintln!("hub: lists and applies after {serving:.1} s");
     report.against(&row(CASE, "restart until it lists and applies", "s", serving), "allowed: 10 s", 10.0);
     until("all clusters are ready again", || Ok(ready_clusters(&api)? == clusters))?;
     report.add(&row(CASE, "restart until all clusters are connected", "s", began.elapsed().as_secs_f64()));
+    until("all replicas are ready again", || Ok(ready_apps(&api)? == apps + 1))?;
+    report.add(&row(CASE, "restart until all replicas are reported", "s", began.elapsed().as_secs_f64()));
     Ok(())
 }
 
@@ -192,6 +208,10 @@ fn apply(api: &Api, name: &str, cpu: &str) -> Result<(), Error> {
     let manifest = testbed::app(name, &container, &serde_json::json!({"replicas": 1}));
     api.request::<Vec<Applied>>("apps", Some(manifest.to_string().as_bytes()))?;
     Ok(())
+}
+
+fn ready_apps(api: &Api) -> Result<usize, Error> {
+    Ok(list::<AppView>(api, "apps")?.iter().filter(|app| app.replicas_ready == 1).count())
 }
 
 fn ready_clusters(api: &Api) -> Result<usize, Error> {

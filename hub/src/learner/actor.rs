@@ -1,9 +1,10 @@
 //! The learner's actor: feeds the nodes' load summaries to the learner, and publishes the load forecasting
 //! models that it trains. The learner works in *slices*: a few training steps per tick.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use codeco_actors::clock::wall_now;
 use codeco_actors::evidence::NewEvent;
@@ -20,11 +21,13 @@ use super::{Learner, LearnerConfig};
 
 /// Number of polls of the fleet per load step, the interval that one value of a load summary covers.
 const POLLS_PER_STEP: u32 = 4;
+/// Pause between polls for each node, up to that share of a step. A poll reads them all.
+const POLL_PAUSE_PER_NODE: Duration = Duration::from_millis(20);
 
 /// Messages of the learner's actor.
 #[derive(Debug)]
 pub enum LearnerMessage {
-    /// Polls the fleet and does a slice of work.
+    /// Polls the fleet if that is due, and does a slice of work.
     Tick,
     /// Panics, to test supervision.
     Panic,
@@ -34,6 +37,8 @@ struct LearnerActor {
     config: LearnerConfig,
     member: Arc<Member>,
     model_path: PathBuf,
+    /// The time of the next poll, and the highest model version at the last.
+    polled: Mutex<(Instant, u64)>,
 }
 
 impl Actor for LearnerActor {
@@ -65,11 +70,7 @@ impl Actor for LearnerActor {
             panic!("a fault was injected");
         }
         let mut learner = state.take().ok_or("the last slice failed")?;
-        let (summaries, highest_version) = self.poll_fleet();
-        learner.dataset().retain_nodes(|node| summaries.iter().any(|(id, _)| *id == node));
-        for (node, fact) in &summaries {
-            learner.dataset().add_summary(*node, fact);
-        }
+        let highest_version = self.feed_if_due(&mut learner);
         // Training is CPU-bound, so run it on a blocking thread.
         let (learner, new_model) = tokio::task::spawn_blocking(move || {
             let new_model = learner.work(wall_now(), highest_version);
@@ -86,9 +87,27 @@ impl Actor for LearnerActor {
 }
 
 impl LearnerActor {
+    /// Gives the learner the nodes' summaries, if a poll is due. Returns the highest model version known.
+    fn feed_if_due(&self, learner: &mut Learner) -> u64 {
+        let mut polled = self.polled.lock().unwrap_or_else(PoisonError::into_inner);
+        if Instant::now() >= polled.0 {
+            let (summaries, highest_version) = self.poll_fleet();
+            learner.dataset().retain_nodes(|node| summaries.contains_key(&node));
+            for (node, fact) in &summaries {
+                learner.dataset().add_summary(*node, fact);
+            }
+            let members = self.member.shared_state.links().len();
+            let pause = POLL_PAUSE_PER_NODE * u32::try_from(members).unwrap_or(u32::MAX);
+            // Half, because the next tick may come a whole period after this time.
+            let pause_max = Duration::from_millis((self.config.step_ms / POLLS_PER_STEP / 2).into());
+            *polled = (Instant::now() + pause.min(pause_max), highest_version);
+        }
+        polled.1
+    }
+
     /// Returns the load summary that each node has published, and the highest model version known in the
     /// fleet.
-    fn poll_fleet(&self) -> (Vec<(MemberId, LoadFact)>, u64) {
+    fn poll_fleet(&self) -> (BTreeMap<MemberId, LoadFact>, u64) {
         self.member.shared_state.with_views(|views| {
             let nodes = views.iter().filter(|view| view.identity.cluster().is_some());
             let summaries = nodes.filter_map(|view| Some((view.identity.id, view.load()?.clone()))).collect();
@@ -147,6 +166,7 @@ pub fn learner_child(
                 config: config.clone(),
                 member: Arc::clone(&member),
                 model_path: model_path.clone(),
+                polled: Mutex::new((Instant::now(), 0)),
             },
             (),
         )

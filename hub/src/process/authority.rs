@@ -214,10 +214,11 @@ impl Authority {
     /// description of the step.
     pub(super) fn step(
         &self,
-        statuses: &BTreeMap<MemberId, TrustStatus>,
+        statuses: impl FnOnce() -> BTreeMap<MemberId, TrustStatus>,
     ) -> Result<Option<&'static str>, String> {
         let handover = self.handover();
-        if handover == Handover::None || !self.awaited(statuses).is_empty() {
+        // The statuses are read only during a hand-over, because that parses a certificate of every member.
+        if handover == Handover::None || !self.awaited(&statuses()).is_empty() {
             return Ok(None);
         }
         let mut inner = self.inner();
@@ -411,22 +412,18 @@ mod tests {
         // 0.
         let mut statuses =
             BTreeMap::from([(MemberId(1), trust_status(1, old)), (MemberId(2), trust_status(0, old))]);
-        assert_eq!(authority.step(&statuses).unwrap(), None);
+        assert_eq!(authority.step(|| statuses.clone()).unwrap(), None);
         assert_eq!(authority.awaited(&statuses), [node(2)]);
-        assert_eq!(
-            authority.step(&BTreeMap::new()).unwrap(),
-            None,
-            "nobody heard is nobody who has followed"
-        );
+        assert_eq!(authority.step(BTreeMap::new).unwrap(), None, "nobody heard is nobody who has followed");
 
         let authority = open(folder.path());
         assert_eq!(authority.awaited(&BTreeMap::new()).len(), 2, "known after a restart");
         statuses.insert(MemberId(2), trust_status(1, old));
-        assert!(authority.step(&statuses).unwrap().is_some());
+        assert!(authority.step(|| statuses.clone()).unwrap().is_some());
         let new = authority.ca().key_hash();
         assert_ne!(new, old);
         assert_eq!(authority.handover(), Handover::Reissuing);
-        assert_eq!(authority.step(&statuses).unwrap(), None, "all still have old certificates");
+        assert_eq!(authority.step(|| statuses.clone()).unwrap(), None, "all still have old certificates");
 
         let authority = open(folder.path());
         assert_eq!((authority.handover(), authority.ca().key_hash()), (Handover::Reissuing, new));
@@ -434,7 +431,7 @@ mod tests {
         // The second member is not coming back.
         assert!(authority.revoke(RevocationTarget::Member(MemberId(2))).unwrap());
         assert!(authority.certify(&node(2), &request(false)).unwrap_err().contains("revoked"));
-        assert!(authority.step(&statuses).unwrap().is_some());
+        assert!(authority.step(|| statuses.clone()).unwrap().is_some());
         assert_eq!(authority.handover(), Handover::None);
         let authority = open(folder.path());
         assert_eq!((authority.handover(), authority.ca().key_hash()), (Handover::None, new));
@@ -464,7 +461,7 @@ mod tests {
         let authority = open(folder.path());
         let old = authority.ca();
         authority.rotate().unwrap();
-        authority.step(&BTreeMap::new()).unwrap();
+        authority.step(BTreeMap::new).unwrap();
         let new = authority.ca();
         let ca_folder = folder.path().join("ca");
         // Simulate a crash right after the list was written.

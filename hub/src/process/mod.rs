@@ -348,8 +348,7 @@ impl Keys {
             self.admin_file_version.store(version, Ordering::Relaxed);
         }
         self.clock_file.persist_if_due().map_err(|e| e.to_string())?;
-        let statuses = trust_statuses(&member.shared_state);
-        if let Some(description) = self.authority.step(&statuses)? {
+        if let Some(description) = self.authority.step(|| trust_statuses(&member.shared_state))? {
             member.events.record(NewEvent {
                 kind: EventType::Normal,
                 reason: "AuthorityHandover",

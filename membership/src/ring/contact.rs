@@ -3,15 +3,21 @@
 //! outsider is a connected member that is not of our cluster. A vote is an observer's claim that a neighbour
 //! is silent. A member refutes a report of its death by announcing a higher `Life`.
 
+use std::collections::BTreeSet;
+
 use codeco_protocol::gossip::{LIST_MAX, Life, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{Edge, MEMBERS_MAX, OUTSIDERS_MAX, Outsider, Ring};
+use crate::spread::crowd::YOUNG_FOR_MS;
 use crate::{DisconnectReason, Liveness, MembershipOutput};
 
 /// The member with the lower id dials first; the other dials too if no connection arrives within this time.
 const DIAL_IN_TURN: Micros = Micros::from_secs(2);
+// In a crowd: the same time, and the pause between a member's dials. All dials at once would starve the lead.
+const CROWDED_DIAL_IN_TURN: Micros = Micros::from_secs(8);
+const CROWDED_DIAL_PAUSE: Micros = Micros::from_secs(1);
 /// Delay between dials of one member; doubles with each failure, up to `REDIAL_MAX`.
 const REDIAL: Micros = Micros::from_millis(500);
 const REDIAL_MAX: Micros = Micros::from_secs(60);
@@ -20,8 +26,8 @@ const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
 /// A member with fewer connections than this also dials unmet members: those whose life is still unknown.
 const CONTACTS: usize = 2;
-/// Time for which members must have stopped arriving before an outgrown graph is rebuilt. It exceeds the
-/// interval at which a crowd gossips.
+/// Time for which members must have stopped arriving before an outgrown graph is rebuilt. A crowd
+/// waits until the view has settled.
 const ARRIVALS_PAUSE: Micros = Micros::from_millis(1_500);
 
 impl Ring {
@@ -378,7 +384,10 @@ impl Ring {
             self.rebuild_graph();
         }
         for index in self.due_dials(now) {
-            self.dial(now, index, out);
+            // A member without connections does not wait: it has nothing else to do.
+            if now >= self.next_crowded_dial || self.edges.connected() < CONTACTS {
+                self.dial(now, index, out);
+            }
         }
         if self.cut_off.is_some() {
             if self.next_redial <= now {
@@ -390,8 +399,11 @@ impl Ring {
         } else if self.next_redial <= now && self.needs_redials() {
             self.next_redial = now + self.config.revive;
             self.forget_refutations(now);
-            let dead_or_unmet = self.members.dead().union(self.members.unmet()).copied();
-            let candidates = dead_or_unmet.filter(|index| self.edges.is_due(*index, now)).collect();
+            // The unmet members of a crowd are about to be heard of.
+            let unmet = self.members.unmet().iter().filter(|_| !self.is_crowded);
+            let dead_or_unmet: BTreeSet<u32> = self.members.dead().iter().chain(unmet).copied().collect();
+            let candidates =
+                dead_or_unmet.into_iter().filter(|index| self.edges.is_due(*index, now)).collect();
             self.dial_some(now, 1, candidates, out);
         }
         self.sync_member_lists(now, out);
@@ -422,7 +434,7 @@ impl Ring {
         // Dials that began a moment ago count as contacts, or a busy member would dial more with every tick.
         let unmet = self.members.unmet().iter().copied();
         let under_way =
-            unmet.clone().filter(|index| self.edges.is_dialling(*index, now, DIAL_IN_TURN)).count();
+            unmet.clone().filter(|index| self.edges.is_dialling(*index, now, self.dial_in_turn())).count();
         due.extend(neighbours.filter(is_due));
         // Each member begins at another place, so that not all dial the same few.
         let (earlier, later): (Vec<u32>, Vec<u32>) =
@@ -435,23 +447,36 @@ impl Ring {
 
     /// Returns `true` if the view is stable, or has kept changing for too long, as in a rolling restart.
     fn is_view_settled(&self, now: BootTime) -> bool {
-        let settle = self.config.settle;
+        // A crowd gossips slowly, so a pause says less.
+        let (factor, rounds_max) = if self.is_crowded { (2, 5) } else { (1, 3) };
+        let settle = Micros(factor * self.config.settle.0);
         self.unsettled.is_some_and(|(first_change, last_change)| {
-            now.since(last_change) >= settle || now.since(first_change) >= Micros(3 * settle.0)
+            now.since(last_change) >= settle || now.since(first_change) >= Micros(rounds_max * settle.0)
         })
     }
 
     /// Returns `true` if this member has just learnt of most of the cluster. Its graph, built from the first
     /// few members, then names the wrong neighbours.
     ///
-    /// A large graph waits for a pause, because each arrival changes neighbours and each neighbour costs a
-    /// handshake. A small one does not wait: a restarted member must soon observe its real neighbours.
+    /// A large cluster that starts together waits for a pause, because each arrival changes neighbours and each
+    /// neighbour costs a handshake. A member that comes to a running cluster must soon observe its neighbours.
     fn is_graph_outgrown(&self, now: BootTime) -> bool {
         let Some((_, last_change)) = self.unsettled else { return false };
-        let living = self.members.living_count();
-        let may_rebuild =
-            self.graph.len() <= self.config.mesh_max || now.since(last_change) >= ARRIVALS_PAUSE;
-        may_rebuild && (self.graph.len() <= 2 || living >= 2 * self.graph.len())
+        let (living, len) = (self.members.living_count(), self.graph.len());
+        let may_rebuild = || {
+            now.since(last_change) >= ARRIVALS_PAUSE
+                || self.members.known_count() < self.config.mesh_max
+                || (len <= self.config.mesh_max && !self.has_started_with_most())
+        };
+        !self.is_crowded && (len <= 2 || living >= 2 * len) && may_rebuild()
+    }
+
+    /// Returns `true` if at least half of the other living members started at about the time of this one.
+    fn has_started_with_most(&self) -> bool {
+        let others = self.members.living().iter().filter(|index| *index != self.me);
+        let is_coeval =
+            |index: &u32| self.members.life(*index).started.abs_diff(self.life.started) < YOUNG_FOR_MS;
+        2 * others.filter(is_coeval).count() + 1 >= self.members.living_count()
     }
 
     /// Drops connections that are no longer in the graph. The peer does the same, or redials if its graph
@@ -469,15 +494,23 @@ impl Ring {
         }
     }
 
+    fn dial_in_turn(&self) -> Micros {
+        if self.is_crowded { CROWDED_DIAL_IN_TURN } else { DIAL_IN_TURN }
+    }
+
     fn dial(&mut self, now: BootTime, index: u32, out: &mut Vec<MembershipOutput>) {
         // A member that is no neighbour has no reason to dial us.
         let dials_first = self.own.id < self.members.id(index) || !self.is_neighbour(index);
+        let in_turn = self.dial_in_turn();
         let edge = self.edges.get_mut(index, now);
         if !dials_first && edge.dials == 0 {
             // The peer should dial first; wait for it once.
             edge.dials = 1;
-            edge.next_dial = now + DIAL_IN_TURN;
+            edge.next_dial = now + in_turn;
             return;
+        }
+        if self.is_crowded {
+            self.next_crowded_dial = now + CROWDED_DIAL_PAUSE;
         }
         self.dial_now(now, index, out);
     }

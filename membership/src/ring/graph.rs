@@ -26,6 +26,8 @@ pub(super) struct Graph {
     adjacency: Vec<u32>,
     /// Each member's predecessor and successor on the first ring.
     watchers: Vec<[u32; 2]>,
+    /// The member at the start of the first ring.
+    first: Option<u32>,
 }
 
 /// Result of a reachability search from one member.
@@ -51,7 +53,9 @@ impl Graph {
             (0..order.len()).map(move |position| (order[position].1, order[(position + 1) % order.len()].1))
         };
         let mut watchers = vec![[u32::MAX; 2]; roster.len()];
+        let mut first = None;
         for (member, next) in order_on(0) {
+            first.get_or_insert(member);
             watchers[member as usize][1] = next;
             watchers[next as usize][0] = member;
         }
@@ -79,7 +83,7 @@ impl Graph {
         }
         starts.push(end(&adjacency));
         adjacency.shrink_to_fit();
-        Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, adjacency, watchers }
+        Self { rings, mesh_max, members: members.clone(), len: all.len(), starts, adjacency, watchers, first }
     }
 
     /// Returns `true` if this graph was built from the same members and parameters.
@@ -110,6 +114,11 @@ impl Graph {
     /// Returns the member's neighbours on the first ring.
     pub(super) fn watchers(&self, index: u32) -> &[u32] {
         self.watchers.get(index as usize).map_or(&[], |pair| pair)
+    }
+
+    /// Returns `true` if the first ring starts at the member.
+    pub(super) fn is_first(&self, index: u32) -> bool {
+        self.first == Some(index)
     }
 
     /// Returns the position of the edge from `a` to `b` in `adjacency`.

@@ -85,7 +85,7 @@ pub struct RingConfig {
     /// Suspicion timeout: the time from the first vote until the member can be declared dead.
     pub grace: Micros,
     /// Time for which the view must be stable before the graph is rebuilt. Under constant churn, it is
-    /// rebuilt after three times this.
+    /// rebuilt after three times this. A crowd waits two and ten times this.
     pub settle: Micros,
     /// Interval between attempts to reach a dead member.
     pub revive: Micros,
@@ -193,7 +193,12 @@ pub struct Ring {
     /// This member's contribution to [`Ring::view_digest`].
     own_hash: u64,
     next_redial: BootTime,
+    is_crowded: bool,
+    /// Earliest time at which another neighbour is dialled in a crowd.
+    next_crowded_dial: BootTime,
     health: LocalHealth,
+    /// True if the last tick withheld a verdict because it was late.
+    has_deferred: bool,
     /// Earliest time at which all edges may be probed at once again.
     next_probe_all: BootTime,
     /// End of the time in which all neighbours are probed often.
@@ -262,7 +267,10 @@ impl Ring {
             unsettled: None,
             cut_off: None,
             next_redial: now,
+            is_crowded: false,
+            next_crowded_dial: now,
             health: LocalHealth::new(now),
+            has_deferred: false,
             next_probe_all: now,
             alert_until: now,
             connected_outsiders: 0,
@@ -270,11 +278,15 @@ impl Ring {
         }
     }
 
-    /// Keeps the timeouts as long as after a start, because the peers are known to be busy.
-    pub fn expect_slowness(&mut self, now: BootTime) {
-        self.fast_path.discount_wait(now);
-        self.exit_fast_path();
-        self.health.keep_initial(now);
+    /// Sets whether many members have just started, and so are busy. Timeouts then stay as long as after a
+    /// start, provided that the shell repeats this every second, and connections are made slowly.
+    pub fn set_crowded(&mut self, now: BootTime, is_crowded: bool) {
+        self.is_crowded = is_crowded;
+        if is_crowded {
+            self.fast_path.discount_wait(now);
+            self.exit_fast_path();
+            self.health.keep_initial(now);
+        }
     }
 
     /// Marks all known members as alive in `life`, and rebuilds the graph.
@@ -319,7 +331,8 @@ impl Ring {
     }
 
     fn tick(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {
-        let was_stalled = now.since(self.fast_path.last_tick) > self.config.late;
+        let gap = now.since(self.fast_path.last_tick);
+        let was_stalled = gap > self.config.late;
         self.fast_path.last_tick = now;
         self.health.decay(now);
         if was_stalled {
@@ -342,7 +355,9 @@ impl Ring {
         self.update_outsiders(now, out);
         if self.cut_off.is_none() {
             self.cast_votes(now, out);
-            self.declare_deaths(now, out);
+            if !self.defer_verdicts(now, gap) {
+                self.declare_deaths(now, out);
+            }
         }
         self.maintain_connections(now, out);
         if self.is_steady() {
@@ -379,7 +394,14 @@ impl Ring {
         ];
         let until = timers.into_iter().flatten().fold(now + FAST_PATH_MAX, BootTime::min);
         let (view, late) = (self.view_digest(), self.config.late);
-        FastPathParams { until, view, timing: self.probe_timing(), window: self.window(), late }
+        FastPathParams {
+            until,
+            view,
+            timing: self.probe_timing(),
+            window: self.window(),
+            late,
+            wave: self.wave(),
+        }
     }
 
     /// Returns `true` if a suspicion, an accusation or isolation is waiting on a timer.

@@ -6,6 +6,9 @@
 //! puts the cluster on *alert*, and all neighbours are probed for a while. That finds members that died
 //! together with their watchers.
 //!
+//! Each member pings its successor on that ring as soon as its predecessor has pinged it. So the pings go round
+//! as a *wave*, and only the member that starts it is woken by a timer.
+//!
 //! An outsider (a hub or a member of another cluster) is probed less often the more there are. Each end has a
 //! wish, and the longer one counts.
 
@@ -46,7 +49,19 @@ impl Ring {
         } else {
             self.config.rest
         };
-        Pace { period, wish: Micros(0), is_active_end: self.own.id < self.members.id(index) }
+        let (is_active_end, follows_wave) = match *self.graph.watchers(self.me) {
+            [previous, next] if previous != next && index == next => (true, self.wave().is_some()),
+            [previous, next] if previous != next && index == previous => (false, false),
+            _ => (self.own.id < self.members.id(index), false),
+        };
+        Pace { period, wish: Micros(0), is_active_end, follows_wave }
+    }
+
+    /// Returns the members from which the wave comes and to which it goes; `None` if this one starts it.
+    pub(super) fn wave(&self) -> Option<[MemberId; 2]> {
+        let [previous, next] = *self.graph.watchers(self.me) else { return None };
+        (previous != next && !self.graph.is_first(self.me))
+            .then(|| [previous, next].map(|index| self.members.id(index)))
     }
 
     /// Returns the pace of the connection to an outsider that has asked for `its_wish`.
@@ -62,7 +77,7 @@ impl Ring {
         let wish = Micros(wish.max(base)).min(self.config.rest);
         // A hub sends the pings itself, because it can send many in one wake-up.
         let is_active_end = (!self.own.is_hub(), self.own.id) < (!peer.is_hub(), peer.id);
-        Pace { period: wish.max(its_wish).min(self.config.rest), wish, is_active_end }
+        Pace { period: wish.max(its_wish).min(self.config.rest), wish, is_active_end, follows_wave: false }
     }
 
     /// Updates the pace of all connections.

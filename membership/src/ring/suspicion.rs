@@ -260,6 +260,17 @@ impl Ring {
         self.refuted.retain(|_, at| now.since(*at) < REFUTED_FOR);
     }
 
+    /// Returns `true` if a verdict must wait for the next tick, late or not. This one comes `gap` after the
+    /// last, and a refutation may be queued behind a late one.
+    pub(super) fn defer_verdicts(&mut self, now: BootTime, gap: Micros) -> bool {
+        self.has_deferred = gap > self.config.retry
+            && !self.has_deferred
+            && !(self.voted_dead(now).is_empty()
+                && self.accused.is_empty()
+                && self.unreachable_past_timeout(now).is_empty());
+        self.has_deferred
+    }
+
     /// Declares members dead: by votes, by unrefuted accusations, or because they are unreachable in the
     /// graph.
     pub(super) fn declare_deaths(&mut self, now: BootTime, out: &mut Vec<MembershipOutput>) {

@@ -3,6 +3,7 @@
 //! Members are given by their ids, and times in ms.
 
 mod pace;
+mod stalls;
 
 use codeco_protocol::gossip::{LIST_MAX, Probe};
 use codeco_protocol::ids::{ClusterName, Role};
@@ -142,7 +143,9 @@ fn membership_false_alarms_lengthen_the_probe_timeout() {
             }
             assert!(at < silent_from + 20_000, "never");
         }
-        waits.push(at - silent_from);
+        // The wait counts from the first unanswered ping, whose place in the period varies.
+        let edge = ring.edges.get(ring.members.find(MemberId(4)).unwrap()).unwrap();
+        waits.push(ms(at).since(edge.probe_state.awaiting.unwrap()).0 / 1_000);
         // The peer answers again, long enough for this member's health to recover.
         run(&mut ring, at + 50, at + 4_000, &[2, 3, 4]);
         at += 4_000;
@@ -273,8 +276,9 @@ fn membership_doubles_the_suspicion_timeout_when_overloaded() {
 fn membership_rebuilds_an_outgrown_graph_once_arrivals_pause() {
     let mut ring = ring_of(&[2, 3, 4]);
     run(&mut ring, 0, 100, &[2, 3, 4]);
+    // The others did not start together with this member.
     for size in [20, 50] {
-        let all: Vec<(Identity, Life)> = (2..=size).map(|id| (member(id), life(1, 0))).collect();
+        let all: Vec<(Identity, Life)> = (5..=size).map(|id| (member(id), life(100_000, 0))).collect();
         feed(&mut ring, 100, MembershipInput::Rumor { from: MemberId(2), rumor: Rumor::Living(all) });
         feed(&mut ring, 100, MembershipInput::Tick);
         assert_eq!(ring.graph.len(), 20, "only a small graph is rebuilt at once");

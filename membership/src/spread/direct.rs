@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use codeco_protocol::gossip::{AppFact, Fact};
-use codeco_protocol::ids::{AppName, MemberId, Namespace};
+use codeco_protocol::ids::MemberId;
+
+use crate::ring::mix;
 
 /// Maximum number of direct facts of one member.
 pub const DIRECT_FACTS_MAX: usize = 65_536;
@@ -17,7 +19,8 @@ pub const DIRECT_FACTS_MAX: usize = 65_536;
 /// Facts by key. It is shared, because views of it are taken often.
 pub type FactMap = Arc<BTreeMap<String, Arc<Fact>>>;
 
-type Name = (Namespace, AppName);
+/// A hash of an application's namespace and name. A collision only sends a reader one fact more.
+type Name = u64;
 
 /// Changes for one reader.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -41,17 +44,22 @@ pub struct DirectFacts {
 
 fn name_of(fact: &Fact) -> Option<Name> {
     match fact {
-        Fact::App(app) => Some((app.namespace.clone(), app.name.clone())),
+        Fact::App(app) => Some(name_of_app(app)),
         _ => None,
     }
 }
 
+fn name_of_app(app: &AppFact) -> Name {
+    let bytes = [app.namespace.as_str(), "/", app.name.as_str()].into_iter().flat_map(str::bytes);
+    bytes.fold(0, |hash, byte| mix(hash ^ u64::from(byte)))
+}
+
 /// Removes `item` from the list of `name`, and the list if it is then empty.
-fn unlist<T: PartialEq>(lists: &mut BTreeMap<Name, Vec<T>>, name: &Name, item: &T) {
-    let Some(list) = lists.get_mut(name) else { return };
+fn unlist<T: PartialEq>(lists: &mut BTreeMap<Name, Vec<T>>, name: Name, item: &T) {
+    let Some(list) = lists.get_mut(&name) else { return };
     list.retain(|other| other != item);
     if list.is_empty() {
-        lists.remove(name);
+        lists.remove(&name);
     }
 }
 
@@ -74,12 +82,12 @@ impl DirectFacts {
         match (fact, &name) {
             (Some(fact), _) => {
                 if let (None, Some(name)) = (facts.insert(key.to_owned(), Arc::clone(fact)), &name) {
-                    self.keys_by_name.entry(name.clone()).or_default().push(key.to_owned());
+                    self.keys_by_name.entry(*name).or_default().push(key.to_owned());
                 }
             }
             (None, name) => {
                 facts.remove(key);
-                name.iter().for_each(|name| unlist(&mut self.keys_by_name, name, &key.to_owned()));
+                name.iter().for_each(|name| unlist(&mut self.keys_by_name, *name, &key.to_owned()));
             }
         }
         let by_name = name.and_then(|name| self.readers_by_name.get(&name)).into_iter().flatten();
@@ -109,16 +117,16 @@ impl DirectFacts {
         apps: impl Iterator<Item = &'a AppFact>,
     ) -> DirectUpdate {
         self.full_readers.remove(&peer);
-        let names: BTreeSet<Name> = apps.map(|app| (app.namespace.clone(), app.name.clone())).collect();
+        let names: BTreeSet<Name> = apps.map(name_of_app).collect();
         let before = self.names_by_reader.remove(&peer);
         let mut update = DirectUpdate { replaces: before.is_none(), facts: Vec::new() };
         let before = before.unwrap_or_default();
         for name in before.symmetric_difference(&names) {
             let is_read = names.contains(name);
             if is_read {
-                self.readers_by_name.entry(name.clone()).or_default().push(peer);
+                self.readers_by_name.entry(*name).or_default().push(peer);
             } else {
-                unlist(&mut self.readers_by_name, name, &peer);
+                unlist(&mut self.readers_by_name, *name, &peer);
             }
             let keys = self.keys_by_name.get(name).into_iter().flatten();
             update
@@ -133,7 +141,7 @@ impl DirectFacts {
     pub fn remove_reader(&mut self, peer: MemberId) {
         self.full_readers.remove(&peer);
         for name in self.names_by_reader.remove(&peer).unwrap_or_default() {
-            unlist(&mut self.readers_by_name, &name, &peer);
+            unlist(&mut self.readers_by_name, name, &peer);
         }
     }
 }

@@ -165,7 +165,7 @@ impl Map {
                     self.remember_removal(version, key);
                 }
             }
-            self.seals.extend(seal.map(|seal| (version, seal)));
+            self.seals.extend(seal.filter(|seal| !seal.signature.is_empty()).map(|seal| (version, seal)));
         }
         self.latest.version = self.latest.version.max(delta.to);
     }
@@ -343,9 +343,14 @@ pub struct View {
 impl View {
     /// Iterates over the member's facts: the signed ones by key, then the direct ones.
     pub fn facts(&self) -> impl Iterator<Item = (&str, &Fact)> {
+        self.shared_facts().map(|(key, fact)| (key, &**fact))
+    }
+
+    /// Like `facts`, for a reader that keeps some.
+    pub fn shared_facts(&self) -> impl Iterator<Item = (&str, &Arc<Fact>)> {
         let signed = self.map.facts.iter().filter(|(key, _)| !self.direct.contains_key(*key));
         let all = signed.map(|(key, (_, fact))| (key, fact)).chain(self.direct.iter());
-        all.map(|(key, fact)| (key.as_str(), &**fact))
+        all.map(|(key, fact)| (key.as_str(), fact))
     }
 
     /// Returns the fact with the given key.

@@ -31,7 +31,8 @@ impl PresenceFeed {
     pub(super) fn current(&self) -> Presence {
         let state = &self.member.shared_state;
         let (members, is_cut_off) = (state.members(), self.member.fact().cut_off);
-        state.with_views(|views| Presence::observed(self.interval, &state.own, members, views, is_cut_off))
+        let observe = |views: &_| Presence::observed(self.interval, &state.own, members, views, is_cut_off);
+        state.with_views(observe).crowded(state.is_crowded())
     }
 
     /// Sends the presence if it has changed. A failed send is repeated in the next call.

@@ -84,7 +84,7 @@ impl Home {
         for (app, former_epoch, records) in due {
             let epoch = Epoch { number: former_epoch.number.saturating_add(1), owner: self.config.id };
             self.record(HomeRecord::Adopted { app, epoch, former: former_epoch.owner, records }, out);
-            self.apps.get_mut(&app).into_iter().for_each(App::sync_replica_entries);
+            self.apps.get_mut(&app).into_iter().for_each(|app| app.sync_replica_entries());
             let name = self.apps.get(&app).map(|app| app.spec.context.name.clone());
             out.extend(name.map(|name| HomeOutput::Note(HomeNote::AdoptedApp(app, name, former_epoch))));
         }
@@ -130,7 +130,7 @@ impl Home {
                 && local.epoch < epoch
                 && !local.retired
         };
-        let Some(local) = self.apps.get(&app).filter(is_superseded) else { return };
+        let Some(local) = self.app(app).filter(is_superseded) else { return };
         let Ok(AppRecords(records)) = wire::decode(records) else { return };
         let Some(theirs) = Home::app_of(app, &records, &[]) else { return };
         let name = local.spec.context.name.clone();

@@ -100,11 +100,12 @@ impl Home {
             due.map(|(uid, app)| (app.backup.next_send, *uid, self.outdated_keepers(*uid, app))).collect();
         // The longest wait goes first, so that pacing starves none.
         due.sort_unstable();
+        let resend = self.resend_interval();
         for (_, uid, outdated) in due {
             let members: Vec<_> =
                 outdated.iter().copied().filter(|to| self.may_repeat_to(now, *to)).collect();
             let Some(app) = self.apps.get_mut(&uid).filter(|_| !members.is_empty()) else { continue };
-            app.backup.next_send = now + self.config.resend;
+            app.backup.next_send = now + resend;
             // An inherited application comes from a journal or backup that may be too old to list any keeper.
             // A keeper may still have a newer backup, so ask before overwriting it.
             let must_inquire_first =

@@ -46,6 +46,10 @@ impl<K: Ord + Clone> Relation<K> {
         keys.iter().for_each(|key| self.add(app, key));
     }
 
+    pub(super) fn key_count(&self) -> usize {
+        self.apps.len()
+    }
+
     pub(super) fn apps_of(&self, key: &K) -> impl Iterator<Item = AppUid> {
         self.apps.get(key).into_iter().flatten().copied()
     }
@@ -157,7 +161,7 @@ impl Home {
             name_of(self, *app).inspect(|name| _ = self.index.names.remove(name));
             self.change_state(record);
             self.index.names.extend(name_of(self, *app));
-            self.index.update(*app, self.apps.get(app));
+            self.index.update(*app, self.apps.get(app).map(Box::as_ref));
             self.index.note_change(*app);
             if self.apps.contains_key(app) {
                 self.agenda.wake(*app);
@@ -213,7 +217,7 @@ impl Home {
     /// Returns one application.
     #[must_use]
     pub fn app(&self, uid: AppUid) -> Option<&App> {
-        self.apps.get(&uid)
+        self.apps.get(&uid).map(Box::as_ref)
     }
 
     /// Returns the stored backup of one application.
@@ -235,7 +239,7 @@ impl Home {
 
     /// Returns the applications of one name, including those that are being deleted or retired.
     pub fn named(&self, namespace: &Namespace, name: &AppName) -> impl Iterator<Item = (AppUid, &App)> {
-        self.index.named(namespace, name).filter_map(|uid| Some((uid, self.apps.get(&uid)?)))
+        self.index.named(namespace, name).filter_map(|uid| Some((uid, self.app(uid)?)))
     }
 
     /// Finds an application by name, preferring one that is not being deleted.

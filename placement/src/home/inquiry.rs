@@ -70,6 +70,14 @@ impl App {
         epoch >= self.epoch && !may_be_from_adopter && !self.deleting
     }
 
+    /// Returns `true` if a keeper's backup is the current state, and so need not be sent again. A keeper that
+    /// may adopt or must retire acts on the message itself, so it gets one anyway.
+    fn is_backed_up_by(&self, uid: AppUid, records: &[u8]) -> bool {
+        self.possible_adopters.is_empty()
+            && self.former_home.is_none()
+            && wire::encode(&AppRecords(self.records(uid))).is_ok_and(|own| own == records)
+    }
+
     /// Returns `true` if `other` is a later state of the same application. Compares only monotonic values.
     #[must_use]
     pub fn is_behind(&self, other: &App) -> bool {
@@ -103,7 +111,7 @@ impl Home {
     /// Resends unanswered requests to keepers, and ends inquiries that have timed out.
     pub(super) fn inquire(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
         let is_connected = self.reachable_clusters > 0;
-        let again_at = now + if self.is_fleet_large() { ASK_AGAIN_IF_LARGE } else { self.config.resend };
+        let again_at = now + if self.is_fleet_large() { ASK_AGAIN_IF_LARGE } else { self.resend_interval() };
         let mut questions = Vec::new();
         for uid in apps {
             let Some(app) = self.apps.get_mut(uid) else { continue };
@@ -174,6 +182,11 @@ impl Home {
             return;
         }
         match (answer, local) {
+            (BackupAnswer::Stored(records), Some(app)) if app.is_backed_up_by(uid, &records) => {
+                if let Some(app) = self.apps.get_mut(&uid) {
+                    app.backup.acked.insert(from, (app.backup.revision, app.generation));
+                }
+            }
             (BackupAnswer::Stored(records), _) => self.catch_up(uid, records, out),
             (BackupAnswer::Deleted(epoch), Some(app)) if app.was_deleted_under(epoch) => {
                 let name = app.spec.context.name.clone();
@@ -208,7 +221,7 @@ impl Home {
             self.delete_earlier_namesakes(uid, out);
             // This keeper may have missed the application's deletion, so ask the others too.
             self.note_likely_keepers(uid, out);
-            self.apps.get_mut(&uid).into_iter().for_each(App::begin_inquiry);
+            self.apps.get_mut(&uid).into_iter().for_each(|app| app.begin_inquiry());
         }
     }
 
@@ -238,6 +251,6 @@ impl Home {
             (app.former_home, app.taken_over, app.epoch) = (Some(app.epoch.owner), true, epoch);
         }
         self.set_backup(uid, None);
-        self.apps.insert(uid, app);
+        self.apps.insert(uid, Box::new(app));
     }
 }

@@ -9,12 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::demands::GROUP_LABEL;
 use codeco_protocol::ids::{AppUid, MemberId};
+use codeco_protocol::units::{BootTime, Micros};
 
 use super::adoption::weight;
+use super::pacing::SMALL_FLEET_MAX;
 use super::{App, Home, KEEPERS};
 
 /// Maximum number of candidates among which the first ones keep everything.
 const FEW_CANDIDATES_MAX: usize = 8;
+
+/// Time for which a starting home of a large fleet keeps absent keepers. Sites return over many seconds, and
+/// the first ones would get the backups of all others.
+const RETURN_WAIT: Micros = Micros::from_secs(30);
 
 /// The members that are available as keepers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -23,6 +29,10 @@ pub(super) struct Keepers {
     list: Vec<MemberId>,
     /// The position of each in `list`.
     ranks: BTreeMap<MemberId, usize>,
+    /// True once any has been available in this life.
+    has_had_any: bool,
+    /// The end of `RETURN_WAIT`, while it lasts.
+    pub(super) awaited_until: Option<BootTime>,
 }
 
 impl Keepers {
@@ -37,12 +47,15 @@ impl Keepers {
 
 impl Home {
     /// Updates the available keepers, and wakes the applications whose keepers may change.
-    pub(super) fn handle_keepers(&mut self, list: Vec<MemberId>) {
+    pub(super) fn handle_keepers(&mut self, now: BootTime, list: Vec<MemberId>) {
         if list == self.keepers.list {
             return;
         }
         let ranks = list.iter().enumerate().map(|(rank, member)| (*member, rank)).collect();
-        let before = std::mem::replace(&mut self.keepers, Keepers { list, ranks });
+        let begins_wait = !self.keepers.has_had_any && self.index.keepers.key_count() > SMALL_FLEET_MAX;
+        let awaited_until = self.keepers.awaited_until.or(begins_wait.then(|| now + RETURN_WAIT));
+        let keepers = Keepers { list, ranks, has_had_any: true, awaited_until };
+        let before = std::mem::replace(&mut self.keepers, keepers);
         let after = &self.keepers;
         if before.list.len().min(after.list.len()) <= FEW_CANDIDATES_MAX {
             return self.agenda.wake_all(self.apps.keys().copied());
@@ -50,6 +63,15 @@ impl Home {
         let gone = before.list.iter().filter(|member| !after.contains(member));
         for member in gone.chain(after.list.iter().filter(|member| !before.contains(member))) {
             self.agenda.wake_all(self.index.keepers.apps_of(member));
+        }
+    }
+
+    /// Ends the wait for absent keepers if it is over, and wakes their applications.
+    pub(super) fn end_wait_for_keepers(&mut self, now: BootTime) {
+        if self.keepers.awaited_until.take_if(|until| *until <= now).is_some() {
+            for member in self.needed_members().iter().filter(|member| !self.keepers.contains(member)) {
+                self.agenda.wake_all(self.index.keepers.apps_of(member));
+            }
         }
     }
 
@@ -67,7 +89,13 @@ impl Home {
         }
         chosen.dedup();
         chosen.truncate(KEEPERS);
-        self.add_fresh_keepers(uid, app, &mut chosen);
+        // An application that is unchanged since the start loses nothing by the wait for its keepers.
+        let may_wait = app.inherited
+            && progress.revision == self.config.first_revision
+            && app.backup_recipients.len() >= KEEPERS;
+        if !(may_wait && self.keepers.awaited_until.is_some()) {
+            self.add_fresh_keepers(uid, app, &mut chosen);
+        }
         // The former home gets a backup until it acknowledges one: receiving it makes that home retire.
         let former = app.former_home.iter().filter(|member| !progress.acked.contains_key(member));
         // After an operator's take-over the former home may never return, so send only while it is available.

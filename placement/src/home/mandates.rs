@@ -137,10 +137,10 @@ impl Home {
         mandate: MandateId,
         out: &mut Vec<HomeOutput>,
     ) {
-        let resend = self.config.resend;
+        let resend = self.resend_interval();
         let Some(held) = self.mandate_mut(replica, mandate) else { return };
         held.next_send = now + resend;
-        held.ask_again = now + ASK_SOON;
+        held.ask_again = now + ASK_SOON.max(resend);
         let (cluster, recalling, offered_to) = (held.cluster.clone(), held.recalling, held.offers.offered_to);
         let (held_limit, held_grace) = (held.silence_limit, held.stop_grace);
         let facts = self.clusters.get(&cluster).filter(|facts| facts.reachable);

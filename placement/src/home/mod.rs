@@ -475,7 +475,8 @@ type Scope = (Bound<AppUid>, Bound<AppUid>);
 #[derive(Debug, Clone, PartialEq)]
 pub struct Home {
     config: HomeConfig,
-    apps: BTreeMap<AppUid, App>,
+    /// Boxed, because the nodes of a map are half empty.
+    apps: BTreeMap<AppUid, Box<App>>,
     agenda: agenda::Agenda,
     index: index::Index,
     pacer: pacing::Pacer,
@@ -582,7 +583,7 @@ impl Home {
                 self.handle_message(now, from, &cluster, message, out);
             }
             HomeInput::Nodes(nodes) => self.set_nodes(nodes),
-            HomeInput::Keepers(members) => self.handle_keepers(members),
+            HomeInput::Keepers(members) => self.handle_keepers(now, members),
             HomeInput::Peers(others) => {
                 self.handle_peers(now, others);
                 self.resolve_name_conflicts(now, out);
@@ -659,7 +660,7 @@ impl Home {
 
     /// Returns the applications.
     pub fn apps(&self) -> impl Iterator<Item = (AppUid, &App)> {
-        self.apps.iter().map(|(uid, app)| (*uid, app))
+        self.apps.iter().map(|(uid, app)| (*uid, &**app))
     }
 
     /// Returns the known clusters.

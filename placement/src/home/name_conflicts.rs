@@ -218,7 +218,7 @@ impl Home {
     /// name only after a deletion, so an earlier application restored from a backup is void.
     pub(super) fn delete_earlier_namesakes(&mut self, uid: AppUid, out: &mut Vec<HomeOutput>) {
         let name_of = |app: &App| (app.spec.context.namespace.clone(), app.spec.context.name.clone());
-        let Some(name) = self.apps.get(&uid).map(name_of) else { return };
+        let Some(name) = self.app(uid).map(name_of) else { return };
         let namesakes = self.named(&name.0, &name.1).filter(|(_, app)| !app.deleting);
         let mut namesakes: Vec<_> = namesakes.map(|(uid, app)| (app.epoch, uid)).collect();
         namesakes.sort_unstable();

@@ -20,6 +20,8 @@ const POLLS_PER_SECOND_MAX: u64 = 5;
 /// Shortest interval for repeating an accepted offer. A lead reports a replica's move only once, and that
 /// message may be lost.
 pub(super) const ASK_AGAIN: Micros = Micros::from_secs(10);
+/// Number of full passes in which a busy home repeats a message once.
+const PASSES_PER_RESEND: u64 = 10;
 /// Number of waiting applications that share one unit of retry delay; more of them stretch it.
 const WAITING_PER_STRETCH: usize = 10;
 /// Maximum factor by which retry delays are stretched.
@@ -54,6 +56,12 @@ impl Home {
             return true;
         }
         self.pacer.limiter.try_step_within(now, RECIPIENTS_PER_SECOND_MAX) && self.pacer.admitted.insert(to)
+    }
+
+    /// Returns the time after which an unanswered offer, recall or backup is repeated. It grows with the
+    /// backlog, in which an answer is more likely queued than lost.
+    pub(super) fn resend_interval(&self) -> Micros {
+        self.config.resend.max(Micros(self.agenda.pause().0 * PASSES_PER_RESEND).min(ASK_AGAIN))
     }
 
     /// Returns the interval between polls of a copy at rest. It grows by doubling, so that a few more

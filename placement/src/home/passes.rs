@@ -15,7 +15,7 @@ use super::{App, Bound, Home, HomeInput, HomeOutput};
 /// Maximum number of replicas for which each message gets a pass. The messages of a larger application share
 /// one, or their cost would grow with the square of its size.
 const REPLICAS_PER_MESSAGE_MAX: usize = 256;
-/// Maximum time between ticks while a brake, a silent home or a dropped backup needs them.
+/// Maximum time between ticks while a brake, a silent home, a dropped backup or absent keepers need them.
 const TICK_BUSY: Micros = Micros::from_secs(1);
 /// Maximum time between ticks.
 const TICK_MAX: Micros = Micros::from_secs(30);
@@ -43,7 +43,7 @@ impl Home {
         }
         let is_large = |app: &App| app.replicas.len() > REPLICAS_PER_MESSAGE_MAX;
         let (later, mut apps): (BTreeSet<_>, BTreeSet<_>) =
-            named.into_iter().partition(|uid| self.apps.get(uid).is_some_and(is_large));
+            named.into_iter().partition(|uid| self.app(*uid).is_some_and(is_large));
         if concerns_fleet || !later.is_empty() {
             self.pass_soon(now, now);
         }
@@ -82,6 +82,7 @@ impl Home {
         #[cfg(debug_assertions)]
         self.check_sleepers();
         self.adopt_orphans(now, out);
+        self.end_wait_for_keepers(now);
         let apps = self.agenda.begin_pass(now);
         self.next_full_pass = now + self.config.resend.max(self.agenda.pause());
         self.plans.retain(|_, plan| !plan.has_expired(now));
@@ -137,14 +138,22 @@ impl Home {
 
     /// Returns those of the given applications that exist.
     pub(super) fn among<'a>(&'a self, apps: &'a [AppUid]) -> impl Iterator<Item = (&'a AppUid, &'a App)> {
-        apps.iter().filter_map(|uid| self.apps.get_key_value(uid))
+        apps.iter().filter_map(|uid| Some((uid, self.app(*uid)?)))
+    }
+
+    /// Returns `true` if the next input begins a full pass over many applications.
+    #[must_use]
+    pub fn is_long_pass_due(&self, now: BootTime) -> bool {
+        now >= self.next_full_pass && !self.agenda.is_pass_cheap()
     }
 
     /// Returns the time at which the next [`HomeInput::Tick`] is due.
     #[must_use]
     pub fn next_tick(&self, now: BootTime) -> BootTime {
-        let has_chores =
-            self.is_braked() || self.peers.has_chores() || !self.pending_backup_deletions.is_empty();
+        let has_chores = self.is_braked()
+            || self.peers.has_chores()
+            || !self.pending_backup_deletions.is_empty()
+            || self.keepers.awaited_until.is_some();
         let due = if has_chores && !self.apps.is_empty() { Some(now) } else { self.agenda.next_due() };
         let latest = now + if has_chores { TICK_BUSY } else { TICK_MAX };
         let pass = due.map_or(latest, |due| due.max(self.next_full_pass).min(latest));

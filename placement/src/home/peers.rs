@@ -7,7 +7,7 @@ use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::BootTime;
 
-use super::{Claim, Home};
+use super::{Claim, Home, KEEPERS};
 
 /// This member's view of the other members.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -41,7 +41,7 @@ pub struct PeerChanges {
 impl PeerOverview {
     /// Adds an application that `member` owns or keeps.
     pub fn add_app(&mut self, member: MemberId, app: &AppFact) {
-        self.holders.entry(app.uid).or_default().push((member, app.epoch));
+        self.holders.entry(app.uid).or_insert_with(|| Vec::with_capacity(KEEPERS)).push((member, app.epoch));
         // The owner of the epoch is the home; any other holder is a keeper.
         if app.epoch.owner == member {
             let (namespace, name) = (app.namespace.clone(), app.name.clone());

@@ -284,10 +284,9 @@ impl Home {
         }
         match record {
             HomeRecord::Applied { app, epoch, generation, spec, created } => {
-                let entry = self
-                    .apps
-                    .entry(*app)
-                    .or_insert_with(|| App::new(*epoch, spec.clone(), *created, self.config.first_revision));
+                let entry = self.apps.entry(*app).or_insert_with(|| {
+                    Box::new(App::new(*epoch, spec.clone(), *created, self.config.first_revision))
+                });
                 if entry.spec.manifest_json != spec.manifest_json {
                     self.history.add(
                         *app,
@@ -529,7 +528,7 @@ impl Home {
                 held.phase = Some(*run);
             }
         }
-        Some(app)
+        Some(*app)
     }
 }
 

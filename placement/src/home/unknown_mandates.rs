@@ -31,7 +31,7 @@ impl Home {
         let &ReportedMandate { cluster, term, epoch, mandate, replica } = reported;
         // Only an inherited application, one restored from a journal or backup, can lack a mandate.
         let journal_may_lag = |app: &&App| app.inherited && app.epoch == epoch && accepts_lead_reports(app);
-        let Some(app) = self.apps.get(&replica.app).filter(journal_may_lag) else { return };
+        let Some(app) = self.app(replica.app).filter(journal_may_lag) else { return };
         let Some(entry) = app.replica(&replica.service, replica.index) else { return };
         // The id must be later than the journal's, and plausible. `Rule` lets simulations switch this step
         // off.

@@ -15,14 +15,39 @@ use super::{Lead, LeadNote, LeadOutput, Mandate};
 use crate::rules::Rule;
 
 /// Pause between two rounds of reminders.
-pub(super) const REMIND_PAUSE: Micros = Micros::from_secs(3);
+const REMIND_PAUSE: Micros = Micros::from_secs(3);
 /// A mandate not offered for this long gets a reminder. A small home repeats its offers three times in this
 /// period, and a large one far more seldom.
 const REMIND_AFTER: Micros = Micros::from_secs(30);
-/// Maximum pause between rounds. It grows to this while reminders bring no offer.
+/// Maximum pause between rounds after a member has come or restarted. It may be a home with an old journal,
+/// whose roll call counts on a reminder soon (`home/roll_call.rs`).
 const REMIND_PAUSE_MAX: Micros = Micros::from_secs(30);
+/// Maximum pause among members that stay the same, so that a thousand leads do not keep their hub busy.
+const REMIND_PAUSE_AT_REST_MAX: Micros = Micros::from_secs(600);
 /// Maximum number of mandates checked per round, since their home may be away for months.
 const ROUND_MAX: usize = 256;
+
+/// The schedule of reminders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(super) struct Reminders {
+    next_round: BootTime,
+    /// Number of mandates that earlier rounds have covered.
+    checked: usize,
+    /// The members' lives as last seen, and the time at which they changed.
+    lives: (Option<u64>, BootTime),
+}
+
+impl Reminders {
+    pub(super) fn of_new_term(now: BootTime) -> Self {
+        Self { next_round: now + REMIND_PAUSE, checked: 0, lives: (None, now) }
+    }
+}
+
+/// Returns the longest pause between reminders, once the members have been the same for `unchanged_for`.
+#[must_use]
+pub fn remind_pause_max(unchanged_for: Micros) -> Micros {
+    unchanged_for.clamp(REMIND_PAUSE_MAX, REMIND_PAUSE_AT_REST_MAX)
+}
 
 impl Lead {
     /// Marks as unconfirmed every mandate that needs its home's confirmation after a cold start.
@@ -54,8 +79,12 @@ impl Lead {
 
     /// Reminds homes of mandates that they have not offered in this term, or not recently.
     pub(super) fn remind_homes(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
-        // `checked` mandates were covered by earlier rounds; this round continues after them.
-        let (next_round, checked) = self.reminders;
+        let lives = self.presence.lives();
+        if lives.is_none() || lives != self.reminders.lives.0 {
+            self.reminders.lives = (lives, now);
+            self.reminders.next_round = self.reminders.next_round.min(now + REMIND_PAUSE_MAX);
+        }
+        let Reminders { next_round, checked, .. } = self.reminders;
         if now < next_round {
             return;
         }
@@ -68,10 +97,9 @@ impl Lead {
             }
         }
         let checked_after_round = checked + ROUND_MAX;
-        self.reminders = (
-            now + self.remind_pause(now),
-            if checked_after_round < self.mandates.len() { checked_after_round } else { 0 },
-        );
+        self.reminders.next_round = now + self.remind_pause(now);
+        self.reminders.checked =
+            if checked_after_round < self.mandates.len() { checked_after_round } else { 0 };
     }
 
     /// Returns the pause after a round. It is short until every mandate was offered in this term, and if one
@@ -80,7 +108,8 @@ impl Lead {
         let open = self.mandates.iter().take(ROUND_MAX).filter(|(_, m)| !m.recalled);
         let oldest = open.map(|(_, m)| m.reporting.offered_at).min();
         let oldest = oldest.filter(|at| *at >= self.leading_since && self.mandates.len() <= ROUND_MAX);
-        oldest.map_or(REMIND_PAUSE, |at| now.since(at + REMIND_AFTER).clamp(REMIND_PAUSE, REMIND_PAUSE_MAX))
+        let pause_max = remind_pause_max(now.since(self.reminders.lives.1));
+        oldest.map_or(REMIND_PAUSE, |at| now.since(at + REMIND_AFTER).clamp(REMIND_PAUSE, pause_max))
     }
 
     /// Builds the reminder that this cluster holds the mandate.

@@ -60,6 +60,7 @@ use crate::rules::takeover::Takeover;
 
 pub use brake::{BrakeError, BrakeState};
 use cause::Cause;
+pub use cold_start::remind_pause_max;
 pub use constraints::power_of;
 pub(crate) use constraints::{has_labels, is_eligible_for_demand};
 pub use forget::ForgetError;
@@ -139,8 +140,7 @@ pub struct Lead {
     longest_lease: markers::LongestLease,
     /// End of the leases that earlier leads may have granted.
     inherited_leases_end: BootTime,
-    /// The next round of reminders to homes: its time, and the mandates to skip.
-    reminders: (BootTime, usize),
+    reminders: cold_start::Reminders,
     presence: Presence,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
@@ -181,7 +181,7 @@ impl Lead {
             next_loss_check: BootTime(0),
             longest_lease: markers::LongestLease::default(),
             inherited_leases_end: BootTime(0),
-            reminders: (BootTime(0), 0),
+            reminders: cold_start::Reminders::default(),
             presence: Presence::default(),
             last_return: None,
         };
@@ -273,7 +273,7 @@ impl Lead {
         self.inherited_leases_end = now + self.effective_lease().wait_out();
         // Journal this lead's lease duration, if it is longer than the recorded one.
         self.record_lease(now, out);
-        self.reminders = (now + cold_start::REMIND_PAUSE, 0);
+        self.reminders = cold_start::Reminders::of_new_term(now);
         self.next_loss_check = now;
         self.ready = false;
         self.attempts = 0;

@@ -35,6 +35,7 @@ struct Work {
     ticks: usize,
     records: usize,
     leases: usize,
+    reminders: usize,
 }
 
 #[derive(Default)]
@@ -42,6 +43,8 @@ struct Cluster {
     now: BootTime,
     nodes: BTreeMap<MemberId, Node>,
     seen: BTreeMap<MemberId, Seen>,
+    is_crowded: bool,
+    lives: Option<u64>,
     in_flight: VecDeque<(BootTime, MemberId, MemberId, ControlMessage)>,
     notes: Vec<LeadNote>,
     started: Vec<MemberId>,
@@ -93,7 +96,8 @@ impl Cluster {
     }
 
     fn tell_presence(&mut self) {
-        let presence = Presence::new(REST_INTERVAL, self.seen.clone());
+        let presence = Presence::new(REST_INTERVAL, self.seen.clone()).crowded(self.is_crowded);
+        let presence = Presence { lives: self.lives, ..presence };
         for member in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.feed_ledger(member, LedgerInput::Presence(presence.clone()));
             self.feed_elector(member, ElectorInput::Presence(presence.clone()));
@@ -117,6 +121,7 @@ impl Cluster {
         let mut just_sent = self.in_flight.iter().rev().take_while(|sent| sent.0 == at);
         let joins_batch = just_sent.any(|sent| (sent.1, sent.2) == (from, to));
         self.work.batches += usize::from(from != to && to != HOME && !joins_batch);
+        self.work.reminders += usize::from(matches!(message, ControlMessage::Holds { .. }));
         self.in_flight.push_back((at, from, to, message));
     }
 
@@ -386,4 +391,38 @@ fn electorate_of_a_large_cluster_grows_only_once_nodes_stop_missing_their_leases
         cluster.lead().electorate().unwrap().size()
     };
     assert_eq!([5, 10].map(voters_after), [1, 5]);
+}
+
+#[test]
+fn lead_that_stalls_in_a_crowd_stays_lead_for_a_bounded_time() {
+    let is_deposed = |is_crowded, seconds| {
+        let mut cluster = Cluster::settled(5, 2);
+        cluster.is_crowded = is_crowded;
+        cluster.tell_presence();
+        // A `fence` copy keeps the election from resting.
+        cluster.offer(2, PartitionPolicy::Fence);
+        cluster.run(Micros::from_secs(1));
+        let stalled = cluster.nodes.remove(&id(1)).unwrap();
+        cluster.run(Micros::from_secs(seconds));
+        cluster.nodes.insert(id(1), stalled);
+        cluster.run(Micros::from_secs(2));
+        cluster.has_new_lead()
+    };
+    assert_eq!([is_deposed(false, 5), is_deposed(true, 5), is_deposed(true, 12)], [true, false, true]);
+}
+
+#[test]
+fn lead_reminds_a_home_seldom_until_a_member_restarts() {
+    let mut cluster = Cluster::settled(3, 2);
+    cluster.lives = Some(1);
+    cluster.tell_presence();
+    cluster.offer(2, PartitionPolicy::Autonomous);
+    cluster.run(Micros::from_secs(3_600));
+    assert!((6..20).contains(&cluster.work.reminders), "{:?}", cluster.work);
+    for lives in 2..5 {
+        (cluster.lives, cluster.work) = (Some(lives), Work::default());
+        cluster.tell_presence();
+        assert!(cluster.run_until(Micros::from_secs(41), |cluster| cluster.work.reminders > 0).is_some());
+        cluster.run(Micros::from_secs(1_000));
+    }
 }

@@ -347,6 +347,12 @@ impl Trust {
         self.state().revoked.contains(&RevocationTarget::Member(member))
     }
 
+    /// Returns `true` if any member or certificate was revoked.
+    #[must_use]
+    pub fn has_revocations(&self) -> bool {
+        !self.state().revoked.is_empty()
+    }
+
     pub(super) fn roots(&self) -> Vec<CertificateDer<'static>> {
         self.state().roots.clone()
     }

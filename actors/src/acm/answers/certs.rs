@@ -108,8 +108,9 @@ pub(super) fn conditions(shared_state: &SharedState, view: &View) -> Vec<Conditi
         });
     };
     let fact = view.certificate();
-    let chain = fact.and_then(chain_summary);
     let trust = shared_state.transport.trust();
+    // Reading a chain costs more than all the rest of a node's row.
+    let chain = fact.filter(|_| trust.has_revocations()).and_then(chain_summary);
     let revoked = trust.is_member_revoked(view.identity.id)
         || chain.as_ref().is_some_and(|chain| trust.revoked(chain).is_some());
     if revoked {

@@ -299,7 +299,7 @@ impl Fleet for MemberFleet {
     }
 
     async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError> {
-        let mut nodes = self.nodes_now(&filter);
+        let mut nodes = self.nodes_among(&filter, self.clusters_of_page(&filter, usize::MAX).as_ref());
         if let Some(text) = &filter.selector {
             let selector: Selector =
                 text.parse().map_err(|e: SelectorError| ApiError::invalid(e.to_string()))?;
@@ -310,9 +310,10 @@ impl Fleet for MemberFleet {
     }
 
     async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError> {
-        let nodes = self.nodes_now(&Filter::default());
+        let window = self.clusters_of_page(&filter, 1);
+        let nodes = self.nodes_among(&Filter::default(), window.as_ref());
         let mut clusters = cluster_views(&self.member.shared_state, &nodes, boot_now());
-        clusters.retain(|cluster| filter.cluster.as_ref().is_none_or(|name| cluster.name == *name));
+        clusters.retain(|cluster| window.as_ref().is_none_or(|window| window.contains(&cluster.name)));
         let drained =
             self.read_home(|home| home.drained().cloned().collect::<Vec<_>>()).await.unwrap_or_default();
         for cluster in clusters.iter_mut().filter(|cluster| drained.contains(&cluster.name)) {

@@ -4,10 +4,10 @@
 //! passes as `continue`. The token is a position in the list's order, so the member keeps no state, and an
 //! item that exists throughout is listed exactly once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::{AppView, List, ReplicaView};
-use codeco_protocol::ids::{AppUid, ClusterName};
+use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
 use super::fleet::MemberFleet;
 use super::views::{AppSnapshot, Copies, app_view, replica_views};
@@ -65,7 +65,49 @@ pub(super) fn page_by_key<T>(
     List { continue_from, ..List::new(kind, items) }
 }
 
+/// Returns the clusters that one page of nodes or clusters needs. `sizes` has each cluster's number of items.
+fn page_window(sizes: BTreeMap<&ClusterName, usize>, filter: &Filter) -> BTreeSet<ClusterName> {
+    let first = token_of(filter).and_then(|token| token.split('/').next()).unwrap_or_default();
+    let (mut window, mut items) = (BTreeSet::new(), 0);
+    for (cluster, size) in sizes.into_iter().filter(|(cluster, _)| cluster.as_str() >= first) {
+        // The first cluster may have been listed in part, and one more item tells that a page follows.
+        items += if window.is_empty() { 0 } else { size };
+        window.insert(cluster.clone());
+        if items > limit_of(filter) {
+            break;
+        }
+    }
+    window
+}
+
 impl MemberFleet {
+    /// Returns the clusters that one page needs, so that a page costs less than the whole list; `None` means
+    /// all. A cluster has one item for each node, up to `items_max`.
+    pub(super) fn clusters_of_page(
+        &self,
+        filter: &Filter,
+        items_max: usize,
+    ) -> Option<BTreeSet<ClusterName>> {
+        if let Some(cluster) = &filter.cluster {
+            return Some([cluster.clone()].into());
+        }
+        if filter.limit.is_none() || filter.node.is_some() || filter.selector.is_some() {
+            return None;
+        }
+        let shared_state = &self.member.shared_state;
+        shared_state.with_views(|views| {
+            let mut sizes: BTreeMap<_, usize> =
+                shared_state.own.cluster().map(|own| (own, 0)).into_iter().collect();
+            for (cluster, view) in views.iter().filter_map(|view| Some((view.identity.cluster()?, view))) {
+                let is_listed =
+                    view.member().is_some_and(|member| NodeName::new(member.name.clone()).is_ok());
+                let size = sizes.entry(cluster).or_default();
+                *size = (*size + usize::from(is_listed)).min(items_max);
+            }
+            Some(page_window(sizes, filter))
+        })
+    }
+
     /// Returns up to `count` matching applications from `first` on, the uid of the next one, and warnings.
     async fn apps_from(
         &self,
@@ -161,6 +203,29 @@ impl MemberFleet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pages_of_nodes_read_few_clusters_and_add_up_to_the_whole_list() {
+        let clusters: Vec<_> =
+            (0..40).map(|number| ClusterName::new(format!("c-{number}")).unwrap()).collect();
+        let sizes: BTreeMap<_, _> = clusters.iter().zip([0, 1, 7, 2].into_iter().cycle()).collect();
+        let nodes_of = |cluster: &ClusterName| -> Vec<String> {
+            (0..sizes[cluster]).map(|node| format!("{cluster}/{node}")).collect()
+        };
+        let (mut filter, mut listed) = (Filter { limit: Some(3), ..Filter::default() }, Vec::new());
+        loop {
+            let window = page_window(sizes.clone(), &filter);
+            assert!(window.len() <= 5, "{window:?}");
+            let page =
+                page_by_key("Node", window.iter().flat_map(nodes_of).collect(), &filter, String::clone);
+            listed.extend(page.items);
+            filter.continue_from = page.continue_from;
+            if filter.continue_from.is_none() {
+                break;
+            }
+        }
+        assert_eq!(listed, sizes.keys().copied().flat_map(nodes_of).collect::<Vec<_>>());
+    }
 
     #[test]
     fn pages_list_each_item_once_although_earlier_ones_vanish() {

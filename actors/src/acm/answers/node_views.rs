@@ -7,7 +7,7 @@ use codeco_protocol::api::{
     ClusterStatus, ClusterView, Condition, ConditionStatus, ElectorateView, NodeStatus, NodeView, VoterView,
 };
 use codeco_protocol::gossip::{BrakeFact, ElectorateFact};
-use codeco_protocol::ids::{ClusterName, NodeName};
+use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::units::{BootTime, WallTime};
@@ -142,8 +142,9 @@ pub(super) fn cluster_views(
 ) -> Vec<ClusterView> {
     let mut rows: BTreeMap<ClusterName, ClusterView> = BTreeMap::new();
     let own_view = own_node_view(shared_state, now);
+    let names: BTreeMap<MemberId, &NodeName> = nodes.iter().map(|node| (node.id, &node.name)).collect();
     shared_state.with_views(|views| {
-        for view in views.iter().chain(std::iter::once(&own_view)) {
+        for view in views.cluster_publishers().chain(std::iter::once(&own_view)) {
             let Some(fact) = view.cluster() else { continue };
             // Only leads publish a cluster fact. Skip it if it is about another cluster than the publisher's
             // own, or if a lead with the same or a higher term is already listed.
@@ -164,7 +165,7 @@ pub(super) fn cluster_views(
                     name: fact.cluster.clone(),
                     lead: Some(fact.lead.clone()),
                     term: fact.term.number,
-                    electorate: view.electorate().map(|electorate| electorate_view(electorate, nodes)),
+                    electorate: view.electorate().map(|electorate| electorate_view(electorate, &names)),
                     nodes_ready: fact.nodes_ready,
                     nodes: fact.nodes,
                     capacity: fact.capacity.clone(),
@@ -222,8 +223,8 @@ fn brake_condition(cluster: &ClusterName, fact: &BrakeFact) -> Condition {
     }
 }
 
-fn electorate_view(fact: &ElectorateFact, nodes: &[NodeView]) -> ElectorateView {
-    let name = |id| nodes.iter().find(|node| node.id == id).map(|node| node.name.to_string());
+fn electorate_view(fact: &ElectorateFact, names: &BTreeMap<MemberId, &NodeName>) -> ElectorateView {
+    let name = |id| names.get(&id).map(ToString::to_string);
     let voters = fact.voters.iter().map(|voter| VoterView {
         node: name(voter.member).unwrap_or_else(|| voter.member.to_string()),
         incarnation: voter.life,

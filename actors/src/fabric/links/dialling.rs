@@ -130,7 +130,9 @@ impl LinksActor {
         // Only pinned members stay targets by identity. A former lead, or one that has moved, is left to the
         // membership core.
         state.targets.retain(|address, target| {
-            !matches!(target.expected, ExpectedPeer::Id(_)) || wanted.get(address) == Some(&target.expected)
+            !matches!(target.expected, ExpectedPeer::Id(_))
+                || target.dialling
+                || wanted.get(address) == Some(&target.expected)
         });
         for (address, expected) in wanted {
             state.targets.entry(address).or_insert_with(|| Target::new(expected, now)).pinned = true;
@@ -147,6 +149,10 @@ impl LinksActor {
         let mut contacts = links.values().filter(|l| l.connection.identity().cluster() == cluster).count()
             + state.targets.values().filter(|t| t.dialling && !t.is_pinned()).count();
         let LinksState { targets, routes, .. } = state;
+        // Each member begins at another saved address, or all that start together would dial the same few.
+        let mut targets: Vec<_> = targets.iter_mut().collect();
+        let first = self.config.seed.checked_rem(targets.len() as u64).unwrap_or(0);
+        targets.rotate_left(usize::try_from(first).unwrap_or(0));
         for (address, target) in targets {
             let connected = target.last_member.is_some_and(|member| links.contains_key(&member))
                 || matches!(&target.expected, ExpectedPeer::Id(id) if links.contains_key(&id.id));

@@ -56,11 +56,7 @@ impl LinksActor {
         state.last_upkeep = now;
         // Each change of liveness causes an upkeep, so the views stay fresh until the next is overdue.
         let alive = if state.membership.is_cut_off() { Vec::new() } else { state.membership.living_since() };
-        let is_crowded =
-            self.shared_state.crowd().observe(wall_now(), alive.iter().map(|(_, started)| *started));
-        if is_crowded {
-            state.membership.expect_slowness(now);
-        }
+        let is_crowded = self.observe_crowd(now, &alive, state);
         self.shared_state.refresh(now, now + INTERVAL_MAX + INTERVAL_BUSY, alive);
         self.shared_state.update_readers(self.config.observer.lead());
         self.update_pinned_targets(now, state);
@@ -70,7 +66,7 @@ impl LinksActor {
         self.follow_lead(state);
         self.find_missing_sessions(now, state);
         self.forget_released(now, state);
-        if std::mem::take(&mut state.has_new_addresses) {
+        if !is_crowded && std::mem::take(&mut state.has_new_addresses) {
             let peers = state.addresses.values().map(|(_, address)| *address);
             self.config.observer.on_peer_addresses(peers.filter(|address| !is_relayed(*address)).collect());
         }
@@ -82,6 +78,23 @@ impl LinksActor {
         ];
         let next = timers.into_iter().flatten().fold(now + INTERVAL_MAX, BootTime::min);
         state.next_upkeep = next.max(self.earliest_upkeep(state));
+    }
+
+    /// Returns `true` if there is a crowd, or may be one, and tells the membership core. `alive` lists the
+    /// members with the starts of their lives.
+    pub(super) fn observe_crowd(
+        &self,
+        now: BootTime,
+        alive: &[(MemberId, u64)],
+        state: &mut LinksState,
+    ) -> bool {
+        let (alive_peers, suspects, dead) = state.membership.counts();
+        let unheard =
+            state.addresses.len().max(self.config.peers.len()).saturating_sub(alive_peers + suspects + dead);
+        let starts = alive.iter().map(|(_, started)| *started);
+        let is_crowded = self.shared_state.crowd().observe((now, wall_now()), starts, unheard);
+        state.membership.set_crowded(now, is_crowded);
+        is_crowded
     }
 
     /// Forgets the members of other clusters that were let go, so that they count neither as alive nor as

@@ -55,7 +55,8 @@ fn resting_member_pings_two_neighbours_often_and_all_after_a_vote() {
     follow(&mut ring, 0, 20_000, &[]);
     let (ticks, out) = follow(&mut ring, 20_000, 80_000, &[]);
     let pings = pinged(&out);
-    let often = (2..=9).filter(|id| pings.iter().filter(|to| *to == id).count() > 80).count();
+    // No peer pings here, so both watchers are pinged by the fallback, every 770 ms at the latest.
+    let often = (2..=9).filter(|id| pings.iter().filter(|to| *to == id).count() >= 60_000 / 770).count();
     assert!(often == 2 && pings.len() < 210 && ticks <= pings.len(), "{often}, {ticks}, {}", pings.len());
     assert_eq!(ring.window(), RingConfig::lan().window, "a long wait is no stall");
     feed(&mut ring, 80_000, MembershipInput::Rumor { from: MemberId(2), rumor: vote(2, 4, life(1, 0), 1) });
@@ -129,4 +130,46 @@ fn hub_of_many_waits_for_the_last_reply_and_then_rests() {
         ring.handle(now, MembershipInput::Probe { from: to, probe }, &mut Vec::new());
     }
     assert!(ring.next_tick(now) > retry_at);
+}
+
+/// Returns a resting ring of nine that passes on the wave, and the members before and after it.
+fn ring_in_a_wave() -> (Ring, [MemberId; 2]) {
+    let mut ring = ring_of(&(2..=9).collect::<Vec<_>>());
+    follow(&mut ring, 0, 20_000, &[]);
+    let wave = ring.wave().expect("member 1 is not the first on the ring");
+    (ring, wave)
+}
+
+#[test]
+fn member_passes_on_the_wave_without_a_tick_and_not_for_each_repeated_ping() {
+    let (mut ring, [previous, next]) = ring_in_a_wave();
+    let (view, mut passed_on, mut ticks_due) = (ring.view_digest(), 0, 0);
+    let ping = MembershipInput::Probe {
+        from: previous,
+        probe: Probe::Ping { sequence: 1, reverse_path_ok: true, view },
+    };
+    for at in (0..20).map(|round| 20_400 + 700 * round) {
+        ticks_due += usize::from(at > 20_400 && ring.next_tick(ms(at - 600)) < ms(at));
+        for at in [at, at + 50] {
+            for output in feed(&mut ring, at, ping.clone()) {
+                let MembershipOutput::Send { to, probe: Probe::Ping { sequence, .. } } = output else {
+                    continue;
+                };
+                passed_on += usize::from(to == next);
+                feed(
+                    &mut ring,
+                    at,
+                    MembershipInput::Probe { from: to, probe: Probe::Pong { sequence, view } },
+                );
+            }
+        }
+    }
+    assert!((19..=20).contains(&passed_on) && ticks_due == 0, "{passed_on} pings, {ticks_due} ticks");
+}
+
+#[test]
+fn member_pings_its_successor_although_no_wave_comes() {
+    let (mut ring, [previous, next]) = ring_in_a_wave();
+    let pings = pinged(&follow(&mut ring, 20_000, 21_600, &[previous.0]).1);
+    assert!(pings.iter().filter(|to| **to == next.0).count() >= 2, "{pings:?}");
 }

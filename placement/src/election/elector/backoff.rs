@@ -5,6 +5,8 @@
 //! after short-lived terms, voters wait longer before they run for election and a lead waits longer for
 //! answers (binary exponential back-off, Metcalfe and Boggs, CACM 1976). A single failure causes no extra
 //! delay.
+//!
+//! While many members start, saturation is certain. The longest waits then apply from the first term on.
 
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -13,6 +15,9 @@ use codeco_protocol::units::{BootTime, Micros};
 const STABLE_TERM_LEASES: u64 = 20;
 /// Maximum number of times the wait is doubled.
 const DOUBLINGS_MAX: u32 = 4;
+
+/// Number of voter leases for which a late lead is tolerated in a crowd.
+pub(super) const CROWD_LEASES: u64 = 1 << DOUBLINGS_MAX;
 
 /// Tracks short-lived terms to compute the back-off factor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

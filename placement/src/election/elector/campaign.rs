@@ -13,6 +13,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::super::electorate::{Electorate, Voter};
 use super::super::voter::Refusal;
+use super::backoff::CROWD_LEASES;
 use super::leadership::Leadership;
 use super::record::{ElectionRecord, snapshot_records};
 use super::{Elector, ElectorNote, ElectorOutput, RaftRole, VOTER_LEASES_PER_NODE_LEASE, vote_lease};
@@ -58,7 +59,13 @@ impl Elector {
         } else {
             self.not_before.max(self.voter_state.bound_until())
         };
-        let earliest = earliest.max(self.rest.until());
+        let awaits_lead = self.presence.is_crowded()
+            && !voted_for_itself
+            && self.presence.life_of(self.voter_state.promised().owner).is_some();
+        let lead_overdue_at =
+            self.voter_state.bound_until() + Micros(self.lease().duration.0.saturating_mul(CROWD_LEASES));
+        let earliest =
+            earliest.max(self.rest.until()).max(if awaits_lead { lead_overdue_at } else { BootTime(0) });
         // A single voter has no competitor, so it needs no random delay.
         Some(if electorate.majority() == 1 {
             earliest

@@ -13,6 +13,7 @@ use codeco_protocol::wire;
 
 use super::super::electorate::{Electorate, Voter};
 use super::super::quorum::QuorumTracker;
+use super::backoff::CROWD_LEASES;
 use super::record::{ElectionRecord, Entry};
 use super::replication::FollowerProgress;
 use super::rest::LeadRest;
@@ -139,8 +140,9 @@ impl Elector {
         // answers may still renew its lease, if no other member runs for election. The period is half a
         // node's lease, plus the back-off.
         let lease = self.lease().duration;
+        let backoff = self.backoff.factor(leadership.quorum.lease_until(), lease);
         let extra_grace =
-            lease.0.saturating_mul(self.backoff.factor(leadership.quorum.lease_until(), lease) - 1);
+            lease.0.saturating_mul(if self.presence.is_crowded() { CROWD_LEASES } else { backoff } - 1);
         let grace = Micros((self.config.lead.lease.duration.0 / 2).saturating_add(extra_grace));
         let grace_is_over = leadership.elected && now >= leadership.decides_until() + grace;
         if grace_is_over {

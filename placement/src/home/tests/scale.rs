@@ -2,6 +2,8 @@
 
 use codeco_protocol::demands::GROUP_LABEL;
 use codeco_protocol::gossip::AppFact;
+use codeco_protocol::messages::BackupAnswer;
+use codeco_protocol::wire;
 
 use super::*;
 use crate::facts::{PublishedApps, app_facts};
@@ -15,6 +17,8 @@ struct Fleet {
     sent: Vec<(MemberId, M)>,
     decisions: Vec<Decision>,
     has_room: bool,
+    /// The backups that sites answer inquiries with; without one a site is silent.
+    backups: BTreeMap<(MemberId, AppUid), wire::Opaque>,
 }
 
 const FIRST_LEAD: u128 = 100;
@@ -41,7 +45,15 @@ impl Fleet {
         let (home, clusters) =
             (Home::recover(HomeConfig::new(HOME, 1), &[]), (0..sites).map(describe).collect());
         let (sent, decisions) = (Vec::new(), Vec::new());
-        let mut fleet = Self { home, now: BootTime(1_000_000), clusters, sent, decisions, has_room: true };
+        let mut fleet = Self {
+            home,
+            now: BootTime(1_000_000),
+            clusters,
+            sent,
+            decisions,
+            has_room: true,
+            backups: BTreeMap::new(),
+        };
         let out = fleet.describe();
         fleet.deliver(out);
         fleet
@@ -90,6 +102,10 @@ impl Fleet {
             }
             M::StoreBackup { app, epoch, revision, .. } => {
                 return Some(HomeInput::Backup { from, message: M::BackupStored { app, epoch, revision } });
+            }
+            M::RequestBackup { app } => {
+                let answer = BackupAnswer::Stored(self.backups.get(&(from, app))?.clone());
+                return Some(HomeInput::Backup { from, message: M::BackupReply { app, answer } });
             }
             _ => return None,
         };
@@ -281,6 +297,35 @@ fn restarted_home_asks_no_more_members_at_once_than_a_shell_has_in_flight() {
     let later: BTreeSet<_> = fleet.run(1).1.iter().map(|(to, _)| *to).collect();
     assert!(keepers.len() > 500);
     assert_eq!((first.len(), later.len()), (500, keepers.len() - 500));
+}
+
+#[test]
+fn restarted_home_moves_no_backup_while_its_sites_return_and_replaces_those_that_stay_away() {
+    let mut fleet = Fleet::with_apps(100, 300);
+    let keepers = |fleet: &Fleet| (1..=300).map(|app| fleet.keepers_of(app)).collect::<Vec<_>>();
+    let before = keepers(&fleet);
+    for (uid, app) in fleet.home.apps() {
+        let records = wire::Opaque(wire::encode(&AppRecords(fleet.home.records_of(uid))).unwrap());
+        fleet.backups.extend(app.keepers().map(|keeper| ((keeper, uid), records.clone())));
+    }
+    fleet.home = Home::recover(HomeConfig::new(HOME, 1), &fleet.home.snapshot());
+    let mut stored_at = BTreeSet::new();
+    // Forty sites return at once, fifty after ten seconds, and ten never.
+    for (returned, seconds) in [(40, 10), (90, 15)] {
+        fleet.clusters.iter_mut().enumerate().for_each(|(number, facts)| facts.reachable = number < returned);
+        let out = fleet.describe();
+        fleet.sent.clear();
+        fleet.deliver(out);
+        let sent = std::mem::take(&mut fleet.sent).into_iter().chain(fleet.run(seconds).1);
+        stored_at.extend(
+            sent.filter(|(_, it)| matches!(it, M::StoreBackup { .. })).map(|(to, _)| to.0 - FIRST_LEAD),
+        );
+    }
+    assert!(stored_at.iter().all(|site| *site >= 40), "those that were asked have the state: {stored_at:?}");
+    let returned = |sites: &Vec<u128>| sites.iter().copied().filter(|site| *site < 90).collect::<Vec<_>>();
+    assert_eq!(keepers(&fleet), before.iter().map(returned).collect::<Vec<_>>());
+    fleet.run(10);
+    assert!(keepers(&fleet).iter().all(|sites| returned(sites).len() == KEEPERS));
 }
 
 #[test]

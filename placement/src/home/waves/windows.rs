@@ -6,6 +6,10 @@ use codeco_protocol::units::{BootTime, WallTime};
 
 use crate::home::{App, Home, ServiceSpec};
 
+/// A reading that differs by no more than this from the expected time is ignored. Readings arrive with
+/// varying delay, and an announced time must not change with each.
+const READING_ERROR_MS: u64 = 500;
+
 /// Wall time, continued by the boot clock from the shell's last reading.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub(in crate::home) struct WallClock {
@@ -16,7 +20,10 @@ pub(in crate::home) struct WallClock {
 
 impl WallClock {
     pub(in crate::home) fn set(&mut self, now: BootTime, wall: WallTime) {
-        *self = Self { reading: Some((now, wall)), last_pass: now };
+        if self.at(now).is_none_or(|expected| expected.0.abs_diff(wall.0) > READING_ERROR_MS) {
+            self.reading = Some((now, wall));
+        }
+        self.last_pass = now;
     }
 
     /// Returns the wall time of the latest pass; `None` before the first reading.
@@ -56,5 +63,20 @@ impl Home {
             _ => (SiteState::Closed, None, "the home does not know the time yet".to_owned()),
         };
         SiteView { cluster: cluster.clone(), state, opens_at, message }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn announced_time_follows_a_set_clock_and_not_a_delayed_reading() {
+        let (mut clock, soak_ends) = (WallClock::default(), BootTime(60_000_000));
+        let after = [(0, 1_000_000), (1_000_000, 1_000_999), (2_000_000, 1_009_000)].map(|(now, wall)| {
+            clock.set(BootTime(now), WallTime(wall));
+            clock.at(soak_ends).unwrap().0
+        });
+        assert_eq!(after, [1_060_000, 1_060_000, 1_067_000]);
     }
 }
