@@ -81,6 +81,8 @@ pub enum MembershipInput {
     },
     /// A member has left a request unanswered, so it is probed at once.
     Doubt(MemberId),
+    /// The leads of all clusters, for a hub; see [`Views::leads`].
+    Leads(std::collections::BTreeSet<MemberId>),
     /// Remove a member from the membership list.
     Forget(MemberId),
     /// Time has passed.

@@ -23,6 +23,8 @@ use crate::supervision::ChildRef;
 const PROBES_PER_SECOND: u64 = 200;
 /// A round trip deviates if it differs from the estimate by more than this, and by more than a quarter.
 const DEVIATION_MIN: Duration = Duration::from_millis(3);
+/// Largest deviation that is put down to noise, once an echo has refuted one.
+const NOISE_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of echoes in a series. Each moves the estimate by an eighth (RFC 9002 §5.3).
 const SERIES_MAX: u32 = 24;
 /// Shortest and longest pause between series. It doubles while they recur, as on a busy machine.
@@ -44,6 +46,10 @@ struct Lane {
     echo_sent: Option<BootTime>,
     /// True if the round trip that started the series was above the estimate.
     is_rising: bool,
+    /// The deviation that started the last series.
+    deviation: Duration,
+    /// A pulse that deviates by less starts no series. A hub's pulses leave in bursts and so queue in the hub.
+    noise: Duration,
     /// The start of the last series, and the pause before the next.
     last_series: Option<(BootTime, Micros)>,
 }
@@ -70,9 +76,14 @@ impl ProbeLane {
             _ => return None,
         };
         let round_trip = Duration::from_micros(now.since(sent).0);
+        let deviation = round_trip.abs_diff(estimate);
         // A series goes on to a closer match than starts one, or the next pulse would start another.
-        let share = if count == 0 { 4 } else { 8 };
-        if round_trip.abs_diff(estimate) <= DEVIATION_MIN.max(estimate / share) || count >= SERIES_MAX {
+        let tolerance = if count == 0 { lane.noise.max(estimate / 4) } else { estimate / 8 };
+        let is_close = deviation <= DEVIATION_MIN.max(tolerance);
+        if count == 1 {
+            lane.noise = if is_close { (3 * lane.deviation).min(NOISE_MAX) } else { Duration::ZERO };
+        }
+        if is_close || count >= SERIES_MAX {
             return None;
         }
         if count == 0 {
@@ -82,6 +93,7 @@ impl ProbeLane {
                 _ => SERIES_PAUSE.0,
             };
             (lane.last_series, lane.is_rising) = (Some((now, pause)), round_trip > estimate);
+            lane.deviation = deviation;
         } else if lane.is_rising != (round_trip > estimate) {
             // Round trips on both sides of the estimate are jitter.
             return None;
@@ -190,5 +202,24 @@ mod tests {
         let (echoes, estimate) = series(Duration::from_millis(1), 80);
         assert!(echoes <= SERIES_MAX && estimate.as_millis() > 70, "{echoes} echoes, {estimate:?}");
         assert_eq!(series(Duration::from_secs(2), 1).0, SERIES_MAX);
+    }
+
+    #[test]
+    fn deviation_that_an_echo_has_refuted_starts_no_further_series_but_a_large_one_does() {
+        let (lane, estimate) = (ProbeLane::default(), Duration::from_millis(1));
+        let pulse = |second: u64, round_trip: u64| {
+            let sent = BootTime(0) + Micros::from_secs(second);
+            lane.lock().unanswered = Some((1, sent));
+            let now = sent + Micros::from_millis(round_trip);
+            let echo = lane.on_probe(now, Probe::Pong { sequence: 1, view: 0 }, true, estimate);
+            lane.on_probe(
+                now + Micros::from_millis(1),
+                Probe::Echoed { nonce: SERIES_NONCE },
+                false,
+                estimate,
+            );
+            echo.is_some()
+        };
+        assert_eq!([pulse(0, 6), pulse(6, 9), pulse(12, 6), pulse(18, 30)], [true, false, false, true]);
     }
 }

@@ -205,6 +205,8 @@ pub struct Ring {
     alert_until: BootTime,
     /// Number of connected outsiders other than hubs, at the last tick.
     connected_outsiders: u64,
+    /// The leads of all clusters, if this member is a hub.
+    leads: BTreeSet<MemberId>,
     fast_path: FastPath,
 }
 
@@ -274,6 +276,7 @@ impl Ring {
             next_probe_all: now,
             alert_until: now,
             connected_outsiders: 0,
+            leads: BTreeSet::new(),
             fast_path: FastPath::new(fastrand::Rng::with_seed(seed), now),
         }
     }
@@ -304,6 +307,7 @@ impl Ring {
         let is_handled = match input {
             MembershipInput::Tick => self.fast_path.tick(now, out),
             MembershipInput::Probe { from, probe } => self.fast_path.on_probe(now, from, probe, out),
+            MembershipInput::Leads(ref leads) => *leads == self.leads,
             _ => false,
         };
         if is_handled {
@@ -323,6 +327,7 @@ impl Ring {
             MembershipInput::Probe { from, probe } => self.on_probe(now, from, probe, out),
             MembershipInput::Rumor { from, rumor } => self.on_rumor(now, from, &rumor, out),
             MembershipInput::Doubt(member) => self.on_doubt(now, member, out),
+            MembershipInput::Leads(leads) => self.on_leads(leads, out),
             MembershipInput::Forget(member) => self.forget(member),
             MembershipInput::Tick => self.tick(now, out),
         }

@@ -10,13 +10,17 @@
 //! as a *wave*, and only the member that starts it is woken by a timer.
 //!
 //! An outsider (a hub or a member of another cluster) is probed less often the more there are. Each end has a
-//! wish, and the longer one counts.
+//! wish, and the longer one counts. A hub probes leads more often than other nodes, because work waits until
+//! they notice its restart.
+
+use std::collections::BTreeSet;
 
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::Ring;
 use super::probe_state::Pace;
+use crate::MembershipOutput;
 
 /// Length of an alert. It outlasts the rebuilding of the graph, so a new member always has a watcher.
 const ALERT: Micros = Micros::from_secs(10);
@@ -28,6 +32,9 @@ const HUB_PROBES_FEW: u64 = 8;
 const HUB_PERIODS: u64 = 6;
 /// Number of members that a hub probes in one period if there are more.
 const HUB_PROBES_MANY: u64 = 170;
+/// Minimum number of periods between a hub's probes of a node that does not lead, once the hub has more than a
+/// few members. The node's own cluster acts on its death; the hub only shows it.
+const FOLLOWER_PERIODS: u64 = 3;
 /// Number of members of other clusters up to which each is probed in every period.
 const FOREIGN_FEW: u64 = 2;
 /// Maximum number of outsiders that are probed because another member is silent. If they are silent too,
@@ -68,7 +75,12 @@ impl Ring {
     pub(super) fn outsider_pace(&self, peer: &Identity, its_wish: Micros) -> Pace {
         let (count, base) = (self.connected_outsiders, self.config.period.0);
         let wish = if self.own.is_hub() {
-            (base * count / HUB_PROBES_FEW).min(base * HUB_PERIODS).max(base * count / HUB_PROBES_MANY)
+            let few = (base * count / HUB_PROBES_FEW).min(base * HUB_PERIODS);
+            if self.leads.contains(&peer.id) || count <= HUB_PROBES_FEW {
+                few.max(base * self.leads.len() as u64 / HUB_PROBES_MANY)
+            } else {
+                few.max(base * FOLLOWER_PERIODS).max(base * count / HUB_PROBES_MANY)
+            }
         } else if peer.is_hub() || count <= FOREIGN_FEW {
             base
         } else {
@@ -94,6 +106,23 @@ impl Ring {
             self.outsiders.values().map(|it| self.outsider_pace(&it.identity, it.wish)).collect();
         for (outsider, pace) in self.outsiders.values_mut().zip(paces) {
             outsider.edge.probe_state.set_pace(pace);
+        }
+    }
+
+    /// Stores the leads, and tells the new ones that are probed more often from now on. One that misses this
+    /// only notices a restart as late as other nodes.
+    pub(super) fn on_leads(&mut self, leads: BTreeSet<MemberId>, out: &mut Vec<MembershipOutput>) {
+        let pace = |ring: &Self, member: &MemberId| {
+            let outsider = ring.outsiders.get(member).filter(|outsider| outsider.edge.connected)?;
+            Some(ring.outsider_pace(&outsider.identity, outsider.wish))
+        };
+        let new = leads.difference(&self.leads).filter_map(|lead| Some((*lead, pace(self, lead)?.wish)));
+        let new: Vec<(MemberId, Micros)> = new.collect();
+        self.leads = leads;
+        for (to, wish_before) in new {
+            if let Some(pace) = pace(self, &to).filter(|pace| pace.wish < wish_before) {
+                out.push(MembershipOutput::Send { to, probe: pace.as_request() });
+            }
         }
     }
 

@@ -25,6 +25,13 @@ pub(super) struct Pace {
     pub(super) follows_wave: bool,
 }
 
+impl Pace {
+    /// Returns the probe that tells the peer this member's wish.
+    pub(super) fn as_request(&self) -> Probe {
+        Probe::Pace { period_ms: u32::try_from(self.wish.0 / 1_000).unwrap_or(u32::MAX) }
+    }
+}
+
 /// Probe state of one connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ProbeState {
@@ -82,13 +89,14 @@ impl ProbeState {
         may_hasten
     }
 
-    /// Returns a request to slow down, if a ping that arrives now is much earlier than this member wishes.
+    /// Returns a request to slow down, if a ping that arrives now is earlier than this member wishes.
     pub(super) fn request_to_slow_down(&self, now: BootTime, timing: &ProbeTiming) -> Option<Probe> {
         let since = now.since(self.last_contact);
+        // An active peer pings a little early by design. A passive one that agrees waits longer than the wish.
+        let earliest = if self.pace.is_active_end { self.pace.wish.0 } else { self.pace.wish.0 * 7 / 10 };
         // A ping soon after the last one repeats it, and says nothing about the peer's period.
-        let is_early = since.0 > 2 * timing.retry.0 && since.0 < self.pace.wish.0 * 7 / 10;
-        let period_ms = u32::try_from(self.pace.wish.0 / 1_000).unwrap_or(u32::MAX);
-        is_early.then_some(Probe::Pace { period_ms })
+        let is_early = since.0 > 2 * timing.retry.0 && since.0 < earliest;
+        is_early.then(|| self.pace.as_request())
     }
 
     /// Records a sign of life and schedules the next ping.

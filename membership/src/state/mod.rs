@@ -579,6 +579,15 @@ impl Views {
         self.cluster_publishers.iter().filter_map(|member| self.views.get(member))
     }
 
+    /// Returns the members that publish a summary of their cluster.
+    #[must_use]
+    pub fn leads(&self) -> BTreeSet<MemberId> {
+        self.cluster_publishers()
+            .filter(|view| view.cluster().is_some())
+            .map(|view| view.identity.id)
+            .collect()
+    }
+
     /// All views.
     pub fn iter(&self) -> impl Iterator<Item = &View> {
         self.views.values()

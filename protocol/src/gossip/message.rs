@@ -50,7 +50,7 @@ pub enum Probe {
         /// Nonce of the echo.
         nonce: u32,
     },
-    /// Asks a peer outside the sender's cluster to ping less often. Since protocol 3.
+    /// Asks a peer outside the sender's cluster to ping no more often than this. Since protocol 3.
     Pace {
         /// The shortest interval between pings that the sender wishes, in milliseconds.
         period_ms: u32,

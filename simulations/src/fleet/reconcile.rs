@@ -68,6 +68,10 @@ impl World {
             self.feed_presence(host, false)?;
         }
         self.update_readers(host);
+        if let Some(hub) = self.machines[host].process.as_ref().filter(|_| views_changed && cluster.is_none())
+        {
+            self.feed_ring(host, MembershipInput::Leads(hub.knowledge.views.leads()))?;
+        }
         let plan = self.plan_sites(host);
         for member in &plan.release {
             self.close(host, machine_of(*member), DisconnectReason::Unneeded)?;

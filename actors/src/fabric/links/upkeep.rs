@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use codeco_membership::MembershipInput;
+use codeco_membership::{MembershipInput, Views};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::{PeerConnection, is_relayed};
@@ -15,6 +15,8 @@ use crate::fabric::link::{self, SessionRole};
 
 /// Longest interval between upkeeps. One is done early if the actor is awake in the second half of it.
 const INTERVAL_MAX: Micros = Micros::from_secs(8);
+/// Number of connections up to which an early upkeep costs less than the wake-up that it saves.
+const EARLY_LINKS_MAX: usize = 64;
 /// Interval between upkeeps while something waits for a timer.
 const INTERVAL_BUSY: Micros = Micros::from_millis(500);
 /// Shortest interval between upkeeps while many members start.
@@ -50,7 +52,9 @@ impl LinksActor {
 
     /// Does the upkeep if it is due, and schedules the next.
     pub(super) fn keep_up(&self, now: BootTime, state: &mut LinksState) {
-        if now < state.next_upkeep && now.since(state.last_upkeep).0 < INTERVAL_MAX.0 / 2 {
+        let may_be_early = now.since(state.last_upkeep).0 >= INTERVAL_MAX.0 / 2
+            && self.shared_state.links().len() <= EARLY_LINKS_MAX;
+        if now < state.next_upkeep && !may_be_early {
             return;
         }
         state.last_upkeep = now;
@@ -59,6 +63,10 @@ impl LinksActor {
         let is_crowded = self.observe_crowd(now, &alive, state);
         self.shared_state.refresh(now, now + INTERVAL_MAX + INTERVAL_BUSY, alive);
         self.shared_state.update_readers(self.config.observer.lead());
+        if self.shared_state.own.is_hub() {
+            let leads = self.shared_state.with_views(Views::leads);
+            self.drive_membership(now, MembershipInput::Leads(leads), state);
+        }
         self.update_pinned_targets(now, state);
         let is_busy = self.update_foreign_targets(now, state);
         self.update_relays(now, state);

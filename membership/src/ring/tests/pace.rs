@@ -173,3 +173,30 @@ fn member_pings_its_successor_although_no_wave_comes() {
     let pings = pinged(&follow(&mut ring, 20_000, 21_600, &[previous.0]).1);
     assert!(pings.iter().filter(|to| **to == next.0).count() >= 2, "{pings:?}");
 }
+
+#[test]
+fn hub_of_many_nodes_probes_their_leads_as_often_as_without_the_others() {
+    let mut ring = hub_of(4_000);
+    let leads = MembershipInput::Leads((100..500).map(MemberId).collect());
+    let out = feed(&mut ring, 60_000, leads.clone());
+    let told = |id| MembershipOutput::Send { to: MemberId(id), probe: Probe::Pace { period_ms: 6_000 } };
+    assert_eq!(out, (100..500).map(told).collect::<Vec<_>>());
+    assert_eq!(feed(&mut ring, 60_000, leads), []);
+    let pings = pinged(&follow(&mut ring, 60_000, 120_000, &[]).1);
+    let count = |id| pings.iter().filter(|to| **to == id).count();
+    assert!(count(100) >= 9 && count(500) <= 4, "{}, {}", count(100), count(500));
+}
+
+#[test]
+fn hub_asks_a_site_to_wait_that_pings_just_before_its_turn() {
+    let mut ring = hub_of(10);
+    feed(&mut ring, 60_000, MembershipInput::Leads([MemberId(100)].into()));
+    feed(&mut ring, 60_000, MembershipInput::Tick);
+    let ping = MembershipInput::Probe {
+        from: MemberId(100),
+        probe: Probe::Ping { sequence: 1, reverse_path_ok: true, view: 0 },
+    };
+    feed(&mut ring, 60_000, ping.clone());
+    let request = MembershipOutput::Send { to: MemberId(100), probe: Probe::Pace { period_ms: 1_250 } };
+    assert!(feed(&mut ring, 61_100, ping).contains(&request));
+}
