@@ -225,6 +225,30 @@ impl Home {
         }
     }
 
+    /// Asks the members that turn out to keep one of `apps` although the journal does not list them. The first
+    /// backup to reach an emptied home may be that of a former keeper. Once the home has changed an
+    /// application, its own state counts.
+    pub(super) fn ask_late_keepers(&mut self, now: BootTime, apps: &[AppUid], out: &mut Vec<HomeOutput>) {
+        for uid in apps {
+            let Some(app) = self.apps.get(uid) else { continue };
+            let is_unchanged =
+                app.backup.spec_revision == self.config.first_revision && app.awaits_roll_call(now);
+            if !is_unchanged || app.retired || app.deleting || !Rule::HomeAsksKeepers.is_enabled() {
+                continue;
+            }
+            let holders = self.peers.overview.holders.get(uid).into_iter().flatten();
+            let late = holders
+                .filter(|(member, epoch)| *epoch == app.epoch && !app.backup_recipients.contains(member));
+            for member in late.map(|(member, _)| *member).collect::<Vec<_>>() {
+                self.record(HomeRecord::GivenTo { app: *uid, member }, out);
+                let Some(app) = self.apps.get_mut(uid) else { continue };
+                let inquiry = app.inquiry.get_or_insert_default();
+                inquiry.awaited.insert(member);
+                (inquiry.deadline, app.bidding) = (None, None);
+            }
+        }
+    }
+
     /// Records as keepers the members that report having a backup, and those that this home would have
     /// chosen.
     pub(super) fn note_likely_keepers(&mut self, app: AppUid, out: &mut Vec<HomeOutput>) {

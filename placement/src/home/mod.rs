@@ -585,11 +585,11 @@ impl Home {
             HomeInput::Nodes(nodes) => self.set_nodes(nodes),
             HomeInput::Keepers(members) => self.handle_keepers(now, members),
             HomeInput::Peers(others) => {
-                self.handle_peers(now, others);
+                self.handle_peers(now, others, out);
                 self.resolve_name_conflicts(now, out);
             }
             HomeInput::PeerChanges(changes) => {
-                self.handle_peer_changes(now, changes);
+                self.handle_peer_changes(now, changes, out);
                 self.resolve_name_conflicts(now, out);
             }
             HomeInput::Backup { from, message } => self.handle_backup_message(now, from, message, out),

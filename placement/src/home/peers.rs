@@ -7,7 +7,7 @@ use codeco_protocol::ids::{AppUid, MemberId};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::BootTime;
 
-use super::{Claim, Home, KEEPERS};
+use super::{Claim, Home, HomeOutput, KEEPERS};
 
 /// This member's view of the other members.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -109,18 +109,29 @@ impl Home {
     }
 
     /// Replaces the view of the other members.
-    pub(super) fn handle_peers(&mut self, now: BootTime, mut overview: PeerOverview) {
+    pub(super) fn handle_peers(
+        &mut self,
+        now: BootTime,
+        mut overview: PeerOverview,
+        out: &mut Vec<HomeOutput>,
+    ) {
         let peers = &mut self.peers;
         peers.overview.holders = std::mem::take(&mut overview.holders);
         peers.overview.claims = std::mem::take(&mut overview.claims);
         peers.listed.clear();
         peers.contested = None;
         let all: Vec<AppUid> = peers.overview.holders.keys().copied().collect();
+        self.ask_late_keepers(now, &all, out);
         self.update_members(now, overview, all);
     }
 
     /// Updates the view of the other members.
-    pub(super) fn handle_peer_changes(&mut self, now: BootTime, PeerChanges { members, apps }: PeerChanges) {
+    pub(super) fn handle_peer_changes(
+        &mut self,
+        now: BootTime,
+        PeerChanges { members, apps }: PeerChanges,
+        out: &mut Vec<HomeOutput>,
+    ) {
         let PeerTracker { overview, listed, contested, .. } = &mut self.peers;
         let gone = listed.keys().filter(|member| !members.alive.contains(member));
         let outdated: BTreeSet<MemberId> =
@@ -144,6 +155,7 @@ impl Home {
             listed.insert(member, (version, facts.iter().map(|fact| fact.uid).collect()));
             changed.extend(facts.iter().map(|fact| fact.uid));
         }
+        self.ask_late_keepers(now, &changed, out);
         self.update_members(now, members, changed);
     }
 

@@ -34,6 +34,11 @@ impl App {
             && Rule::HomeCallsTheRoll.is_enabled()
     }
 
+    /// Returns `true` while no replica can have been given a mandate since the application was inherited.
+    pub(super) fn awaits_roll_call(&self, now: BootTime) -> bool {
+        self.inherited && self.replicas.keys().all(|key| self.is_roll_call_pending(ROLL_CALL_MAX, now, key))
+    }
+
     /// Returns `true` if the next round of bids for this replica goes to every cluster.
     pub(super) fn asks_every_cluster(&self, now: BootTime, key: &Key) -> bool {
         self.is_roll_call_pending(ASKS_ALL_FOR, now, key)

@@ -101,3 +101,38 @@ fn roll_call_asks_every_cluster_once_and_requests_no_resources() {
     fixture.answer_bids(&asked, EAST);
     assert_eq!(fixture.advance(Micros::from_secs(1)).len(), 1, "later rounds ask only a sample");
 }
+
+/// Lets a member appear that keeps the application, and returns `true` if it is asked for its backup.
+fn asks_late_keeper(fixture: &mut Fixture, late: MemberId) -> bool {
+    let holders = BTreeMap::from([(AppUid(1), vec![(late, fixture.home.apps[&AppUid(1)].epoch)])]);
+    let sent = [
+        fixture.feed(HomeInput::Peers(PeerOverview { holders, ..PeerOverview::default() })),
+        fixture.feed(HomeInput::Keepers(vec![late])),
+        fixture.advance(Micros::from_secs(1)),
+    ];
+    sent.concat().contains(&(late, M::RequestBackup { app: AppUid(1) }))
+}
+
+/// Returns a home that has restored one replica, and has had its answer from the only keeper that it knows.
+fn restored_from_a_former_keeper() -> Fixture {
+    let mut fixture = restored(app(1, 100));
+    fixture.feed(HomeInput::Keepers(vec![KEEPER]));
+    let message = M::BackupReply { app: AppUid(1), answer: BackupAnswer::Unknown };
+    fixture.feed(HomeInput::Backup { from: KEEPER, message });
+    assert!(!fixture.home.apps[&AppUid(1)].is_awaiting_keepers());
+    fixture
+}
+
+#[test]
+fn emptied_home_takes_the_later_backup_of_a_keeper_that_connects_after_a_former_one() {
+    let (mut later, late) = (restored_from_a_former_keeper(), MemberId(8));
+    later.apply(app(3, 100));
+    let records = Opaque(wire::encode(&AppRecords(later.home.records_of(AppUid(1)))).unwrap());
+    assert!(!asks_late_keeper(&mut later, late), "a user's change since the start counts");
+
+    let mut fixture = restored_from_a_former_keeper();
+    assert!(asks_late_keeper(&mut fixture, late));
+    let message = M::BackupReply { app: AppUid(1), answer: BackupAnswer::Stored(records) };
+    fixture.feed(HomeInput::Backup { from: late, message });
+    assert_eq!(fixture.home.apps[&AppUid(1)].spec.services[0].replicas, 3);
+}
