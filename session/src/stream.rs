@@ -41,7 +41,7 @@ impl QuicStream {
     fn into_reader(self) -> Reader {
         let Self { shared, session, recv } = self;
         let (input, output) = (BytesMut::new(), BytesMut::new());
-        Reader { recv, shared, session, input, output, chunk: Box::new([0; READ_LEN]), has_overflowed: false }
+        Reader { recv, shared, session, input, output, has_overflowed: false }
     }
 
     /// Serves a session that has no handshake.
@@ -132,7 +132,6 @@ struct Reader {
     input: BytesMut,
     /// Bytes waiting to be read by ractor_cluster.
     output: BytesMut,
-    chunk: Box<[u8; READ_LEN]>,
     /// True once the peer has announced a frame above the limit.
     has_overflowed: bool,
 }
@@ -147,7 +146,9 @@ impl AsyncRead for Reader {
                 out.put_slice(&this.output.split_to(count));
                 return Poll::Ready(Ok(()));
             }
-            let mut chunk = ReadBuf::new(&mut *this.chunk);
+            // The buffer is on the stack, because a hub has thousands of idle sessions.
+            let mut buffer = [std::mem::MaybeUninit::uninit(); READ_LEN];
+            let mut chunk = ReadBuf::uninit(&mut buffer);
             ready!(AsyncRead::poll_read(Pin::new(&mut this.recv), cx, &mut chunk))?;
             // End of stream.
             if chunk.filled().is_empty() {

@@ -1,28 +1,21 @@
-//! Human-readable views of placement decisions, and the bounded log that stores them.
+//! Human-readable views of placement decisions.
 //!
 //! A decision ranks candidates, which are clusters or nodes. Filters exclude some; the others are feasible,
 //! and get a score that is a weighted sum of parts.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeMap;
 
 use codeco_placement::ranking::decision::{Decision, Level};
 use codeco_placement::ranking::score;
 use codeco_protocol::api;
 use codeco_protocol::api::{
-    Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ReplicaView, ScorePart,
+    Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ScorePart,
 };
-use codeco_protocol::ids::{AppName, ClusterName, DecisionId, Namespace};
+use codeco_protocol::ids::DecisionId;
 use codeco_protocol::messages::Profile;
 
-use super::ring::RingFile;
 use crate::clock::wall_now;
 
-/// Maximum number of decisions in memory.
-const DECISIONS_MAX: usize = 2_000;
-/// Bytes of one segment on disk.
-const SEGMENT_BYTES: u64 = 4 << 20;
 /// Name and version of the placement policy; changes whenever the decision logic does.
 pub const POLICY: &str = "weighted-parts/2";
 
@@ -175,66 +168,5 @@ pub fn profile_of(profile: Profile) -> api::Profile {
         Profile::Latency => api::Profile::Latency,
         Profile::Cost => api::Profile::Cost,
         Profile::Balanced => api::Profile::Balanced,
-    }
-}
-
-/// The decisions of one member. Cheap to clone.
-#[derive(Debug, Clone)]
-pub struct DecisionLog {
-    // The decisions in memory, oldest first, and their file.
-    inner: Arc<Mutex<(VecDeque<DecisionView>, RingFile)>>,
-}
-
-impl DecisionLog {
-    /// Opens the log kept at `path`.
-    #[must_use]
-    pub fn open(path: &Path) -> Self {
-        let (file, old) = RingFile::open::<DecisionView>(path, SEGMENT_BYTES);
-        let skip = old.len().saturating_sub(DECISIONS_MAX);
-        Self { inner: Arc::new(Mutex::new((old.into_iter().skip(skip).collect(), file))) }
-    }
-
-    /// Appends a decision to the log and returns its id.
-    pub fn append(&self, decision: &Decision) -> DecisionId {
-        let view = decision_view(decision);
-        let id = view.id;
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        inner.1.push(&view);
-        inner.0.push_back(view);
-        if inner.0.len() > DECISIONS_MAX {
-            inner.0.pop_front();
-        }
-        id
-    }
-
-    /// Gives each row the id of the latest decision about its replica.
-    pub fn name_latest(&self, rows: &mut [ReplicaView]) {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        // Of equal keys the last one stays, which is the newest.
-        let latest: BTreeMap<_, _> = inner
-            .0
-            .iter()
-            .map(|view| ((&view.app, &view.namespace, &view.service, view.index), view.id))
-            .collect();
-        for row in rows {
-            row.decision = latest.get(&(&row.app, &row.namespace, &row.service, row.index)).copied();
-        }
-    }
-
-    /// Returns the clusters that were chosen for applications of this name.
-    #[must_use]
-    pub fn chosen_clusters(&self, app: &AppName) -> Vec<ClusterName> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let about = inner.0.iter().filter(|view| view.app == *app && view.level == DecisionLevel::Cluster);
-        about.filter_map(|view| ClusterName::new(view.chosen.clone()?).ok()).collect()
-    }
-
-    /// Decisions, newest first: of one application, or of all.
-    #[must_use]
-    pub fn list(&self, app: Option<&(Namespace, AppName)>) -> Vec<DecisionView> {
-        let inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
-        let wanted =
-            |view: &&DecisionView| app.is_none_or(|(ns, name)| view.namespace == *ns && view.app == *name);
-        inner.0.iter().rev().filter(wanted).cloned().collect()
     }
 }

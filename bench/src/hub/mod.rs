@@ -28,8 +28,8 @@ const JOINS_AT_ONCE: usize = 10;
 const REQUESTS: usize = 500;
 /// Items in a page, as `codeco get` asks for them.
 const PAGE_ITEMS: usize = 250;
-/// Time for the last changes to reach everyone before the hub counts as at rest.
-const SETTLE: Duration = Duration::from_secs(15);
+/// Time before the hub counts as at rest. Leads remind it of each new mandate twice in the first minute.
+const SETTLE: Duration = Duration::from_secs(60);
 /// A wait that takes longer aborts the run.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 const CASE: &str = "hub";

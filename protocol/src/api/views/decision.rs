@@ -1,6 +1,7 @@
 //! API view of a placement decision: inputs with their age, filters, and each candidate's score with its
 //! parts.
 
+use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +47,7 @@ pub struct FilterCount {
 }
 
 /// One part of a score.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Encode, Decode)]
 #[serde(rename_all = "camelCase")]
 pub struct ScorePart {
     /// Name of the criterion.
@@ -76,7 +77,21 @@ impl ScorePart {
 }
 
 /// A candidate's answer to a request for a bid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    Encode,
+    Decode,
+)]
 pub enum BidAnswer {
     /// The candidate can run the replica.
     Yes,
@@ -87,7 +102,7 @@ pub enum BidAnswer {
 }
 
 /// A candidate's bid.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Encode, Decode)]
 #[serde(rename_all = "camelCase")]
 pub struct Bid {
     /// The candidate's answer.
@@ -101,7 +116,7 @@ pub struct Bid {
 }
 
 /// A cluster or node that was considered.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema, Encode, Decode)]
 #[serde(rename_all = "camelCase")]
 pub struct Candidate {
     /// Cluster or node.
