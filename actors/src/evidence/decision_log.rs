@@ -130,7 +130,7 @@ mod tests {
         let part =
             r#"{"name":"load","raw":0.5,"unit":"%","normalized":0.25,"weight":2.0,"contribution":0.5}"#;
         let line = format!(
-            r#"{{"id":"{}","at":"2026-01-01T00:00:00Z","level":"Cluster","app":"web","namespace":"default",
+            r#"{{"id":"{}","at":1,"level":"Cluster","app":"web","namespace":"default",
             "service":"api","index":0,"action":"place","chosen":"a","reason":"new","policy":"p","profile":"Cost",
             "inputs":[],"filters":[],"candidates":[{{"name":"b","filteredBy":"full"}},
             {{"name":"a","total":0.5,"parts":[{part}],"bid":{{"answer":"Yes","total":1.5}}}}]}}"#,
