@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use codeco_protocol::units::{BootTime, WallTime};
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
@@ -25,15 +25,6 @@ pub fn boot_now() -> BootTime {
 pub fn wall_now() -> WallTime {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
-/// Returns the next multiple of `period` since the process first asked. Tasks whose periods divide each other
-/// then run in one wake-up.
-pub(crate) fn next_on_grid(period: Duration) -> tokio::time::Instant {
-    static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-    let elapsed = ORIGIN.elapsed();
-    let into_period = u64::try_from(elapsed.as_nanos() % period.as_nanos().max(1)).unwrap_or(0);
-    (*ORIGIN + elapsed + period - Duration::from_nanos(into_period)).into()
 }
 
 /// A wake-up time that can be moved while a task sleeps on it.
@@ -79,6 +70,18 @@ impl Alarm {
         }
     }
 
+    /// Sleeps until the next multiple of `period` since the process first asked. Tasks whose periods divide
+    /// each other then run in one wake-up.
+    pub(crate) async fn sleep_on_grid(&self, period: Duration) {
+        static ORIGIN: LazyLock<BootTime> = LazyLock::new(boot_now);
+        let (origin, now, period) = (*ORIGIN, boot_now(), Micros::from(period).0.max(1));
+        let due = now + Micros(period - now.since(origin).0 % period);
+        // A timer that expired while nothing waited ends a sleep early.
+        while boot_now() < due {
+            self.sleep_until(due).await;
+        }
+    }
+
     async fn sleep_until(&self, due: BootTime) {
         let timer = self.timer.get_or_init(|| {
             let timer =
@@ -102,8 +105,6 @@ impl Alarm {
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::units::Micros;
-
     use super::*;
 
     const LONG: Duration = Duration::from_secs(3_600);

@@ -12,7 +12,7 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::Micros;
 
 /// Default time between two reports of a resting node, and between two renewals of a resting lead.
-pub const REST_INTERVAL: Micros = Micros::from_secs(10);
+pub const REST_INTERVAL: Micros = Micros::from_secs(15);
 /// The same on metered links.
 pub const REST_INTERVAL_METERED: Micros = Micros::from_secs(30);
 /// Intervals of silence after which the failure detector is not believed: the process may live while its

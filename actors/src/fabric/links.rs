@@ -302,6 +302,10 @@ impl Actor for LinksActor {
             }
             LinksMessage::Probe { from, probe } => {
                 self.drive_membership(now, MembershipInput::Probe { from, probe }, state);
+                if matches!(probe, Probe::Beat { .. }) {
+                    // A resting member has few ticks.
+                    self.keep_up(now, state);
+                }
             }
             LinksMessage::Rumors { from, rumors } => {
                 for rumor in rumors {

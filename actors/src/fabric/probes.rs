@@ -1,5 +1,5 @@
-//! The probes of one connection. A first ping and its reply are pulses, which cost least. A repeated ping goes
-//! over QUIC, which follows a changed address and learns of a peer's restart.
+//! The probes of one connection. Beats, a first ping and its reply are pulses, which cost least. A repeated
+//! ping goes over QUIC, which follows a changed address and learns of a peer's restart.
 //!
 //! QUIC takes no round-trip samples from pulses. So a pulse that is much slower or faster than QUIC's estimate
 //! starts a series of echoes, which ends when the estimate has caught up.
@@ -159,7 +159,8 @@ pub(super) fn send(shared_state: &SharedState, to: MemberId, probe: Probe) {
         Probe::Ping { sequence, .. } => {
             linked.probes.lock().unanswered.replace((sequence, boot_now())).is_none()
         }
-        Probe::Pace { .. } if !linked.connection.is_frugal() => return,
+        Probe::Pace { .. } | Probe::Beat { .. } if !linked.connection.is_frugal() => return,
+        Probe::Beat { .. } => true,
         _ => linked.probes.lock().was_pulse,
     };
     shared_state.sent.count_probe();

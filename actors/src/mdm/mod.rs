@@ -16,5 +16,6 @@ mod views;
 
 pub use codeco_protocol::gossip::HostFact;
 pub use host::{Readings, facts};
+pub(crate) use scanner::read_file;
 pub use scanner::{HostScanner, SCAN_SECONDS};
 pub use views::{fact_views, is_selected};

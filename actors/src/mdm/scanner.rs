@@ -9,7 +9,7 @@ use codeco_protocol::units::Bytes;
 use super::host::{Readings, facts, free_percent};
 
 /// Interval between two scans, in seconds.
-pub const SCAN_SECONDS: u32 = 30;
+pub const SCAN_SECONDS: u32 = 60;
 /// Maximum number of bytes read from one file.
 const FILE_MAX: usize = 64 << 10;
 
@@ -80,9 +80,10 @@ fn read_host(state: &Path) -> Readings {
 }
 
 /// Reads the first `FILE_MAX` bytes of a file.
-fn read_file(path: &str) -> Option<String> {
+pub(crate) fn read_file(path: &str) -> Option<String> {
     use std::io::Read as _;
-    let mut bytes = Vec::new();
+    // Files of /proc have no size, and would be read in steps from 32 bytes up.
+    let mut bytes = Vec::with_capacity(4_096);
     std::fs::File::open(path).ok()?.take(FILE_MAX as u64).read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }

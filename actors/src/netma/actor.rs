@@ -14,6 +14,7 @@ use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::Micros;
 use futures::FutureExt as _;
+use tokio::sync::watch;
 
 use crate::clock::boot_now;
 use crate::fabric::SharedState;
@@ -118,14 +119,21 @@ pub fn netma_child(
     on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     monitor.core().set_pace(pace);
-    let triggers = vec![monitor.shared_state.subscribe_link_changes()];
+    let unfinished = watch::Sender::new(0);
+    let triggers = vec![monitor.shared_state.subscribe_link_changes(), unfinished.subscribe()];
     let (shared_monitor, shared_callback) = (Arc::clone(monitor), Arc::new(on_update));
     change_driven_child("netma", policy, SAMPLE_INTERVAL, triggers, move || {
         let (tick_monitor, callback) = (Arc::clone(&shared_monitor), Arc::clone(&shared_callback));
+        let unfinished = unfinished.clone();
         async move {
             // Round trips in a crowd measure the members' queues and not their links.
-            if !tick_monitor.shared_state.is_crowded() {
+            let is_crowded = tick_monitor.shared_state.is_crowded();
+            if !is_crowded {
                 tick_monitor.sample().into_iter().for_each(|update| callback(update));
+            }
+            if is_crowded || tick_monitor.core().has_new_links() {
+                // A resting actor would spread the first probes over minutes.
+                unfinished.send_modify(|count| *count += 1);
             }
             Ok(())
         }

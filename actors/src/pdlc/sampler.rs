@@ -35,9 +35,9 @@ impl Sampler {
         match &self.replay {
             Some(path) => replayed_load(path, step),
             None => {
-                let now = jiffies(&std::fs::read_to_string("/proc/stat").ok()?)?;
+                let now = jiffies(&crate::mdm::read_file("/proc/stat")?)?;
                 let before = self.previous.replace(now)?;
-                let memory = memory_share(&std::fs::read_to_string("/proc/meminfo").ok()?)?;
+                let memory = memory_share(&crate::mdm::read_file("/proc/meminfo")?)?;
                 Some((busy_share(before, now)?, memory))
             }
         }

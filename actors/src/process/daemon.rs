@@ -78,6 +78,8 @@ fn run_boxed(options: &DaemonOptions, work: Work<'_>) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .max_blocking_threads(8)
+        // A thread outlasts the pauses of periodic work, because starting one costs more than most calls.
+        .thread_keep_alive(std::time::Duration::from_secs(70))
         .enable_all()
         .build()
         .map_err(|e| format!("cannot start the runtime: {e}"))?;

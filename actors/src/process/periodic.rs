@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 
-use crate::clock::next_on_grid;
+use crate::clock::Alarm;
 use crate::mailbox::Tracked;
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
@@ -109,6 +109,7 @@ fn run_on_change(
     let ticker_ref = child.clone();
     tokio::spawn(async move {
         let (mut changed_at, mut is_change, mut streak) = (Instant::now(), true, 0_u32);
+        let alarm = Alarm::default();
         loop {
             for trigger in &mut triggers {
                 trigger.mark_unchanged();
@@ -129,9 +130,11 @@ fn run_on_change(
             };
             let changes = triggers.iter_mut().map(|trigger| Box::pin(trigger.changed()));
             // The watch senders live as long as the process, so only a change or the timeout ends the wait.
-            is_change = tokio::time::timeout_at(next_on_grid(interval), futures::future::select_all(changes))
-                .await
-                .is_ok();
+            is_change = tokio::select! {
+                biased;
+                _ = futures::future::select_all(changes) => true,
+                () = alarm.sleep_on_grid(interval) => false,
+            };
             if is_change {
                 changed_at = Instant::now();
             }
@@ -149,8 +152,9 @@ fn repeat(
     let (spec, child) = periodic_spec(name, policy, work);
     let ticker_ref = child.clone();
     tokio::spawn(async move {
+        let alarm = Alarm::default();
         loop {
-            tokio::time::sleep_until(next_on_grid(period)).await;
+            alarm.sleep_on_grid(period).await;
             // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
             let _ = ticker_ref.try_send(PeriodicMessage::Tick);
         }

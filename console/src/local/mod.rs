@@ -443,6 +443,8 @@ impl LocalFleet {
             .args(leading_args)
             .args(arguments)
             .env("CODECO_EXIT_WITH_STDIN", "true")
+            // As in the images; see `deploy/images/Containerfile`.
+            .env("MALLOC_ARENA_MAX", "1")
             .env_remove("CODECO_JOIN")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

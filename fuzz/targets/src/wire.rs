@@ -164,6 +164,7 @@ pub(crate) mod wire_probe {
             Probe::Echo { nonce: 9 },
             Probe::Echoed { nonce: 9 },
             Probe::Pace { period_ms: 6_000 },
+            Probe::Beat { view: 70_000 },
         ];
         probes.iter().flat_map(seeds_of).collect()
     }

@@ -192,6 +192,11 @@ impl Link {
         self.last_probe = Some(now);
     }
 
+    /// Raises the number of probes that count as sent.
+    pub(super) fn count_probes_as(&mut self, probes: u32) {
+        self.probes = self.probes.max(probes);
+    }
+
     fn has_measurement(&self) -> bool {
         self.measured_at.is_some() && self.state != LinkState::Down
     }

@@ -233,6 +233,12 @@ impl Netma {
         (Micros(median).as_f64() * CHANGE_SHARE).max(RESOLUTION.as_f64())
     }
 
+    /// Returns `true` while a link is new. Updates should then come once a pace, to send its first probes.
+    #[must_use]
+    pub fn has_new_links(&self) -> bool {
+        self.links.values().any(probing::is_new)
+    }
+
     /// All links, by member.
     pub fn links(&self) -> impl Iterator<Item = (MemberId, &Link)> {
         self.links.iter().map(|(member, link)| (*member, link))

@@ -224,3 +224,19 @@ fn estimates_recover_from_a_busy_start() {
         assert!(is_near, "seed {seed}: {estimate:?} from {points:?}");
     }
 }
+
+#[test]
+fn near_link_needs_fewer_probes_although_the_point_stays_uncertain() {
+    // The probes in the first minute, and the seconds for which the link is new.
+    let first_minute = |millis| {
+        let (mut netma, mut probes, mut new_for) = (Netma::new(1, BootTime(0)), 0, 0);
+        for second in 0..60 {
+            let sample =
+                PeerSample { point: None, ..peer_sample(Some(path(millis, second)), Liveness::Alive) };
+            probes += netma.update(BootTime(second * SECOND.0), &[(MemberId(1), sample)].into()).probe.len();
+            new_for += usize::from(netma.has_new_links());
+        }
+        (probes, new_for)
+    };
+    assert_eq!((first_minute(0), first_minute(10)), ((4, 3), (20, 9)));
+}

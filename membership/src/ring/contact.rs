@@ -24,6 +24,9 @@ const REDIAL_MAX: Micros = Micros::from_secs(60);
 /// Number of members that a cut-off member dials every `SEARCH_EVERY`.
 const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
+/// Number of members that dial a dead one in each round, on average. If all did, a member that returns would
+/// be busy with their handshakes.
+const REVIVERS: usize = 8;
 /// A member with fewer connections than this also dials unmet members: those whose life is still unknown.
 const CONTACTS: usize = 2;
 /// Time for which members must have stopped arriving before an outgrown graph is rebuilt. A crowd
@@ -402,9 +405,11 @@ impl Ring {
             // The unmet members of a crowd are about to be heard of.
             let unmet = self.members.unmet().iter().filter(|_| !self.is_crowded);
             let dead_or_unmet: BTreeSet<u32> = self.members.dead().iter().chain(unmet).copied().collect();
+            let is_our_turn =
+                self.fast_path.rng.usize(..self.members.living_count()) < REVIVERS * dead_or_unmet.len();
             let candidates =
                 dead_or_unmet.into_iter().filter(|index| self.edges.is_due(*index, now)).collect();
-            self.dial_some(now, 1, candidates, out);
+            self.dial_some(now, usize::from(is_our_turn), candidates, out);
         }
         self.sync_member_lists(now, out);
     }
@@ -453,6 +458,13 @@ impl Ring {
         self.unsettled.is_some_and(|(first_change, last_change)| {
             now.since(last_change) >= settle || now.since(first_change) >= Micros(rounds_max * settle.0)
         })
+    }
+
+    /// Returns `true` if members have stopped arriving although some are known by their address only. Probes
+    /// then compare the view with that of every connected member, because there may be no neighbour yet.
+    pub(super) fn may_have_missed_arrivals(&self, now: BootTime) -> bool {
+        !self.members.unmet().is_empty()
+            && self.unsettled.is_some_and(|(_, last_change)| now.since(last_change) >= ARRIVALS_PAUSE)
     }
 
     /// Returns `true` if this member has just learnt of most of the cluster. Its graph, built from the first

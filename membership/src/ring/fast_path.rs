@@ -1,9 +1,9 @@
-//! The steady-state fast path of the failure detector, `Ring`. It handles only pings and their replies, and
+//! The steady-state fast path of the failure detector, `Ring`. It handles only pings, replies and beats, and
 //! leaves everything else to the ring's regular code, the full path.
 //!
 //! Most members are idle most of the time, and then memory access dominates the cost, both for an agent and
 //! for thousands of members in a simulation. The state needed while idle is therefore stored compactly, apart
-//! from the rest. Unlike the full path, which ticks regularly, it passes on the wave of `pace.rs`.
+//! from the rest.
 
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::MemberId;
@@ -47,8 +47,6 @@ pub(super) struct FastPathParams {
     /// A gap between ticks longer than this means that the process has stalled; see
     /// [`super::RingConfig::late`].
     pub(super) late: Micros,
-    /// The members from which the wave of pings comes, and to which it goes.
-    pub(super) wave: Option<[MemberId; 2]>,
 }
 
 impl FastPath {
@@ -141,7 +139,7 @@ impl FastPath {
         probe: Probe,
         out: &mut Vec<MembershipOutput>,
     ) -> bool {
-        let Some(FastPathParams { view, timing, wave, .. }) = self.params else { return false };
+        let Some(FastPathParams { view, timing, .. }) = self.params else { return false };
         let Some(index) = self.index_of(from) else { return false };
         // An outsider's digest covers another cluster, so it is not compared.
         let agrees = |theirs| theirs == view || index >= self.peers;
@@ -151,7 +149,7 @@ impl FastPath {
                 let request = self.contacts[index].1.request_to_slow_down(now, &timing);
                 out.extend(request.map(|probe| MembershipOutput::Send { to: from, probe }));
             }
-            Probe::Pong { view: theirs, .. } if agrees(theirs) => {}
+            Probe::Pong { view: theirs, .. } | Probe::Beat { view: theirs } if agrees(theirs) => {}
             _ => return false,
         }
         let was_awaited = self.contacts[index].1.awaiting.is_some();
@@ -159,13 +157,6 @@ impl FastPath {
         self.awaited -= usize::from(was_awaited);
         if was_awaited && self.awaited == 0 && self.earliest.is_some() {
             self.scan();
-        }
-        if let (Probe::Ping { .. }, Some([previous, next])) = (probe, wave)
-            && previous == from
-            && self.index_of(next).is_some_and(|next| self.contacts[next].1.hasten(now))
-        {
-            // If the full path must handle this tick, the shell's next one follows at once.
-            self.tick(now, out);
         }
         true
     }

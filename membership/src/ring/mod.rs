@@ -11,6 +11,7 @@
 //! | `members`, `roster` | the membership list, with indices in place of ids |
 //! | `graph` | the monitoring topology |
 //! | `pace`, `probe_state` | the probe period of each connection, and its timing |
+//! | `wave` | unanswered signs of life along the first ring |
 //! | `edge` | other state of one connection |
 //! | `probing` | probing all connections; detecting that this member is cut off |
 //! | `fast_path` | probing in the steady state |
@@ -39,12 +40,13 @@ mod probing;
 mod roster;
 mod suspicion;
 mod votes;
+mod wave;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::{Liveness, MembershipInput, MembershipOutput};
-use codeco_protocol::gossip::{Life, Rumor};
+use codeco_protocol::gossip::{Life, Probe, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use edge::{Edge, Edges};
@@ -55,6 +57,7 @@ use health::LocalHealth;
 use members::{Members, counts_as_living, member_hash};
 pub use roster::SharedTopology;
 use votes::Votes;
+use wave::Wave;
 
 /// Maximum number of members in a cluster. Each costs every other member about 100 bytes: 16 for its entry,
 /// 16 for its id, up to 16 in the id index, and about 50 for its neighbours in the graph.
@@ -73,7 +76,7 @@ pub struct RingConfig {
     pub mesh_max: usize,
     /// Probe period of a neighbour while the cluster is on alert, and of each of a few outsiders.
     pub period: Micros,
-    /// Probe period of the two neighbours on the first ring.
+    /// Interval between the signs of life that a member gives its successor on the first ring.
     pub watch: Micros,
     /// Probe period of all other connections. It is below the 30 s after which Linux forgets an idle UDP
     /// flow (`nf_conntrack_udp_timeout`), as many NATs do.
@@ -102,7 +105,7 @@ impl RingConfig {
             rings: 4,
             mesh_max: 16,
             period: Micros::from_millis(1_000),
-            watch: Micros::from_millis(700),
+            watch: Micros::from_millis(650),
             rest: Micros::from_secs(20),
             window: Micros::from_millis(900),
             retry: Micros::from_millis(150),
@@ -207,6 +210,9 @@ pub struct Ring {
     connected_outsiders: u64,
     /// The leads of all clusters, if this member is a hub.
     leads: BTreeSet<MemberId>,
+    /// This member's place in the wave of the graph, and the time of its last beat.
+    wave: Option<Wave>,
+    last_beat: BootTime,
     fast_path: FastPath,
 }
 
@@ -277,6 +283,8 @@ impl Ring {
             alert_until: now,
             connected_outsiders: 0,
             leads: BTreeSet::new(),
+            wave: None,
+            last_beat: now,
             fast_path: FastPath::new(fastrand::Rng::with_seed(seed), now),
         }
     }
@@ -304,6 +312,7 @@ impl Ring {
 
     /// Feeds one input; outputs are appended to `out`.
     pub fn handle(&mut self, now: BootTime, input: MembershipInput, out: &mut Vec<MembershipOutput>) {
+        self.beat(now, &input, out);
         let is_handled = match input {
             MembershipInput::Tick => self.fast_path.tick(now, out),
             MembershipInput::Probe { from, probe } => self.fast_path.on_probe(now, from, probe, out),
@@ -311,6 +320,11 @@ impl Ring {
             _ => false,
         };
         if is_handled {
+            if matches!(input, MembershipInput::Probe { probe: Probe::Beat { .. }, .. }) {
+                // Pings that are nearly due leave now and save a wake-up. If the full path must tick instead,
+                // the shell's next tick follows soon.
+                self.fast_path.tick(now, out);
+            }
             return;
         }
         self.fast_path.discount_wait(now);
@@ -399,14 +413,7 @@ impl Ring {
         ];
         let until = timers.into_iter().flatten().fold(now + FAST_PATH_MAX, BootTime::min);
         let (view, late) = (self.view_digest(), self.config.late);
-        FastPathParams {
-            until,
-            view,
-            timing: self.probe_timing(),
-            window: self.window(),
-            late,
-            wave: self.wave(),
-        }
+        FastPathParams { until, view, timing: self.probe_timing(), window: self.window(), late }
     }
 
     /// Returns `true` if a suspicion, an accusation or isolation is waiting on a timer.
@@ -467,23 +474,28 @@ impl Ring {
     pub fn next_tick(&self, now: BootTime) -> BootTime {
         // Ticks keep a distance, so that close deadlines share one.
         let soonest = now + Micros(self.config.retry.0 / 2);
+        let next = self.next_deadline(now);
+        self.next_beat().map_or(next, |beat| beat.min(next)).max(soonest)
+    }
+
+    fn next_deadline(&self, now: BootTime) -> BootTime {
         if let Some(at) = self.fast_path.next_deadline(now) {
-            return at.max(soonest);
+            return at;
         }
         // A view that only has to settle can wait for the regular tick.
         if self.has_pending_timers() {
-            return soonest;
+            return now;
         }
         if self.connected_outsiders > SCANNED_MAX as u64 {
             // The shell asks after every input, so regular ticks cost less than finding the next deadline.
-            return (self.fast_path.last_tick + self.config.retry).max(soonest);
+            return self.fast_path.last_tick + self.config.retry;
         }
         let edges = self.edges.iter().map(|(_, edge)| edge);
         let edges = edges.chain(self.outsiders.values().map(|outsider| &outsider.edge));
         let deadlines =
             edges.filter(|edge| edge.connected).map(|edge| edge.next_deadline(now, self.window()));
         // The full path ticks regularly, because a late tick is its sign of a stall.
-        deadlines.fold(self.fast_path.last_tick + Micros(self.config.late.0 / 2), BootTime::min).max(soonest)
+        deadlines.fold(self.fast_path.last_tick + Micros(self.config.late.0 / 2), BootTime::min)
     }
 
     /// Returns the liveness of a cluster member or outsider, or `None` if it is unknown.
@@ -534,6 +546,7 @@ impl Ring {
             Some(shared) => shared.graph(living, rings, mesh_max),
             None => Arc::new(Graph::build(roster, living, rings, mesh_max)),
         };
+        self.wave = self.find_wave();
         self.absent.clear();
         self.reachability = None;
     }

@@ -1,13 +1,10 @@
 //! The probe period of each connection. It keeps a member's cost at rest independent of the sizes of its
 //! cluster and of the fleet.
 //!
-//! One observer is enough to notice a death, because its vote makes all others look. So at rest only the two
-//! neighbours on the first ring, the *watchers*, probe each other often. A vote or any change of the members
-//! puts the cluster on *alert*, and all neighbours are probed for a while. That finds members that died
-//! together with their watchers.
-//!
-//! Each member pings its successor on that ring as soon as its predecessor has pinged it. So the pings go round
-//! as a *wave*, and only the member that starts it is woken by a timer.
+//! One observer is enough to notice a death, because its vote makes all others look. So at rest only a member's
+//! successor on the first ring, its *watcher*, expects frequent signs of life; see `wave.rs`. A vote or any
+//! change of the members puts the cluster on *alert*, and all neighbours are probed for a while. That finds
+//! members that died together with their watchers.
 //!
 //! An outsider (a hub or a member of another cluster) is probed less often the more there are. Each end has a
 //! wish, and the longer one counts. A hub probes leads more often than other nodes, because work waits until
@@ -48,27 +45,21 @@ impl Ring {
 
     /// Returns the pace of the connection to a member of our cluster.
     pub(super) fn pace_of(&self, now: BootTime, index: u32) -> Pace {
-        let period = if self.graph.watchers(self.me).contains(&index) {
+        let (is_previous, is_next) = match *self.graph.watchers(self.me) {
+            [previous, next] => (index == previous, index == next),
+            _ => (false, false),
+        };
+        let period = if is_previous {
             self.config.watch
-        } else if now < self.alert_until && self.is_neighbour(index) {
+        } else if now < self.alert_until && (self.is_neighbour(index) || self.may_have_missed_arrivals(now)) {
             let neighbours = (self.graph.neighbours(self.me).len() as u64).max(NEIGHBOURS_REFERENCE);
             Micros(self.config.period.0 * neighbours / NEIGHBOURS_REFERENCE)
         } else {
             self.config.rest
         };
-        let (is_active_end, follows_wave) = match *self.graph.watchers(self.me) {
-            [previous, next] if previous != next && index == next => (true, self.wave().is_some()),
-            [previous, next] if previous != next && index == previous => (false, false),
-            _ => (self.own.id < self.members.id(index), false),
-        };
-        Pace { period, wish: Micros(0), is_active_end, follows_wave }
-    }
-
-    /// Returns the members from which the wave comes and to which it goes; `None` if this one starts it.
-    pub(super) fn wave(&self) -> Option<[MemberId; 2]> {
-        let [previous, next] = *self.graph.watchers(self.me) else { return None };
-        (previous != next && !self.graph.is_first(self.me))
-            .then(|| [previous, next].map(|index| self.members.id(index)))
+        let is_active_end =
+            if is_previous == is_next { self.own.id < self.members.id(index) } else { is_next };
+        Pace { period, wish: Micros(0), is_active_end }
     }
 
     /// Returns the pace of the connection to an outsider that has asked for `its_wish`.
@@ -89,7 +80,7 @@ impl Ring {
         let wish = Micros(wish.max(base)).min(self.config.rest);
         // A hub sends the pings itself, because it can send many in one wake-up.
         let is_active_end = (!self.own.is_hub(), self.own.id) < (!peer.is_hub(), peer.id);
-        Pace { period: wish.max(its_wish).min(self.config.rest), wish, is_active_end, follows_wave: false }
+        Pace { period: wish.max(its_wish).min(self.config.rest), wish, is_active_end }
     }
 
     /// Updates the pace of all connections.

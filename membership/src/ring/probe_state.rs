@@ -21,8 +21,6 @@ pub(super) struct Pace {
     /// The shortest interval that this member wishes the peer to keep; zero if it has no wish.
     pub(super) wish: Micros,
     pub(super) is_active_end: bool,
-    /// True if the ping passes on the wave of the first ring, so that its timer is only a fallback.
-    pub(super) follows_wave: bool,
 }
 
 impl Pace {
@@ -75,18 +73,10 @@ impl ProbeState {
             self.next_ping = overdue_at;
             return None;
         }
-        self.awaiting.get_or_insert(now);
+        // A ping ahead of its period that stays unanswered says as much as an overdue one.
+        let expected_at = overdue_at.min(*self.awaiting.get_or_insert(now) + timing.retry);
         self.next_ping = now + timing.retry;
-        Some(now <= overdue_at + timing.window)
-    }
-
-    /// Makes the next ping due now, unless that would more than double the rate. Returns `true` if it does.
-    pub(super) fn hasten(&mut self, now: BootTime) -> bool {
-        let may_hasten = self.awaiting.is_none() && 2 * now.since(self.last_contact).0 >= self.pace.period.0;
-        if may_hasten {
-            self.next_ping = now;
-        }
-        may_hasten
+        Some(now <= expected_at + timing.window)
     }
 
     /// Returns a request to slow down, if a ping that arrives now is earlier than this member wishes.
@@ -101,20 +91,14 @@ impl ProbeState {
 
     /// Records a sign of life and schedules the next ping.
     pub(super) fn record_contact(&mut self, now: BootTime, rng: &mut fastrand::Rng) {
-        let Pace { period, is_active_end, follows_wave, .. } = self.pace;
+        let Pace { period, is_active_end, .. } = self.pace;
         let was_awaiting = self.awaiting.take().is_some();
         self.last_contact = now;
         if !is_active_end {
             self.next_ping = now + period + self.slack();
         } else if was_awaiting || self.next_ping <= now + self.slack() {
             // Wait 90 to 104 % of a period, or connections opened together would be probed in step forever.
-            // The fallback of a wave is later than any of those, so the next wave overtakes it.
-            let wait = if follows_wave {
-                period.0 * 27 / 25
-            } else {
-                rng.u64(period.0 * 9 / 10..=period.0 * 26 / 25)
-            };
-            self.next_ping = now + Micros(wait);
+            self.next_ping = now + Micros(rng.u64(period.0 * 9 / 10..=period.0 * 26 / 25));
         }
     }
 

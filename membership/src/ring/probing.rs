@@ -74,6 +74,13 @@ impl Ring {
                 (reverse_path_ok, peer_view)
             }
             Probe::Pong { view: peer_view, .. } => (true, peer_view),
+            Probe::Beat { view: peer_view } => {
+                if peer_view != view {
+                    // The sender may be the one that knows more, and must see the difference to tell it.
+                    out.push(MembershipOutput::Send { to: from, probe: Probe::Pong { sequence: 0, view } });
+                }
+                (true, peer_view)
+            }
             // Echoes measure latency and carry no view digest.
             Probe::Echo { .. } | Probe::Echoed { .. } => return,
             Probe::Pace { period_ms } => return self.on_pace(from, period_ms),

@@ -5,7 +5,7 @@
 mod pace;
 mod stalls;
 
-use codeco_protocol::gossip::{LIST_MAX, Probe};
+use codeco_protocol::gossip::LIST_MAX;
 use codeco_protocol::ids::{ClusterName, Role};
 
 use super::*;

@@ -8,7 +8,7 @@
 //! is silent, except to a peer that is older than protocol 3: that one expects a heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::SocketAddr;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::direct::DirectUpdate;
 use crate::sites::SITES_HINTED;
@@ -143,7 +143,8 @@ pub struct GossipSender {
     cluster_view_changes: u64,
     /// The value of `cluster_view_changes` at the last complete offer to the peer.
     offered_at_change: u64,
-    hinted: BTreeMap<MemberId, SocketAddr>,
+    /// Hashes of the member and the address of each hint that was sent. A lead has this for all its nodes.
+    hinted: BTreeMap<u64, u32>,
     hints_due: bool,
     next_hints_at: BootTime,
     address_changes: u64,
@@ -295,6 +296,7 @@ impl GossipSender {
             let count = self.rumors.len().min(RUMORS_PER_FRAME);
             if count > 0 {
                 messages.push(GossipMessage::Rumors(self.rumors.drain(..count).collect()));
+                self.rumors.shrink_to(2 * self.rumors.len());
             }
             if !self.map_requests.is_empty() {
                 // `Have` is a request: it names the local versions from which the peer is to send.
@@ -483,7 +485,16 @@ impl GossipSender {
         );
         (self.hints_due, self.next_hints_at) = (false, now + pause);
         // Keep only the hints whose address differs from the one last sent, and remember them.
-        hints.retain(|hint| self.hinted.insert(hint.identity.id, hint.address) != Some(hint.address));
+        hints.retain(|hint| {
+            let address = u32::try_from(hash_of(&hint.address) >> 32).unwrap_or(0);
+            self.hinted.insert(hash_of(&hint.identity.id), address) != Some(address)
+        });
         messages.extend(hints.chunks(LIST_MAX).map(|hints| GossipMessage::Hints(hints.to_vec())));
     }
+}
+
+fn hash_of(value: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }

@@ -55,6 +55,11 @@ pub enum Probe {
         /// The shortest interval between pings that the sender wishes, in milliseconds.
         period_ms: u32,
     },
+    /// A sign of life that asks for no reply. Since protocol 3.
+    Beat {
+        /// Digest of the sender's list of alive and dead members.
+        view: u32,
+    },
 }
 
 impl WireMessage for Probe {

@@ -26,6 +26,7 @@ impl ProbeLane {
     pub(crate) fn on_send(&mut self, probe: Probe) -> bool {
         match probe {
             Probe::Ping { .. } => !std::mem::replace(&mut self.is_unanswered, true),
+            Probe::Beat { .. } => true,
             _ => self.was_pulse,
         }
     }

@@ -52,13 +52,11 @@ impl World {
         let machine = &mut self.machines[host];
         let Some(process) = &mut machine.process else { return Ok(()) };
         let mut out = Vec::new();
-        let is_probe = matches!(input, MembershipInput::Probe { .. });
-        process.ring.handle(now, input, &mut out);
-        let is_ping = |output: &_| matches!(output, MembershipOutput::Send { probe: Probe::Ping { .. }, .. });
-        if is_probe && out.iter().any(is_ping) {
-            // A ring that passes on the wave of pings has ticked.
+        if matches!(input, MembershipInput::Probe { probe: Probe::Beat { .. }, .. }) {
+            // A beat makes the ring tick.
             self.work[host].scanned += process.links.len() as u64;
         }
+        process.ring.handle(now, input, &mut out);
         let next = process.ring.next_tick(now);
         let is_soon = next.since(now).0 <= self.ring.retry.0 / 2;
         let when = machine.clock.true_time_of(next).max(self.now + 1);

@@ -50,14 +50,13 @@ fn hub_of(sites: u128) -> Ring {
 }
 
 #[test]
-fn resting_member_pings_two_neighbours_often_and_all_after_a_vote() {
-    let mut ring = ring_of(&(2..=9).collect::<Vec<_>>());
-    follow(&mut ring, 0, 20_000, &[]);
+fn resting_member_pings_only_a_predecessor_without_beats_often_and_all_after_a_vote() {
+    let (mut ring, [previous, _]) = ring_in_a_wave();
     let (ticks, out) = follow(&mut ring, 20_000, 80_000, &[]);
     let pings = pinged(&out);
-    // No peer pings here, so both watchers are pinged by the fallback, every 770 ms at the latest.
-    let often = (2..=9).filter(|id| pings.iter().filter(|to| *to == id).count() >= 60_000 / 770).count();
-    assert!(often == 2 && pings.len() < 210 && ticks <= pings.len(), "{often}, {ticks}, {}", pings.len());
+    let often: Vec<u128> = (2..=9).filter(|id| pings.iter().filter(|to| *to == id).count() > 4).collect();
+    assert_eq!(often, [previous.0]);
+    assert!((60_000 / 716..115).contains(&pings.len()) && ticks <= pings.len(), "{ticks}, {}", pings.len());
     assert_eq!(ring.window(), RingConfig::lan().window, "a long wait is no stall");
     feed(&mut ring, 80_000, MembershipInput::Rumor { from: MemberId(2), rumor: vote(2, 4, life(1, 0), 1) });
     let alerted: BTreeSet<u128> = pinged(&follow(&mut ring, 80_000, 81_200, &[]).1).into_iter().collect();
@@ -136,42 +135,95 @@ fn hub_of_many_waits_for_the_last_reply_and_then_rests() {
 fn ring_in_a_wave() -> (Ring, [MemberId; 2]) {
     let mut ring = ring_of(&(2..=9).collect::<Vec<_>>());
     follow(&mut ring, 0, 20_000, &[]);
-    let wave = ring.wave().expect("member 1 is not the first on the ring");
-    (ring, wave)
+    let wave = ring.wave.filter(|wave| !wave.is_first).expect("member 1 is not the first on the ring");
+    (ring, [wave.previous, wave.next])
+}
+
+fn beats<'a>(out: impl IntoIterator<Item = &'a MembershipOutput>) -> usize {
+    let is_beat = |output: &&_| matches!(output, MembershipOutput::Send { probe: Probe::Beat { .. }, .. });
+    out.into_iter().filter(is_beat).count()
 }
 
 #[test]
-fn member_passes_on_the_wave_without_a_tick_and_not_for_each_repeated_ping() {
+fn member_passes_on_each_wave_once_with_no_reply_and_no_tick() {
     let (mut ring, [previous, next]) = ring_in_a_wave();
-    let (view, mut passed_on, mut ticks_due) = (ring.view_digest(), 0, 0);
-    let ping = MembershipInput::Probe {
-        from: previous,
-        probe: Probe::Ping { sequence: 1, reverse_path_ok: true, view },
+    follow(&mut ring, 20_000, 23_000, &[]);
+    let probe = Probe::Beat { view: ring.view_digest() };
+    let beat = |from| MembershipInput::Probe { from, probe };
+    for at in (0..10).map(|round| 23_000 + 650 * round) {
+        assert_eq!(feed(&mut ring, at, beat(previous)), [MembershipOutput::Send { to: next, probe }]);
+        assert_eq!(feed(&mut ring, at + 10, beat(previous)), []);
+        assert!(ring.next_tick(ms(at + 10)) > ms(at + 650), "at {at} ms");
+        assert_eq!(feed(&mut ring, at + 400, beat(next)), [], "only the predecessor's is passed on");
+    }
+}
+
+#[test]
+fn beat_with_another_view_is_answered() {
+    let (mut ring, [from, _]) = ring_in_a_wave();
+    let view = ring.view_digest();
+    let out = feed(&mut ring, 20_400, MembershipInput::Probe { from, probe: Probe::Beat { view: !view } });
+    assert!(out.contains(&MembershipOutput::Send { to: from, probe: Probe::Pong { sequence: 0, view } }));
+}
+
+#[test]
+fn first_member_starts_a_wave_each_period_unless_it_is_cut_off() {
+    let (mut ring, _) = ring_in_a_wave();
+    ring.wave.as_mut().unwrap().is_first = true;
+    let count = |(_, out): (usize, Vec<(BootTime, MembershipOutput)>)| beats(out.iter().map(|it| &it.1));
+    let started = count(follow(&mut ring, 20_000, 85_000, &[]));
+    assert!((98..=112).contains(&started), "{started}");
+    let all: Vec<u128> = (2..=9).collect();
+    follow(&mut ring, 85_000, 88_000, &all);
+    assert!(ring.is_cut_off());
+    assert_eq!(count(follow(&mut ring, 88_000, 90_000, &all)), 0);
+}
+
+#[test]
+fn member_that_hears_nothing_soon_stops_saying_that_it_does() {
+    let (mut ring, _) = ring_in_a_wave();
+    follow(&mut ring, 20_000, 25_000, &[]);
+    let (_, out) = follow(&mut ring, 25_000, 30_000, &(2..=9).collect::<Vec<_>>());
+    let claims = out.iter().filter(|(_, output)| {
+        matches!(output, MembershipOutput::Send { probe: Probe::Ping { reverse_path_ok: true, .. }, .. })
+    });
+    let last = claims.map(|(at, _)| *at).max().unwrap();
+    assert!(last < ms(28_000), "{last:?}");
+}
+
+#[test]
+fn starting_member_that_has_missed_arrivals_compares_views_with_its_few_contacts() {
+    let pings = |unmet: &[u128]| {
+        let mut ring = ring_of(&[2, 3]);
+        ring.set_crowded(ms(0), true);
+        unmet.iter().for_each(|id| drop(feed(&mut ring, 0, MembershipInput::Discovered(member(*id)))));
+        pinged(&follow(&mut ring, 0, 2_500, &[]).1).into_iter().collect::<BTreeSet<_>>()
     };
-    for at in (0..20).map(|round| 20_400 + 700 * round) {
-        ticks_due += usize::from(at > 20_400 && ring.next_tick(ms(at - 600)) < ms(at));
-        for at in [at, at + 50] {
-            for output in feed(&mut ring, at, ping.clone()) {
-                let MembershipOutput::Send { to, probe: Probe::Ping { sequence, .. } } = output else {
-                    continue;
-                };
-                passed_on += usize::from(to == next);
-                feed(
-                    &mut ring,
-                    at,
-                    MembershipInput::Probe { from: to, probe: Probe::Pong { sequence, view } },
-                );
+    assert_eq!((pings(&[]), pings(&[4])), ([].into(), [2, 3].into()));
+}
+
+#[test]
+fn one_dead_member_of_many_is_dialled_by_few_and_a_lost_half_by_all() {
+    // The share of 100 rounds in which this member dials, if the members above `living` are never reached.
+    let dials = |living: u128| {
+        let mut ring = ring_of(&(2..=living).collect::<Vec<_>>());
+        (living + 1..=100).for_each(|id| drop(feed(&mut ring, 0, MembershipInput::Discovered(member(id)))));
+        let mut count = 0;
+        for round in 0..100 {
+            let at = 20_000 + round * 2_000;
+            for (_, output) in follow(&mut ring, at, at + 2_000, &[]).1 {
+                if let MembershipOutput::Dial(member) = output {
+                    count += 1;
+                    // A member that answers and leaves again has no back-off.
+                    let reason = DisconnectReason::Unneeded;
+                    feed(&mut ring, at + 1_999, MembershipInput::Disconnected { member: member.id, reason });
+                }
             }
         }
-    }
-    assert!((19..=20).contains(&passed_on) && ticks_due == 0, "{passed_on} pings, {ticks_due} ticks");
-}
-
-#[test]
-fn member_pings_its_successor_although_no_wave_comes() {
-    let (mut ring, [previous, next]) = ring_in_a_wave();
-    let pings = pinged(&follow(&mut ring, 20_000, 21_600, &[previous.0]).1);
-    assert!(pings.iter().filter(|to| **to == next.0).count() >= 2, "{pings:?}");
+        count
+    };
+    let (one, half) = (dials(99), dials(50));
+    assert!((2..20).contains(&one) && half > 90, "{one}, {half}");
 }
 
 #[test]

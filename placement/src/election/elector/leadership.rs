@@ -28,6 +28,8 @@ const LOG_MAX: usize = 1_024;
 const LEAD_TICK_INTERVAL: Micros = Micros::from_millis(10);
 /// Maximum number of held-back outputs. At this limit, the lead's inputs are dropped.
 const HELD_BACK_MAX: usize = 16_384;
+/// Number of such outputs for which room is kept after a burst.
+const HELD_BACK_KEPT: usize = 32;
 
 /// The state of a candidate and, once it is elected, of the leader for that term.
 #[derive(Debug, Clone, PartialEq)]
@@ -368,6 +370,9 @@ impl Elector {
                 LeadOutput::Send { to, message } => out.push(ElectorOutput::Send { to, message }),
                 other => out.push(ElectorOutput::Lead(other)),
             }
+        }
+        if leadership.held_back.is_empty() {
+            leadership.held_back.shrink_to(HELD_BACK_KEPT);
         }
     }
 
