@@ -12,8 +12,15 @@ use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::Lead;
+use super::state::PlacementHolds;
 use crate::rules::Rule;
 use crate::rules::attempt::Stage;
+
+impl PlacementHolds {
+    fn wait_for_clone(&mut self, until: BootTime) {
+        (self.clone_wait_until, self.unobserved) = (self.clone_wait_until.max(until), None);
+    }
+}
 
 impl Lead {
     /// Makes a new lead wait out earlier leases for every `fence` replica, unless a node reports its copy.
@@ -24,13 +31,13 @@ impl Lead {
                 && m.spec.partition == PartitionPolicy::Fence
                 && Rule::UnseenEndIsWaitedOut.is_enabled()
             {
-                m.holds.clone_wait_until = self.inherited_leases_end;
+                (m.holds.clone_wait_until, m.holds.unobserved) = (self.inherited_leases_end, None);
             }
         });
     }
 
     /// Handles a node's answer that `token` is closed. Starts the wait unless the node observed the copy's
-    /// end.
+    /// end. The answer to a repeated order can overtake the one that says so, which then ends the wait.
     pub(super) fn wait_out_unobserved_end(
         &mut self,
         node: NodeId,
@@ -41,7 +48,17 @@ impl Lead {
         let open_attempt = self.mandates.get(replica).and_then(|m| m.stage.placement());
         let end_was_observed = matches!(reason, ClosedReason::Stopped | ClosedReason::Rejected(_));
         if !end_was_observed && open_attempt.is_some_and(|p| (p.node, p.token) == (node, token)) {
+            let before = self.mandates.get(replica).map(|m| m.holds.clone_wait_until);
             self.wait_out_original_node(replica);
+            if let Some((m, before)) = self.mandates.get_mut(replica).zip(before) {
+                m.holds.unobserved = Some((token, before));
+            }
+        } else if *reason == ClosedReason::Stopped
+            && let Some(m) = self.mandates.get_mut(replica)
+            && m.search.last.is_some_and(|p| (p.node, p.token) == (node, token))
+            && let Some((_, before)) = m.holds.unobserved.take_if(|(unobserved, _)| *unobserved == token)
+        {
+            m.holds.clone_wait_until = m.holds.clone_wait_until.min(before);
         }
     }
 
@@ -53,7 +70,7 @@ impl Lead {
             && Rule::UnseenEndIsWaitedOut.is_enabled()
         {
             let lease_ends = member.lease.waited_out_at(&self.config.lease).max(self.inherited_leases_end);
-            m.holds.clone_wait_until = m.holds.clone_wait_until.max(lease_ends);
+            m.holds.wait_for_clone(lease_ends);
         }
     }
 
@@ -63,7 +80,7 @@ impl Lead {
     pub(super) fn wait_out_original_site(&mut self, now: BootTime, replica: &ReplicaId) {
         let lease_ends = now + self.effective_lease().wait_out();
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.unconfirmed) {
-            m.holds.clone_wait_until = m.holds.clone_wait_until.max(lease_ends);
+            m.holds.wait_for_clone(lease_ends);
         }
     }
 

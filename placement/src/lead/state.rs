@@ -156,6 +156,8 @@ pub(super) struct PlacementHolds {
     pub(super) unleased: bool,
     /// No node lists its copy, but the original of a cloned node may still run it until this time.
     pub(super) clone_wait_until: BootTime,
+    /// The copy whose unobserved end alone has raised `clone_wait_until`, and the value before that.
+    pub(super) unobserved: Option<(Token, BootTime)>,
     /// The time since which a job has been finished or waiting for its schedule: see `jobs.rs`.
     pub(super) finished: Option<WallTime>,
 }

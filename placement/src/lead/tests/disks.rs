@@ -88,6 +88,19 @@ fn fenced_copy_that_its_node_does_not_know_is_waited_out() {
 }
 
 #[test]
+fn observed_end_that_was_overtaken_ends_the_wait_for_that_copy_only() {
+    let mut harness = Harness::with_nodes();
+    let (node, token) = harness.place_replica(PartitionPolicy::Fence);
+    let mut sent = harness.send_closed(node, token, ClosedReason::AlreadyClosed);
+    sent.extend(harness.send_closed(if node == N1 { N2 } else { N1 }, token, ClosedReason::Stopped));
+    sent.extend(harness.advance(Micros::from_millis(100), node, &[]));
+    assert!(!goes_elsewhere(&sent), "another node proves nothing: {sent:?}");
+    sent.extend(harness.send_closed(node, token, ClosedReason::Stopped));
+    sent.extend(harness.advance(Micros::from_millis(100), node, &[]));
+    assert!(goes_elsewhere(&sent), "{sent:?}");
+}
+
+#[test]
 fn cloned_site_waits_out_its_original_from_the_homes_first_offer() {
     let mut harness = Harness::with_nodes();
     harness.place_replica(PartitionPolicy::Fence);
