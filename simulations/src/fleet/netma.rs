@@ -106,6 +106,9 @@ impl World {
         }
         let update = monitor.core.update(clock, &samples);
         monitor.sampled_at = self.now;
+        if monitor.core.has_new_links() {
+            monitor.changed_at = self.now;
+        }
         let interval = interval_since_change(self.now - monitor.changed_at);
         // Probe the members that the core asks for. The results go into the next sample.
         for member in update.probe {
