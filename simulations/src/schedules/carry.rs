@@ -298,9 +298,9 @@ impl World {
             LeadNote::NodeBack(_) => self.counts.nodes_back += 1,
             LeadNote::BrakeEngaged(_) => {
                 self.counts.brakes_engaged += 1;
-                // In half of the cases an operator releases the brake some seconds later.
+                // In half of the cases an operator releases the brake soon, so mostly before the nodes return.
                 if self.faults_active && self.rng.bool() {
-                    let delay = self.rng.u64(100_000..6_000_000);
+                    let delay = self.rng.u64(100_000..2_000_000);
                     self.after(delay, Event::ReleaseBrake { node });
                 }
             }

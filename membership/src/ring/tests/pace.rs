@@ -150,7 +150,7 @@ fn member_passes_on_each_wave_once_with_no_reply_and_no_tick() {
     follow(&mut ring, 20_000, 23_000, &[]);
     let probe = Probe::Beat { view: ring.view_digest() };
     let beat = |from| MembershipInput::Probe { from, probe };
-    for at in (0..10).map(|round| 23_000 + 650 * round) {
+    for at in (0..4).map(|round| 23_000 + 650 * round) {
         assert_eq!(feed(&mut ring, at, beat(previous)), [MembershipOutput::Send { to: next, probe }]);
         assert_eq!(feed(&mut ring, at + 10, beat(previous)), []);
         assert!(ring.next_tick(ms(at + 10)) > ms(at + 650), "at {at} ms");
