@@ -28,6 +28,8 @@ use vivaldi::Vivaldi;
 
 /// Maximum number of links tracked.
 pub const LINKS_MAX: usize = 8_192;
+/// Number of links up to which new ones are probed at the full pace.
+const HURRIED_LINKS_MAX: usize = 128;
 /// Maximum number of round trips reported to a lead.
 pub const ROUND_TRIPS_REPORTED_MAX: usize = 64;
 /// Time for which a link is remembered after its connection has closed.
@@ -234,9 +236,10 @@ impl Netma {
     }
 
     /// Returns `true` while a link is new. Updates should then come once a pace, to send its first probes.
+    /// Among many links an update costs too much for that, and the peers' probes measure them as well.
     #[must_use]
     pub fn has_new_links(&self) -> bool {
-        self.links.values().any(probing::is_new)
+        self.links.len() <= HURRIED_LINKS_MAX && self.links.values().any(probing::is_new)
     }
 
     /// All links, by member.
