@@ -43,13 +43,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 struct Direction {
     id: Id,
-    key: hmac::Key,
+    /// A prepared `hmac::Key` takes 1.2 kB, which a lead or a hub would hold twice for every connection.
+    key: [u8; 32],
 }
 
 impl Direction {
     fn of(secret: &Secret) -> Self {
         let [a, b, c, d, key @ ..] = secret;
-        Self { id: [*a, *b, *c, *d], key: hmac::Key::new(hmac::HMAC_SHA256, key) }
+        Self { id: [*a, *b, *c, *d], key: *key }
+    }
+
+    fn sign(&self, bytes: &[u8]) -> hmac::Tag {
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.key), bytes)
     }
 }
 
@@ -77,7 +82,7 @@ impl Channel {
         let number = u32::try_from(self.sent.fetch_add(1, Ordering::Relaxed) + 1).ok();
         let number = number.filter(|_| payload.len() <= PAYLOAD_MAX)?;
         let mut packet = [&[MARKER][..], &self.outgoing.id, &number.to_be_bytes(), payload].concat();
-        let tag = hmac::sign(&self.outgoing.key, &packet);
+        let tag = self.outgoing.sign(&packet);
         packet.extend_from_slice(&tag.as_ref()[..TAG_LEN]);
         Some(packet)
     }
@@ -152,7 +157,7 @@ impl Pulses {
         let [_, a, b, c, d, number @ ..] = *header;
         let channel = lock(&self.channels).get(&[a, b, c, d]).and_then(Weak::upgrade);
         let Some(channel) = channel.filter(|_| payload.len() <= PAYLOAD_MAX) else { return false };
-        if !bool::from(hmac::sign(&channel.incoming.key, signed).as_ref()[..TAG_LEN].ct_eq(tag)) {
+        if !bool::from(channel.incoming.sign(signed).as_ref()[..TAG_LEN].ct_eq(tag)) {
             return false;
         }
         let (number, mut inbox) = (u32::from_be_bytes(number), lock(&channel.inbox));

@@ -12,6 +12,8 @@ use codeco_protocol::gossip::{LIST_MAX, MapVersion};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 
+use super::maps::PeerVersions;
+
 /// Time that a peer gets to deliver a requested map before another peer is asked.
 const DELIVERY_TIMEOUT: Micros = Micros::from_millis(400);
 /// Time before a peer that failed to deliver is asked again, so that other peers with the same map get their
@@ -33,7 +35,7 @@ struct PendingOffer {
 #[derive(Debug, Default)]
 pub struct LazyPush {
     /// The version of each map that the peer has or was offered; `None` until the peer has sent its versions.
-    peer_versions: Option<BTreeMap<MemberId, MapVersion>>,
+    peer_versions: Option<PeerVersions>,
     /// Maps that the peer has requested and that have not been sent yet.
     wanted: BTreeSet<MemberId>,
     offered: BTreeMap<MemberId, PendingOffer>,
@@ -41,7 +43,7 @@ pub struct LazyPush {
 
 impl LazyPush {
     /// Returns the peer's version of each map; `None` until the peer has sent its versions.
-    pub fn peer_versions(&self) -> Option<&BTreeMap<MemberId, MapVersion>> {
+    pub fn peer_versions(&self) -> Option<&PeerVersions> {
         self.peer_versions.as_ref()
     }
 
@@ -49,9 +51,7 @@ impl LazyPush {
     pub fn record_peer_versions(&mut self, versions: impl IntoIterator<Item = (MemberId, MapVersion)>) {
         let known = self.peer_versions.get_or_insert_default();
         for (owner, version) in versions {
-            if known.len() < LIST_MAX || known.contains_key(&owner) {
-                known.insert(owner, version);
-            }
+            known.record(owner, version);
         }
     }
 
@@ -244,7 +244,7 @@ mod tests {
         assert!(lazy_push.peer_versions().is_none(), "it has not said how far it is");
         lazy_push.on_offer(ms(0), vec![(OWNER, map_version(9))], |_, _| false);
         lazy_push.on_request(vec![(OWNER, map_version(2))]);
-        assert_eq!(lazy_push.peer_versions().unwrap()[&OWNER], map_version(2));
+        assert_eq!(lazy_push.peer_versions().unwrap().of(OWNER), map_version(2));
         assert_eq!(lazy_push.take_wanted(), BTreeSet::from([OWNER]));
         assert!(lazy_push.take_wanted().is_empty());
         assert_eq!(request_due(&mut lazy_push, ms(0), |_, _| true, |_| true), [], "we had it");

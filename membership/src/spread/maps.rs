@@ -8,6 +8,46 @@ use codeco_protocol::ids::{ClusterName, MemberId};
 
 use crate::{View, Views};
 
+/// Number of entries by which [`PeerVersions`] grows.
+const GROWTH: usize = 8;
+
+/// The version of each map that one peer has. A lead holds one for every node, each with an entry for every
+/// node, so it is a sorted list: a tree takes almost twice the memory.
+#[derive(Debug, Default)]
+pub struct PeerVersions(Vec<(MemberId, MapVersion)>);
+
+impl PeerVersions {
+    /// Returns the version of the map of `owner`; the lowest if the peer has none.
+    #[must_use]
+    pub fn of(&self, owner: MemberId) -> MapVersion {
+        self.position(owner).map(|index| self.0[index].1).unwrap_or_default()
+    }
+
+    /// Returns the number of maps.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Records a version. New owners beyond [`LIST_MAX`] are ignored.
+    pub fn record(&mut self, owner: MemberId, version: MapVersion) {
+        match self.position(owner) {
+            Ok(index) => self.0[index].1 = version,
+            Err(_) if self.0.len() >= LIST_MAX => {}
+            Err(index) => {
+                if self.0.len() == self.0.capacity() {
+                    self.0.reserve_exact(GROWTH.max(self.0.len() / 8));
+                }
+                self.0.insert(index, (owner, version));
+            }
+        }
+    }
+
+    fn position(&self, owner: MemberId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&owner, |(known, _)| *known)
+    }
+}
+
 /// Returns `true` if a map at version `theirs` is older than one at version `ours`.
 #[must_use]
 pub fn is_behind(theirs: MapVersion, ours: MapVersion) -> bool {
@@ -68,10 +108,10 @@ impl MapChangeLog {
         &self,
         since: u64,
         peer: MemberId,
-        peer_versions: &BTreeMap<MemberId, MapVersion>,
+        peer_versions: &PeerVersions,
     ) -> Vec<(MemberId, MapVersion)> {
         let lacks = |(owner, local): &(MemberId, MapVersion)| {
-            *owner != peer && is_behind(peer_versions.get(owner).copied().unwrap_or_default(), *local)
+            *owner != peer && is_behind(peer_versions.of(*owner), *local)
         };
         let changed = self.by_number.range(since.saturating_add(1)..).map(|(_, changed)| *changed);
         changed.filter(lacks).take(LIST_MAX).collect()
@@ -84,13 +124,12 @@ pub fn requested_deltas(
     cluster: Option<&ClusterName>,
     views: &Views,
     wants: &BTreeSet<MemberId>,
-    peer_versions: &BTreeMap<MemberId, MapVersion>,
+    peer_versions: &PeerVersions,
 ) -> Vec<SealedDelta> {
     let wanted = wants.iter().filter_map(|owner| views.get(*owner));
     let ours = wanted.filter(|view| view.identity.cluster() == cluster);
     ours.filter_map(|view| {
-        let (local, at_peer) =
-            (view.map_version(), peer_versions.get(&view.identity.id).copied().unwrap_or_default());
+        let (local, at_peer) = (view.map_version(), peer_versions.of(view.identity.id));
         let from = if at_peer.life == local.life { at_peer.version } else { 0 };
         // Only signed facts are forwarded: `sealed` is `None` if the owner sent them unsigned.
         let sealed = is_behind(at_peer, local).then(|| view.sealed(from)).flatten();
@@ -104,4 +143,23 @@ pub fn requested_deltas(
 pub fn concerns_all(delta: &Delta) -> bool {
     // The first delta of a life replaces all earlier facts.
     delta.from == 0 || delta.facts.iter().any(|(key, ..)| FactScope::of(key) == FactScope::Fleet)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peer_versions_keep_the_last_version_of_a_bounded_number_of_owners() {
+        let version = |version| MapVersion { life: 1, version };
+        let mut versions = PeerVersions::default();
+        for owner in (1..=LIST_MAX as u128).rev() {
+            versions.record(MemberId(owner), version(1));
+        }
+        versions.record(MemberId(0), version(1));
+        versions.record(MemberId(7), version(2));
+        assert_eq!(versions.count(), LIST_MAX);
+        let found = [0, 6, 7].map(|owner| versions.of(MemberId(owner)));
+        assert_eq!(found, [MapVersion::default(), version(1), version(2)]);
+    }
 }

@@ -21,6 +21,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use std::sync::Arc;
 
 use super::lazy_push::LazyPush;
+use super::maps::PeerVersions;
 
 /// Interval between heartbeats on an idle gossip stream. Probes detect failed members; the heartbeat only
 /// distinguishes a hung stream from a quiet one.
@@ -69,14 +70,10 @@ pub trait GossipSource {
         &self,
         since: u64,
         peer: MemberId,
-        known: &BTreeMap<MemberId, MapVersion>,
+        known: &PeerVersions,
     ) -> Vec<(MemberId, MapVersion)>;
     /// Returns one delta for each map in `wants` that is newer than the peer's version in `known`.
-    fn requested_deltas(
-        &self,
-        wants: &BTreeSet<MemberId>,
-        known: &BTreeMap<MemberId, MapVersion>,
-    ) -> Vec<SealedDelta>;
+    fn requested_deltas(&self, wants: &BTreeSet<MemberId>, known: &PeerVersions) -> Vec<SealedDelta>;
     /// Returns the local version of one member's map.
     fn map_version(&self, owner: MemberId) -> Option<MapVersion>;
     /// Returns `true` if a peer's `version` of a map is newer than the local one.
@@ -431,7 +428,7 @@ impl GossipSender {
                 return;
             };
             let (map_count, newer) = (
-                peer_versions.len() as u64,
+                peer_versions.count() as u64,
                 source.newer_than_peer(self.offered_at_change, peer, peer_versions),
             );
             // Maps that do not fit into this list go with the next one.

@@ -14,7 +14,7 @@ use codeco_membership::sites::{Directory, Listing, NEIGHBOURS_DEFAULT, Needs, SI
 use codeco_membership::spread::direct::DirectFacts;
 use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps;
-use codeco_membership::spread::maps::{MapChangeLog, concerns_all, is_behind};
+use codeco_membership::spread::maps::{MapChangeLog, PeerVersions, concerns_all, is_behind};
 use codeco_membership::spread::pacing::Pacing;
 use codeco_membership::spread::sender::{GossipSender, GossipSource, Outgoing};
 use codeco_membership::{Liveness, OwnState, Ring, Signer, StateError, View, Views};
@@ -290,16 +290,12 @@ impl GossipSource for SimGossipState {
         &self,
         since: u64,
         peer: MemberId,
-        known: &BTreeMap<MemberId, MapVersion>,
+        known: &PeerVersions,
     ) -> Vec<(MemberId, MapVersion)> {
         self.relayed.newer_than_peer(since, peer, known)
     }
 
-    fn requested_deltas(
-        &self,
-        wants: &BTreeSet<MemberId>,
-        known: &BTreeMap<MemberId, MapVersion>,
-    ) -> Vec<SealedDelta> {
+    fn requested_deltas(&self, wants: &BTreeSet<MemberId>, known: &PeerVersions) -> Vec<SealedDelta> {
         maps::requested_deltas(self.own.cluster(), &self.views, wants, known)
     }
 

@@ -6,12 +6,12 @@
 //! Here, members store only the state maps of the few that will publish a change. Unchanged maps delay
 //! nothing, and all maps of ten thousand members would not fit in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use codeco_membership::spread::lazy_push::MapRequests;
 use codeco_membership::spread::maps;
-use codeco_membership::spread::maps::{MapChangeLog, is_behind};
+use codeco_membership::spread::maps::{MapChangeLog, PeerVersions, is_behind};
 use codeco_membership::spread::sender::{GossipSender, GossipSource, Outgoing};
 use codeco_membership::{OwnState, Signer, StateError, View, Views};
 use codeco_protocol::coordinate::Coordinate;
@@ -123,16 +123,12 @@ impl GossipSource for SpreadMember {
         &self,
         since: u64,
         peer: MemberId,
-        known: &BTreeMap<MemberId, MapVersion>,
+        known: &PeerVersions,
     ) -> Vec<(MemberId, MapVersion)> {
         self.relayed.newer_than_peer(since, peer, known)
     }
 
-    fn requested_deltas(
-        &self,
-        wants: &BTreeSet<MemberId>,
-        known: &BTreeMap<MemberId, MapVersion>,
-    ) -> Vec<SealedDelta> {
+    fn requested_deltas(&self, wants: &BTreeSet<MemberId>, known: &PeerVersions) -> Vec<SealedDelta> {
         maps::requested_deltas(self.own.cluster(), &self.views, wants, known)
     }
 

@@ -1,10 +1,10 @@
 //! The shared state as the source from which gossip senders build their messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::PoisonError;
 
 use codeco_membership::View;
-use codeco_membership::spread::maps;
+use codeco_membership::spread::maps::{self, PeerVersions};
 use codeco_membership::spread::sender::GossipSource;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::gossip::{Hint, MapVersion, SealedDelta};
@@ -45,16 +45,12 @@ impl GossipSource for &SharedState {
         &self,
         since: u64,
         peer: MemberId,
-        known: &BTreeMap<MemberId, MapVersion>,
+        known: &PeerVersions,
     ) -> Vec<(MemberId, MapVersion)> {
         self.map_change_log.lock().unwrap_or_else(PoisonError::into_inner).newer_than_peer(since, peer, known)
     }
 
-    fn requested_deltas(
-        &self,
-        wants: &BTreeSet<MemberId>,
-        known: &BTreeMap<MemberId, MapVersion>,
-    ) -> Vec<SealedDelta> {
+    fn requested_deltas(&self, wants: &BTreeSet<MemberId>, known: &PeerVersions) -> Vec<SealedDelta> {
         self.with_views(|views| maps::requested_deltas(self.own.cluster(), views, wants, known))
     }
 
