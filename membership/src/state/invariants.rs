@@ -1,6 +1,6 @@
 //! Assertions on each change of a fact map, in debug builds only. They hold for any delta.
 
-use codeco_protocol::gossip::MapVersion;
+use codeco_protocol::gossip::{FactKey, MapVersion};
 
 use super::{FACTS_MAX, Map, OwnState, REMOVALS_MAX, entry_checksum};
 
@@ -28,6 +28,11 @@ impl Map {
                 checksums.fold(0, u64::wrapping_add),
                 "the sum of a map matches its facts"
             );
+            let mut fixed = [const { None }; FactKey::FIXED_COUNT];
+            for (key, (_, fact)) in &self.facts {
+                FactKey::fixed_index_of(key).into_iter().for_each(|index| fixed[index] = Some(fact.clone()));
+            }
+            debug_assert_eq!(self.fixed, fixed, "the index of fixed keys matches the facts");
         }
     }
 }

@@ -36,6 +36,9 @@ struct Map {
     latest: MapVersion,
     /// Facts are reference-counted, so that deltas can share them.
     facts: BTreeMap<String, (u64, Arc<Fact>)>,
+    /// The facts with fixed keys again. A hub reads them from every view for each `apply`, and a search among
+    /// the keys of applications and copies would make that slower the more there are.
+    fixed: [Option<Arc<Fact>>; FactKey::FIXED_COUNT],
     // Tombstones: the keys of removed facts, by version.
     removals: BTreeMap<u64, String>,
     // Removals up to this version are no longer known, so a receiver at an earlier version gets the whole
@@ -54,12 +57,25 @@ impl Map {
             self.sum = self.sum.wrapping_sub(entry_checksum(&key, *old));
             self.seals.remove(old);
         }
+        if let Some(index) = FactKey::fixed_index_of(&key) {
+            self.fixed[index] = Some(Arc::clone(&fact));
+        }
         self.facts.insert(key, (version, fact));
+    }
+
+    fn fact(&self, key: &FactKey) -> Option<&Fact> {
+        match key.fixed_index() {
+            Some(index) => self.fixed[index].as_deref(),
+            None => self.facts.get(&*key.text()).map(|(_, fact)| &**fact),
+        }
     }
 
     /// Removes a fact. Returns `true` if it existed.
     fn drop_fact(&mut self, key: &str) -> bool {
         let Some((old, _)) = self.facts.remove(key) else { return false };
+        if let Some(index) = FactKey::fixed_index_of(key) {
+            self.fixed[index] = None;
+        }
         self.sum = self.sum.wrapping_sub(entry_checksum(key, old));
         self.seals.remove(&old);
         true
@@ -231,7 +247,7 @@ impl OwnState {
     /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
-        self.map.facts.get(&*key.text()).map(|(_, fact)| &**fact)
+        self.map.fact(key)
     }
 
     /// Returns this map as other members would see it now.
@@ -356,8 +372,9 @@ impl View {
     /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
-        let key = &*key.text();
-        self.direct.get(key).or_else(|| self.map.facts.get(key).map(|(_, fact)| fact)).map(|fact| &**fact)
+        let may_be_direct = matches!(key, FactKey::App(_) | FactKey::Load | FactKey::Energy);
+        let direct = may_be_direct.then(|| self.direct.get(&*key.text())).flatten();
+        direct.map(|fact| &**fact).or_else(|| self.map.fact(key))
     }
 
     /// Returns a number that grows with every change of the facts within one life.

@@ -26,7 +26,33 @@ macro_rules! fact_keys {
             Replica(ReplicaId),
         }
 
+        /// The fixed keys, which a member has at most once each.
+        enum Fixed {
+            $($name,)*
+        }
+
         impl FactKey {
+            /// Number of fixed keys: all but those of applications and copies.
+            pub const FIXED_COUNT: usize = [$($text,)*].len();
+
+            /// Returns the position among the fixed keys. It is never stored or sent.
+            #[must_use]
+            pub fn fixed_index(&self) -> Option<usize> {
+                match self {
+                    $(Self::$name => Some(Fixed::$name as usize),)*
+                    Self::App(_) | Self::Replica(_) => None,
+                }
+            }
+
+            /// Like `fixed_index`, for a received key.
+            #[must_use]
+            pub fn fixed_index_of(key: &str) -> Option<usize> {
+                match key {
+                    $($text => Some(Fixed::$name as usize),)*
+                    _ => None,
+                }
+            }
+
             /// The key on the wire. Signatures cover it, so it never changes.
             #[must_use]
             pub fn text(&self) -> Cow<'static, str> {
