@@ -110,20 +110,40 @@ pub(crate) async fn send_oversized(
     assert!(!matches!(answer, Ok(Some(_))), "an answer to an oversized message");
 }
 
-/// Sends the messages to `to` on a new gossip stream, waits until they are read, and disconnects.
-pub(crate) async fn gossip(credentials: &Credentials, to: SocketAddr, messages: &[GossipMessage]) {
+/// A connection that is closed when dropped.
+///
+/// An acknowledgement only says that data has arrived, and a member discards what it has not read when a
+/// connection ends. So a test keeps this until it has seen the effect of what it sent.
+#[must_use]
+pub(crate) struct OpenConnection {
+    connection: PeerConnection,
+    _transport: Transport,
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        self.connection.close(codeco_transport::CloseReason::Unneeded);
+    }
+}
+
+/// Sends the messages to `to` on a new gossip stream, and waits until they have arrived.
+pub(crate) async fn gossip(
+    credentials: &Credentials,
+    to: SocketAddr,
+    messages: &[GossipMessage],
+) -> OpenConnection {
     let (_transport, connection) = connected(credentials, to).await;
     let (mut send, _receive) = connection.open_bi(StreamKind::Gossip).await.unwrap();
     for message in messages {
         // The peer may have closed the stream.
         if codeco_transport::write_frame(&mut send, message, WAIT_TIMEOUT).await.is_err() {
-            return;
+            break;
         }
     }
     let _ = send.finish();
     // Wait until the data is acknowledged or the connection is refused.
-    let _ = timeout(WAIT_TIMEOUT, send.stopped()).await.expect("the peer reads the messages");
-    connection.close(codeco_transport::CloseReason::Unneeded);
+    let _ = timeout(WAIT_TIMEOUT, send.stopped()).await.expect("the peer takes the messages");
+    OpenConnection { connection, _transport }
 }
 
 /// Obtains from `to` the relayed facts of another member of its cluster, from version zero and with the
@@ -162,16 +182,17 @@ pub(crate) async fn fetch_relayed_facts(credentials: &Credentials, to: SocketAdd
 }
 
 /// Sends `count` probes as fast as possible.
-pub(crate) async fn flood_of_probes(credentials: &Credentials, to: SocketAddr, count: u32) {
+pub(crate) async fn flood_of_probes(credentials: &Credentials, to: SocketAddr, count: u32) -> OpenConnection {
     let (_transport, connection) = connected(credentials, to).await;
     for sequence in 0..count {
         let probe = wire::encode(&Probe::Ping { sequence, reverse_path_ok: true, view: 0 }).unwrap();
         if connection.send_datagram_wait(probe.into()).await.is_err() {
-            return;
+            break;
         }
     }
     // A round trip on a stream shows that the earlier datagrams have been sent.
     let _ = inspect(&connection, &codeco_actors::fabric::InspectRequest::Events).await;
+    OpenConnection { connection, _transport }
 }
 
 /// Sends control messages over a new actor session, as a real member does. Returns the number of messages in

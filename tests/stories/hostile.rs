@@ -79,27 +79,30 @@ fn attacks_are_refused_logged_once_and_disturb_nothing() {
 
 impl AttackedFleet {
     /// Runs `attack` `TIMES` times, and checks that `member` refuses it for `reason` and logs that once.
-    fn assert_refused(&self, member: &str, reason: &str, text: &str, attack: impl FnMut()) {
+    fn assert_refused<T>(&self, member: &str, reason: &str, text: &str, attack: impl FnMut() -> T) {
         let metric = format!("codeco_transport_refusals_total{{reason=\"{reason}\"}}");
         let text = format!("{reason}: {text}");
         self.assert_counted(member, &metric, ("ConnectionRefused", &text), attack);
     }
 
     /// Runs `attack` `TIMES` times. Checks that `metric` counts each, that `member` logs one warning event
-    /// with this reason and text, and that no replica is disturbed.
-    fn assert_counted(
+    /// with this reason and text, and that no replica is disturbed. What an attack returns is kept until the
+    /// attack is counted.
+    fn assert_counted<T>(
         &self,
         member: &str,
         metric: &str,
         (event, text): (&str, &str),
-        mut attack: impl FnMut(),
+        mut attack: impl FnMut() -> T,
     ) {
-        let before = self.stage.metric(member, metric);
-        (0..TIMES).for_each(|_| attack());
-        until(&format!("{member} to count {metric}"), || match self.stage.metric(member, metric) - before {
-            counted if counted >= TIMES as f64 => Ok(()),
-            counted => Err(counted.to_string()),
-        });
+        for _ in 0..TIMES {
+            let before = self.stage.metric(member, metric);
+            let _kept = attack();
+            until(&format!("{member} to count {metric}"), || match self.stage.metric(member, metric) {
+                counted if counted > before => Ok(()),
+                counted => Err(counted.to_string()),
+            });
+        }
         let event_view = self.stage.event(member, event, text, TIMES);
         assert_eq!(event_view["type"], "Warning", "{event_view}");
         self.assert_logged_once(member, &event_view);
@@ -272,7 +275,7 @@ impl AttackedFleet {
             (forge(&|forged| forged.chain.clone_from(&own_chain)), "came with facts of"),
         ] {
             self.assert_refused(member, "forged", &format!("{}: gossip: ", forger.identity()), || {
-                self.runtime.block_on(attacker::gossip(&forger, to, std::slice::from_ref(&message)));
+                self.runtime.block_on(attacker::gossip(&forger, to, std::slice::from_ref(&message)))
             });
             self.stage.event(member, "ConnectionRefused", text, TIMES);
         }
@@ -289,7 +292,7 @@ impl AttackedFleet {
         for member in ["edge-1/node-1", "edge-1/node-2"] {
             let replayed = [relayed.clone(), earlier.clone()].map(GossipMessage::Sealed);
             let messages: Vec<GossipMessage> = std::iter::repeat_n(replayed, 20).flatten().collect();
-            self.runtime.block_on(attacker::gossip(&replayer, self.stage.udp(member), &messages));
+            let _open = self.runtime.block_on(attacker::gossip(&replayer, self.stage.udp(member), &messages));
             self.stage.assert_undisturbed(&self.tokens, "repeated facts");
         }
         // Facts are relayed only within a cluster, never to a hub.
@@ -300,7 +303,7 @@ impl AttackedFleet {
                 &replayer,
                 self.stage.udp("hub"),
                 std::slice::from_ref(&message),
-            ));
+            ))
         });
     }
 
@@ -309,14 +312,14 @@ impl AttackedFleet {
         let to = self.stage.udp("edge-1/node-2");
         let text = format!("{}: more probes than a member sends are dropped", flooder.identity());
         self.assert_refused("edge-1/node-2", "flood", &text, || {
-            self.runtime.block_on(attacker::flood_of_probes(&flooder, to, 5_000));
+            self.runtime.block_on(attacker::flood_of_probes(&flooder, to, 5_000))
         });
         let rumor = Rumor::Accused { member: MemberId(7), life: Default::default() };
         // 200 messages of 256 rumors each.
         let rumors = vec![GossipMessage::Rumors(vec![rumor; 256]); 200];
         let text = format!("{}: more rumors than a member has to tell are dropped", flooder.identity());
         self.assert_refused("edge-1/node-2", "flood", &text, || {
-            self.runtime.block_on(attacker::gossip(&flooder, to, &rumors));
+            self.runtime.block_on(attacker::gossip(&flooder, to, &rumors))
         });
     }
 
