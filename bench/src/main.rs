@@ -6,6 +6,7 @@
 
 mod actor_call;
 mod bars;
+mod burst;
 mod churn;
 mod energy;
 mod failover;
@@ -64,6 +65,8 @@ enum Bench {
     /// Run a child process of `actor-call` (internal).
     #[command(hide = true)]
     ActorCallProcess(actor_call::ProcessOptions),
+    /// Create many CodecoApps at once on a real API server, in rounds, and measure the time until all are ready.
+    Burst(burst::Options),
     /// Simulate days of application churn and node loss, against the policies of known schedulers.
     Churn(churn::Options),
     /// Simulate the energy use of a mixed fleet over days, against the policies of known schedulers.
@@ -164,6 +167,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
         Bench::Simulator(options) => Ok(Some(simulator::run(options, arguments.seed, bars)?)),
         Bench::Sites(options) => Ok(Some(sites::run(options, arguments.seed, bars)?)),
         Bench::Submit(options) => Ok(Some(submit::run(options, arguments.seed, bars)?)),
+        Bench::Burst(options) => Ok(Some(burst::run(options, arguments.seed, bars)?)),
         Bench::Watching(options) => Ok(Some(watching::run(options, arguments.seed, bars)?)),
     }
 }

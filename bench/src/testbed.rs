@@ -44,6 +44,15 @@ pub(crate) struct Testbed {
 impl Testbed {
     /// Starts the fleet and points the command line at its hub.
     pub(crate) fn start(shape: FleetShape, polling: Polling) -> Result<Self, Error> {
+        Self::start_with_hub_args(shape, polling, Vec::new())
+    }
+
+    /// Like [`Self::start`], with further arguments for the hub.
+    pub(crate) fn start_with_hub_args(
+        shape: FleetShape,
+        polling: Polling,
+        hub_args: Vec<OsString>,
+    ) -> Result<Self, Error> {
         let folder = tempfile::tempdir()?;
         let program = vec![std::env::current_exe()?.into_os_string(), crate::CODECO.into()];
         let mut fleet = LocalFleet::prepare(LocalOptions {
@@ -54,7 +63,7 @@ impl Testbed {
             runtime: shape.runtime,
             faults: false,
             agent_args: shape.agent_args,
-            hub_args: Vec::new(),
+            hub_args,
         })?;
         fleet.start()?;
         let contexts = folder.path().join("contexts.yaml");
