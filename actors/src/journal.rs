@@ -15,6 +15,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::marker::PhantomData;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use codeco_protocol::journal::{self as format, HEADER_LEN, JournalError, header};
@@ -24,6 +25,9 @@ use codeco_protocol::wire::WireMessage;
 pub const JOURNAL_LEN_MAX: u64 = 1 << 30;
 /// A journal is compacted once it is this long and most of its records are obsolete.
 const COMPACT_FROM: u64 = 1 << 20;
+
+/// File mode of a journal: specifications in it may hold passwords.
+const MODE: u32 = 0o600;
 
 /// A journal of records of one type.
 #[derive(Debug)]
@@ -69,6 +73,7 @@ impl<R: WireMessage> Journal<R> {
             .write(true)
             .create(true)
             .truncate(false)
+            .mode(MODE)
             .open(path)
             .map_err(io_error("open"))?;
         let len = file.metadata().map_err(io_error("read the length"))?.len();
@@ -79,6 +84,8 @@ impl<R: WireMessage> Journal<R> {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).map_err(io_error("read"))?;
         let (records, valid_len) = format::read(path, &bytes)?;
+        // Earlier versions made journals readable by all. A file system without modes may refuse this.
+        let _ = file.set_permissions(std::fs::Permissions::from_mode(MODE));
         let torn = len - valid_len;
         // The file is new, or even its header is torn: start it afresh.
         if valid_len == 0 {
@@ -97,7 +104,12 @@ impl<R: WireMessage> Journal<R> {
             file.set_len(valid_len).map_err(io_error("cut off a torn record"))?;
         }
         // A killed process may have written without syncing. The records just read may exist only in the page
-        // cache, and other members are about to rely on them.
+        // cache, and other members are about to rely on them. After a failed sync Linux also marks such pages
+        // clean, and the next sync skips them (Rebello et al., «Can Applications Recover from fsync Failures?»,
+        // USENIX ATC 2020). Only the last write can be affected, so it is repeated.
+        let valid = &bytes[..usize::try_from(valid_len).unwrap_or(bytes.len())];
+        let start = format::start_of_last_write(valid);
+        file.write_all_at(&valid[start..], start as u64).map_err(io_error("write"))?;
         file.sync_all().map_err(io_error("sync"))?;
         // The same holds for the rename with which a compaction replaced the old file.
         sync_folder(path).map_err(io_error("sync the folder"))?;
@@ -148,19 +160,28 @@ impl<R: WireMessage> Journal<R> {
     /// until the new one is complete and synced.
     ///
     /// # Errors
-    /// [`JournalError`]; the old file is still in use then.
+    /// [`JournalError`]. The old file is still in use then or, if it was already replaced, the journal accepts
+    /// no more records.
     pub fn compact(&mut self, records: &[R], writer: &str) -> Result<(), JournalError> {
         let temporary = self.path.with_extension("new");
         let mut bytes = header(writer).to_vec();
         for batch in records.chunks(1_024) {
             bytes.extend(self.encode(batch)?);
         }
-        let mut file = File::create(&temporary).map_err(|source| self.io_error("create", source))?;
+        let mut file = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(MODE)
+            .open(&temporary)
+            .map_err(|source| self.io_error("create", source))?;
         file.write_all(&bytes).map_err(|source| self.io_error("write", source))?;
         file.sync_all().map_err(|source| self.io_error("sync", source))?;
         std::fs::rename(&temporary, &self.path).map_err(|source| self.io_error("rename", source))?;
+        // Stays set if the sync fails: a crash could then bring back either file.
+        let was_broken = std::mem::replace(&mut self.broken, true);
         sync_folder(&self.path).map_err(|source| self.io_error("sync the folder", source))?;
-        self.file = file;
+        (self.file, self.broken) = (file, was_broken);
         self.len = bytes.len() as u64;
         self.compacted_len = self.len;
         Ok(())

@@ -153,6 +153,16 @@ pub fn read<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), 
     read_batches(path, bytes)
 }
 
+/// Returns the offset of the last batch in the valid part of a journal, or 0 if it has only its header.
+#[must_use]
+pub fn start_of_last_write(valid: &[u8]) -> usize {
+    let (mut start, mut next) = (0, HEADER_LEN);
+    while let Some(len) = valid.get(next..).and_then(<[u8]>::first_chunk) {
+        (start, next) = (next, next + 8 + u32::from_le_bytes(*len) as usize);
+    }
+    start
+}
+
 /// Reads all batches. Returns the records and the length of the valid part.
 fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), JournalError> {
     let mut records = Vec::new();

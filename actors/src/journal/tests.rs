@@ -43,6 +43,29 @@ fn journal_survives_truncation_anywhere_in_its_last_batch() {
 }
 
 #[test]
+fn opening_writes_the_last_batch_again_and_makes_the_file_private() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("j");
+    let mut journal = open(&path).journal;
+    assert_eq!(format::start_of_last_write(&std::fs::read(&path).unwrap()), 0);
+    journal.append(&[line("one")]).unwrap();
+    let first_batch_end = std::fs::read(&path).unwrap().len();
+    journal.append(&[line("two"), line("three")]).unwrap();
+    let whole = std::fs::read(&path).unwrap();
+    assert_eq!(format::start_of_last_write(&whole), first_batch_end);
+
+    journal.file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    journal.file.set_permissions(std::fs::Permissions::from_mode(0o644)).unwrap();
+    let mut journal = open(&path).journal;
+    let metadata = || std::fs::metadata(&path).unwrap();
+    assert_ne!(metadata().modified().unwrap(), std::time::UNIX_EPOCH, "nothing was written");
+    assert_eq!(std::fs::read(&path).unwrap(), whole);
+    assert_eq!(metadata().permissions().mode() & 0o777, 0o600);
+    journal.compact(&[line("one")], "test").unwrap();
+    assert_eq!(metadata().permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
 fn journal_with_a_flipped_bit_before_its_end_is_refused_and_left_untouched() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("j");
