@@ -39,6 +39,11 @@ const LEGACY_NODE: [(&str, &str); 4] = [
     ("kepler_node_gpu_joules_total", "gpu"),
 ];
 
+/// Zones of hwmon sensors, of which the first that exists stands for the node. The order is that of
+/// `PrimaryEnergyZone` in Kepler's `internal/device/hwmon_power_meter.go`.
+const HWMON_ZONES: [&str; 10] =
+    ["socket", "cpu", "core", "ppt", "ppt0", "ppt1", "core_power", "io_power", "soc", "platform"];
+
 /// The reason for rejecting a response. No part of a rejected response is used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeplerError {
@@ -130,7 +135,9 @@ pub fn read_kepler(
                 let Some((_, zone)) = LEGACY_NODE.iter().find(|(name, _)| *name == sample.name) else {
                     continue;
                 };
-                let name = format!("{zone} {} {}", sample.label("package"), sample.label("mode"));
+                // From 0.11 on, GPUs have the label `gpu` in place of `package`.
+                let device = sample.label("package") + &sample.label("gpu");
+                let name = format!("{zone} {device} {}", sample.label("mode"));
                 let counted = Zone { name: name.clone(), value: sample.value, kind: CounterKind::FromZero };
                 zones.insert(((*zone).to_owned(), name), counted);
             }
@@ -144,10 +151,20 @@ pub fn read_kepler(
     }
     // Zones overlap: use `psys` alone if it is present, else the top-level zones. `core` and `uncore` never
     // count.
-    let has_psys = zones.keys().any(|(part, _)| part == "psys");
+    let has = |zone: &str| zones.keys().any(|(part, _)| part == zone);
+    let has_psys = has("psys");
+    // Without RAPL, zones have the names of their sensors, and nothing says which of them overlap.
+    let sensor = if has_psys || has("package") || has("") {
+        None
+    } else {
+        let any =
+            zones.keys().map(|(part, _)| part.as_str()).find(|part| !["dram", "other", "gpu"].contains(part));
+        HWMON_ZONES.into_iter().find(|zone| has(zone)).or(any).map(str::to_owned)
+    };
     let is_included = |part: &str| match part {
         "psys" => true,
         "package" | "dram" | "other" | "gpu" => !has_psys,
+        _ if sensor.as_deref() == Some(part) => true,
         // Container counters before 0.10 have no zone, and always count.
         other => other.is_empty(),
     };
@@ -300,6 +317,31 @@ kepler_pod_cpu_joules_total{node_name="n",pod_id="2",pod_name="dns",pod_namespac
             "kepler_node_cpu_joules_total{zone=\"package-0\",path=\"a\"} 5\nkepler_node_cpu_joules_total{zone=\"psys\",path=\"b\"} 9\n",
         );
         assert_eq!(found.unwrap().zones.iter().map(|zone| zone.value.0).collect::<Vec<_>>(), [9_000_000]);
+    }
+
+    #[test]
+    fn one_hwmon_sensor_and_every_gpu_count() {
+        let joules =
+            |text: &str| read(text).unwrap().zones.iter().map(|zone| zone.value.0 / 1_000_000).sum::<u64>();
+        let board = r#"kepler_node_cpu_joules_total{path="/sys/class/hwmon/hwmon1",zone="soc"} 7
+kepler_node_cpu_joules_total{path="/sys/class/hwmon/hwmon1",zone="ppt"} 20
+kepler_pod_cpu_joules_total{pod_name="web",pod_namespace="shop",zone="soc"} 1
+kepler_pod_cpu_joules_total{pod_name="web",pod_namespace="shop",zone="ppt"} 3
+"#;
+        assert_eq!(joules(board), 20);
+        assert_eq!(
+            read(board).unwrap().pods[&pod("web")].values().map(|energy| energy.0).sum::<u64>(),
+            3_000_000
+        );
+        assert_eq!(
+            joules("kepler_node_cpu_joules_total{zone=\"vdd_in\"} 5\n"),
+            5,
+            "a sensor of an unknown name"
+        );
+        let gpus = r#"kepler_node_gpu_joules_total{gpu="0",gpu_uuid="a"} 100
+kepler_node_gpu_joules_total{gpu="1",gpu_uuid="b"} 200
+"#;
+        assert_eq!(joules(&format!("{board}{gpus}")), 320);
     }
 
     #[test]
