@@ -33,13 +33,15 @@ spec:
   egress:
     # Members that can be dialled, at whatever port they are seen.
     - ports:
-        - port: 1
-          endPort: 65535
-          protocol: UDP
+        - protocol: UDP
     - ports:
         - port: 443
           protocol: TCP
         - port: 6443
+          protocol: TCP
+        - port: 8443
+          protocol: TCP
+        - port: 16443
           protocol: TCP
 
 ---
@@ -915,6 +917,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: CODECO_POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: CODECO_STATE
               value: /var/lib/codeco/hub
             - name: CODECO_LISTEN

@@ -29,16 +29,43 @@ spec:
         - port: http
           protocol: TCP
   egress:
-    # Hubs and other members, at whatever port they are seen.
+    # Hubs and other members, at whatever port they are seen, and DNS. A range would need `endPort`, which some plugins ignore.
     - ports:
-        - port: 1
-          endPort: 65535
-          protocol: UDP
+        - protocol: UDP
     - ports:
+        # DNS, for answers too long for UDP.
+        - port: 53
+          protocol: TCP
         - port: 443
           protocol: TCP
         - port: 6443
           protocol: TCP
+        - port: 8443
+          protocol: TCP
+        - port: 16443
+          protocol: TCP
+
+---
+# Source: codeco-node-agent/templates/guards.yaml
+# GKE admits pods of this class only to a namespace that has a quota for it.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: codeco-node-agent
+  namespace: codeco
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  hard:
+    pods: 10k
+  scopeSelector:
+    matchExpressions:
+      - scopeName: PriorityClass
+        operator: In
+        values: [system-node-critical]
 
 ---
 # Source: codeco-node-agent/templates/guards.yaml
@@ -343,10 +370,27 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
-  # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [list, watch]
+    verbs: [list, watch, create, patch, delete]
+  # Why a pod does not start.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  # Where a pod's volumes are, or can be made.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get, patch]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get, list, patch]
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses, csidrivers]
+    verbs: [get]
+  - apiGroups: [storage.k8s.io]
+    resources: [csistoragecapacities]
+    verbs: [list]
+  # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters]
     verbs: [list, watch, create]

@@ -1,6 +1,7 @@
 # For clusters with Prometheus' operator: kubectl apply -f deploy/monitoring/prometheus-operator.yaml
 #
 # Pods of agents and hubs are scraped where they serve /metrics, at a port named `http` (--http 0.0.0.0:7401).
+# kube-prometheus-stack uses both objects only if they have its label: kubectl label -f FILE release=RELEASE
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -8,6 +9,9 @@ metadata:
   labels:
     app.kubernetes.io/part-of: codeco
 spec:
+  # Without this, only pods in the namespace of this object are found.
+  namespaceSelector:
+    any: true
   selector:
     matchLabels:
       app.kubernetes.io/part-of: codeco

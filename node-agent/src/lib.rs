@@ -5,6 +5,7 @@
 pub mod agent;
 pub mod give;
 pub mod guard;
+mod kubernetes;
 pub mod program;
 pub mod replica;
 pub mod runtime;

@@ -144,6 +144,10 @@ pub enum ClosedReason {
     Rejected(String),
 }
 
+/// Start of the text of [`ClosedReason::Rejected`] from a node that cannot get the replica's volume. It is a
+/// text and no variant, so that leads of every version can read the message.
+pub const NO_VOLUME: &str = "no volume: ";
+
 /// The requirements of one replica in a bid request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Demand {

@@ -12,6 +12,7 @@ use crate::units::Micros;
 use crate::workload::{ChannelSpec, WorkloadSpec};
 
 pub(crate) const EACH: &str = "CODECO_EACH";
+const MAX_UNAVAILABLE: &str = "CODECO_MAX_UNAVAILABLE";
 pub(crate) const MIN_READY: &str = "CODECO_MIN_READY_US";
 pub(crate) const SCHEDULE: &str = "CODECO_SCHEDULE";
 pub(crate) const VALUES: &str = "CODECO_VALUES";
@@ -41,6 +42,18 @@ impl WorkloadSpec {
             "cluster" => Some(Each::Cluster),
             _ => None,
         }
+    }
+
+    /// Records the service's disruption budget for the lead of a cluster.
+    pub fn set_max_unavailable(&mut self, count: u32) {
+        self.set_setting(MAX_UNAVAILABLE, Some(count).filter(|count| *count > 1));
+    }
+
+    /// Returns the number of the service's pods in one cluster that Kubernetes may evict at a time. It is at
+    /// least one, because an eviction cannot start the next copy first.
+    #[must_use]
+    pub fn evictable(&self) -> u32 {
+        self.setting(MAX_UNAVAILABLE).and_then(|text| text.parse().ok()).unwrap_or(1).max(1)
     }
 
     /// Returns the job's schedule, if it has one.

@@ -58,6 +58,12 @@ impl FakeKepler {
         })
     }
 
+    /// The port, on loopback.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.address.port()
+    }
+
     /// URL of the metrics endpoint.
     #[must_use]
     pub fn url(&self) -> String {

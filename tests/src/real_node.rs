@@ -122,6 +122,24 @@ impl Containers {
         signal(&self.process, if frozen { Signal::STOP } else { Signal::CONT });
     }
 
+    /// Ends containerd and starts it again, as a package update does. Containers keep running.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn restart(&mut self) -> Result<(), TestError> {
+        signal(&self.process, Signal::TERM);
+        let _ = self.process.wait();
+        let config = format!("--config={}", self.folder.join("containerd.toml").display());
+        self.process = spawn(Path::new("containerd"), &[config], &self.folder)?;
+        until("containerd answers", || self.ctr(&["version"]).map(drop))
+    }
+
+    /// The log of containerd since its last start.
+    #[must_use]
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.folder.join("containerd.log")).unwrap_or_default()
+    }
+
     fn ctr(&self, arguments: &[&str]) -> Result<String, String> {
         run(Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io"]).args(arguments))
     }
@@ -201,6 +219,11 @@ impl RealNode {
     #[must_use]
     pub fn containers(&self) -> &Containers {
         &self.containers
+    }
+
+    /// The node's container runtime, to restart it.
+    pub fn containers_mut(&mut self) -> &mut Containers {
+        &mut self.containers
     }
 }
 

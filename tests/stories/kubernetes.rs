@@ -158,6 +158,24 @@ fn kepler(cluster: Arc<Cluster>, node: String) -> FakeKepler {
     FakeKepler::start(metrics).unwrap()
 }
 
+/// Gives a node a pod as Kepler's chart makes it, whose address is that of the fake.
+fn add_kepler_pod(cluster: &Cluster, node: &str) {
+    let labels = format!("{{app.kubernetes.io/name: kepler, node: {node}}}");
+    let daemons = format!(
+        "{{apiVersion: apps/v1, kind: DaemonSet, metadata: {{name: kepler-{node}}}, spec: {{selector: {{matchLabels: {labels}}}, \
+         template: {{metadata: {{labels: {labels}}}, spec: {{nodeName: {node}, containers: [{{name: a, image: a}}]}}}}}}}}"
+    );
+    cluster.kubectl(&["create", "-f", "-"], &daemons).unwrap();
+    cluster
+        .kubectl(&["rollout", "status", &format!("daemonset/kepler-{node}"), "--timeout=60s"], "")
+        .unwrap();
+    let pod = cluster.kubectl(&["get", "pods", "-l", &format!("node={node}"), "-o", "name"], "").unwrap();
+    let status = r#"{"status":{"podIP":"127.0.0.1","podIPs":[{"ip":"127.0.0.1"}]}}"#;
+    cluster
+        .kubectl(&["patch", pod.trim(), "--subresource=status", "--type=merge", "-p", status], "")
+        .unwrap();
+}
+
 fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let (_folder, cluster) = cluster();
     // The nodes are simulated by the tool kwok.
@@ -169,6 +187,8 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     };
     cluster.add_nodes(&[node(1), node(2), node(3)]).unwrap();
     cluster.kubectl(&["create", "-f", "-"], FOREIGN).unwrap();
+    add_kepler_pod(&cluster, "node-2");
+    add_kepler_pod(&cluster, "node-3");
     let kubeconfig = cluster.kubeconfig();
     // The lease outlasts an agent's restart.
     let shape = FleetShape { clusters: 1, ..SHAPE };
@@ -177,7 +197,10 @@ fn replicas_run_as_pods_beside_foreign_pods_and_survive_agent_restarts() {
     let mut fleet = Fleet::start_placed(shape, false, |local| {
         local.run_pods("edge-1", &kubeconfig);
         for (agent, kepler) in keplers.iter().enumerate() {
-            local.add_agent_args(agent, ["--kepler", &*kepler.url(), "--energy-ms", "1000"]);
+            // The first agent is given Kepler's address. The others must find its pod.
+            let (url, port) = (kepler.url(), kepler.port().to_string());
+            let source = if agent == 0 { ["--kepler", &url] } else { ["--kepler-port", &port] };
+            local.add_agent_args(agent, source.into_iter().chain(["--energy-ms", "1000"]));
         }
         local.add_hub_arg(format!("--kubeconfig={}", kubeconfig.display()).into());
     })

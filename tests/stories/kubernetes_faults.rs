@@ -316,7 +316,7 @@ fn cluster_and_spec_changes_during_placement_lose_no_pod() {
     });
     case(&mut bed, "a node is drained with kubectl", |bed| {
         bed.start_app();
-        let drain = ["drain", "node-3", "--force", "--delete-emptydir-data", "--timeout=60s"];
+        let drain = ["drain", "node-3", "--timeout=60s"];
         bed.cluster.kubectl(&drain, "").unwrap();
         let pods = bed.settle("first");
         assert!(pods.iter().all(|pod| pod.node != "node-3"), "some are back on a cordoned node");

@@ -23,7 +23,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A manifest with one fenced replica, pinned to `node` if given.
-fn fenced_app(app: &str, node: Option<&str>) -> String {
+pub(crate) fn fenced_app(app: &str, node: Option<&str>) -> String {
     let selector = node.map(|node| format!("nodeSelector: {{kubernetes.io/hostname: {node}}}"));
     format!(
         "
@@ -57,7 +57,7 @@ fn env_variable(pid: i32, name: &str) -> Option<String> {
 }
 
 /// Fencing token and process id of each process of an application.
-fn processes(app: &str) -> BTreeSet<(String, i32)> {
+pub(crate) fn processes(app: &str) -> BTreeSet<(String, i32)> {
     let token_and_pid = |pid: i32| {
         (env_variable(pid, ENV_APP)? == app).then_some((env_variable(pid, ENV_FENCING_TOKEN)?, pid))
     };
@@ -76,17 +76,17 @@ fn containers(app: &str) -> BTreeSet<std::path::PathBuf> {
     processes(app).into_iter().filter_map(mount_namespace).collect()
 }
 
-struct GuardStage {
-    fleet: Fleet,
+pub(crate) struct GuardStage {
+    pub(crate) fleet: Fleet,
     // The real nodes, of agents 1 and 2. Agent `n` runs on `nodes[n - 1]`.
-    nodes: [RealNode; 2],
-    cluster: Cluster,
-    _folder: TempDir,
+    pub(crate) nodes: [RealNode; 2],
+    pub(crate) cluster: Cluster,
+    pub(crate) folder: TempDir,
 }
 
 impl GuardStage {
     /// Starts a cluster whose first node is simulated and has no guard; the other two are real.
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let tools = kubernetes();
         let folder = codeco_tests::folder("codeco-guard-").unwrap();
         let mut cluster = Cluster::start(&tools, &folder.path().join("cluster"), "test").unwrap();
@@ -110,16 +110,16 @@ impl GuardStage {
             }
         })
         .unwrap();
-        Self { fleet, nodes, cluster, _folder: folder }
+        Self { fleet, nodes, cluster, folder }
     }
 
-    fn apply(&self, app: &str, manifest: &str) {
+    pub(crate) fn apply(&self, app: &str, manifest: &str) {
         let file = self.fleet.write_manifest(app, manifest).unwrap();
         self.fleet.codeco(&["apply", "-f", &file]).unwrap();
     }
 
     /// Waits for the single copy. Returns its token and the index of its agent.
-    fn await_single_copy(&self, app: &str) -> (String, usize) {
+    pub(crate) fn await_single_copy(&self, app: &str) -> (String, usize) {
         let found = self.fleet.until("one copy runs, and its agent knows", |fleet| {
             let running = tokens(app);
             let replicas = fleet.replicas().map_err(|e| e.to_string())?;
@@ -156,7 +156,7 @@ impl GuardStage {
         }
     }
 
-    fn agent_pid(&self, agent: usize) -> Pid {
+    pub(crate) fn agent_pid(&self, agent: usize) -> Pid {
         Pid::from_raw(i32::try_from(self.fleet.local.agents()[agent].pid().unwrap()).unwrap()).unwrap()
     }
 

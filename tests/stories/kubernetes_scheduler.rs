@@ -19,6 +19,7 @@ pub(crate) const STORIES: &[Story] = &[
     story!(kube_scheduler_and_ours_agree_on_feasibility_and_reasons, members: 8).needs(&KUBERNETES),
     story!(our_scheduler_runs_standard_workloads_and_reports_unschedulable_pods, members: 8)
         .needs(&KUBERNETES),
+    story!(our_scheduler_avoids_full_storage_and_refuses_device_claims, members: 3).needs(&KUBERNETES),
     story!(edge_cluster_authority_limits_the_scheduling_of_foreign_pods, members: 8).needs(&KUBERNETES),
 ];
 
@@ -357,6 +358,90 @@ fn our_scheduler_runs_standard_workloads_and_reports_unschedulable_pods() {
     apply_with_class(&cluster, URGENT);
     wait(&["wait", "--for=condition=Ready", "pod/urgent"]);
     assert!(events("Preempted").unwrap().contains("Preempted by pod default/urgent"));
+    // A finalizer keeps a victim, so that its condition can be read.
+    cluster.kubectl(&["delete", "pod", "urgent"], "").unwrap();
+    let kept = r#"{"metadata":{"finalizers":["example.com/keep"]}}"#;
+    wait(&["rollout", "status", "deployment/web"]);
+    for pod in pod_values("app=web", "metadata.name") {
+        cluster.kubectl(&["patch", "pod", &pod, "--type=merge", "-p", kept], "").unwrap();
+    }
+    apply_with_class(&cluster, URGENT);
+    crate::stage::until("a victim is marked as preempted", || {
+        let reasons = pod_values("app=web", "status.conditions[?(@.type==\"DisruptionTarget\")].reason");
+        if reasons.contains("PreemptionByScheduler") { Ok(()) } else { Err(format!("{reasons:?}")) }
+    });
+}
+
+/// A driver that reports room on the nodes with an SSD alone, a pod with a claim of it, and a pod with a device.
+const CLAIMS: &str = "
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: disks.example.com}
+spec: {storageCapacity: true}
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: made}
+provisioner: disks.example.com
+volumeBindingMode: WaitForFirstConsumer
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIStorageCapacity
+metadata: {name: roomy}
+storageClassName: made
+nodeTopology: {matchLabels: {disk: ssd}}
+capacity: 1Ti
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIStorageCapacity
+metadata: {name: full}
+storageClassName: made
+nodeTopology: {matchLabels: {disk: hdd}}
+capacity: 1Gi
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], storageClassName: made, resources: {requests: {storage: 2Gi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: store}
+spec:
+  schedulerName: codeco
+  containers: [{name: main, image: example.com/none}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: device}
+spec:
+  schedulerName: codeco
+  resourceClaims: [{name: gpu, resourceClaimName: gpu}]
+  containers: [{name: main, image: example.com/none}]
+";
+
+fn our_scheduler_avoids_full_storage_and_refuses_device_claims() {
+    let (_folder, cluster) = cluster();
+    cluster.add_nodes(&nodes()[..4]).unwrap();
+    let _running = start_scheduler(&cluster, Authority::Place);
+    cluster.kubectl(&["apply", "-f", "-"], CLAIMS).unwrap();
+    let await_text = |object: &str, path: &str, wanted: &str| {
+        crate::stage::until(&format!("{path} of {object} has {wanted:?}"), || {
+            let found = cluster.kubectl(&["get", object, &format!("-o=jsonpath={{{path}}}")], "").unwrap();
+            if found.contains(wanted) { Ok(found) } else { Err(found) }
+        })
+    };
+    await_text("pod/device", ".status.conditions[0].message", "does not allocate resourceClaims");
+    // The provisioner turns each node down, by removing the annotation.
+    let refuse_node = || {
+        let node =
+            await_text("pvc/data", r".metadata.annotations.volume\.kubernetes\.io/selected-node", "node-");
+        cluster.kubectl(&["annotate", "pvc", "data", "volume.kubernetes.io/selected-node-"], "").unwrap();
+        node
+    };
+    assert_eq!(BTreeSet::from([refuse_node(), refuse_node()]), ["node-0", "node-2"].map(String::from).into());
+    await_text("pod/store", ".status.conditions[0].message", "0/4 nodes are available");
 }
 
 /// Two Deployments: three replicas for kube-scheduler, and two for our scheduler.

@@ -2,6 +2,7 @@
 //! how stories run and fail, and CONTRIBUTING.md for how to run one.
 #![allow(clippy::unwrap_used)]
 
+mod addresses;
 mod adoption;
 mod attacker;
 mod brake;
@@ -24,7 +25,9 @@ mod kubernetes_faults;
 mod kubernetes_guard;
 mod kubernetes_hubs;
 mod kubernetes_install;
+mod kubernetes_pods;
 mod kubernetes_scheduler;
+mod kubernetes_volumes;
 mod learning;
 mod leaving;
 mod life;
@@ -63,6 +66,10 @@ fn main() -> ExitCode {
             kubernetes_install::life::STORIES,
             kubernetes_install::guide::STORIES,
             kubernetes_install::rights::STORIES,
+            kubernetes_install::platforms::STORIES,
+            kubernetes_volumes::STORIES,
+            kubernetes_pods::STORIES,
+            addresses::STORIES,
             relay::STORIES,
             learning::STORIES,
             kubernetes_examples::STORIES,

@@ -41,6 +41,8 @@ fn prometheus_rules_pass_their_tests_and_match_the_operator_manifest() {
     promtool(&["test", "rules", monitoring("rules.test.yaml").to_str().unwrap()], "");
     let read = |file| std::fs::read_to_string(monitoring(file)).unwrap();
     let (plain, operator) = (read("rules.yaml"), read("prometheus-operator.yaml"));
+    let monitor: Value = serde_yaml_ng::from_str(operator.split("\n---\n").next().unwrap()).unwrap();
+    assert_eq!(monitor["spec"]["namespaceSelector"]["any"], true, "pods are not in the monitor's namespace");
     // The lines from `groups:` on, without their indentation.
     let groups = |text: &str, indent: &str| -> Vec<String> {
         let lines = text.lines().skip_while(|line| !line.starts_with(&format!("{indent}groups:")));

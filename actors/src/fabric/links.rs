@@ -66,7 +66,7 @@ pub trait LinksObserver: Send + Sync + 'static {
 #[derive(Clone)]
 pub struct LinksConfig {
     /// Hubs to dial.
-    pub hubs: Vec<SocketAddr>,
+    pub hubs: crate::process::Hubs,
     /// Members of our cluster to dial, besides those that gossip names.
     pub peers: Vec<SocketAddr>,
     /// Hubs or leads to dial and to prefer as relays.
@@ -140,6 +140,8 @@ pub enum LinksMessage {
     Doubt(MemberId),
     /// The lead, the sessions or the home's needs may have changed.
     Changed,
+    /// The name of a hub has another address.
+    HubsMoved,
     /// Time has passed.
     Tick,
     /// Panics, to test supervision.
@@ -215,8 +217,9 @@ impl Actor for LinksActor {
         let cluster = self.shared_state.own.cluster().cloned();
         let mut targets = BTreeMap::new();
         let now = boot_now();
-        for hub in &self.config.hubs {
-            targets.insert(*hub, Target::new(ExpectedPeer::Hub, now));
+        let hub_changes = self.config.hubs.subscribe();
+        for hub in self.config.hubs.addresses() {
+            targets.insert(hub, Target::new(ExpectedPeer::Hub, now));
         }
         for peer in &self.config.peers {
             if let Some(cluster) = &cluster {
@@ -237,6 +240,7 @@ impl Actor for LinksActor {
         }
         let tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(accept(Arc::clone(&self.shared_state), self.myself.clone()))),
+            AbortOnDropHandle::new(tokio::spawn(dialling::follow_hubs(hub_changes, self.myself.clone()))),
             AbortOnDropHandle::new(tokio::spawn(tick(self.myself.clone(), Arc::clone(&self.alarm)))),
             AbortOnDropHandle::new(tokio::spawn(watch(Arc::clone(&self.shared_state), self.myself.clone()))),
             AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.shared_state).run_paced_flush())),
@@ -328,6 +332,7 @@ impl Actor for LinksActor {
             LinksMessage::Hints { from, hints } => self.on_hints(now, &from, hints, state),
             LinksMessage::Doubt(member) => self.drive_membership(now, MembershipInput::Doubt(member), state),
             LinksMessage::Changed => {}
+            LinksMessage::HubsMoved => self.update_hub_targets(now, state),
             LinksMessage::Tick => {
                 self.drive_membership(now, MembershipInput::Tick, state);
                 self.keep_up(now, state);

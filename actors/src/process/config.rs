@@ -68,7 +68,29 @@ pub fn parse_address(text: &str) -> Result<SocketAddr, String> {
     text.trim().parse().map_err(|_| format!("found {text:?}, {expected}: names of hosts are not looked up"))
 }
 
-/// Reads a list of such addresses in a file.
+/// Reads an address to listen on. IPv6 may come without brackets, because a pod spec writes
+/// `$(POD_IP):7400` for both families.
+///
+/// # Errors
+/// As [`parse_address`].
+pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
+    parse_address(text).or_else(|error| {
+        let bracketed = text.trim().rsplit_once(':').map(|(ip, port)| format!("[{ip}]:{port}"));
+        bracketed.and_then(|text| text.parse().ok()).ok_or(error)
+    })
+}
+
+/// Replaces `0.0.0.0` by `[::]` in a pod with an IPv6 address, where probes and peers would not reach it.
+#[must_use]
+pub fn in_family_of(pod: Option<std::net::IpAddr>, address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() && pod.is_some_and(|pod| pod.is_ipv6()) {
+        (std::net::Ipv6Addr::UNSPECIFIED, address.port()).into()
+    } else {
+        address
+    }
+}
+
+/// Reads a list of members' addresses in a file.
 ///
 /// # Errors
 /// As [`parse_address`].

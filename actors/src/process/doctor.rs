@@ -37,11 +37,16 @@ const CERTIFICATE_LOW_MS: u64 = 4 * 3_600_000;
 /// Runs all checks of this process.
 pub async fn check_up(member: &Arc<Member>) -> CheckUp {
     let hubs = member.hubs.get().cloned().unwrap_or_default();
-    let udp = join_all(hubs.into_iter().map(|hub| check_hub(member, hub)));
+    let udp = join_all(hubs.addresses().into_iter().map(|hub| check_hub(member, hub)));
     let state = member.state.clone();
     let disk = tokio::task::spawn_blocking(move || vec![journal_sync(&state), disk_free(&state)]);
     let (udp, own_port, disk) = tokio::join!(udp, check_own_port(member), disk);
     let mut checks = udp;
+    checks.extend(hubs.unresolved().into_iter().map(|(name, why)| {
+        let mut check = CheckView::new(format!("hub {name}"), Verdict::Failed, "looked up its name", why);
+        check.next = Some("check the name, and the DNS servers of this node".to_owned());
+        check
+    }));
     checks.extend(own_port);
     checks.extend(check_links(member));
     checks.extend(super::RelayStatus::of(member).check());

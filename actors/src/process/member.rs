@@ -100,7 +100,7 @@ pub struct Member {
     /// Folder for all persistent state.
     pub state: PathBuf,
     /// Hubs it dials, if it dials any.
-    pub hubs: OnceLock<Vec<SocketAddr>>,
+    pub hubs: OnceLock<super::Hubs>,
     /// True if members of other clusters cannot dial this one.
     pub dial_out_only: bool,
     fact: Mutex<MemberFact>,

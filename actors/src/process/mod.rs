@@ -8,6 +8,7 @@ mod doctor;
 mod drill;
 mod faults;
 mod health;
+mod hubs;
 mod identity;
 mod member;
 mod metrics;
@@ -16,12 +17,16 @@ mod profile;
 mod readiness;
 mod relays;
 
-pub use config::{ConfigError, addresses, load_file, parse_address, resolve_options, text_or_number};
+pub use config::{
+    ConfigError, addresses, in_family_of, load_file, parse_address, parse_listen, resolve_options,
+    text_or_number,
+};
 pub use daemon::{DaemonOptions, LogFormat, run_daemon};
 pub use doctor::{check_up, udp};
 pub use drill::{AffectedPeers, Fault, PAUSE_SECONDS_MAX};
 pub use faults::{Faults, Panic, panic_by};
 pub use health::serve_health;
+pub use hubs::{HubAddress, Hubs};
 pub use identity::{IdentityState, TrustUpdater};
 pub use member::{Member, MemberConfig, MemberError, report_supervision};
 pub use metrics::{Metric, MetricKind, MetricSpec, Samples, render};

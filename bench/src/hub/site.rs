@@ -64,7 +64,7 @@ pub(super) async fn start(
     let site = Arc::new(Site(shared_state.own.id));
     let seed = u64::try_from(shared_state.own.id.0 >> 64)?;
     let links = LinksConfig {
-        hubs: vec![hub],
+        hubs: codeco_actors::process::Hubs::new(&[codeco_actors::process::HubAddress::Numeric(hub)]),
         peers: Vec::new(),
         relays: Vec::new(),
         observer: site.clone(),

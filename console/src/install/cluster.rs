@@ -39,7 +39,7 @@ impl fmt::Display for ApplyOutcome {
     }
 }
 
-fn failed(message: String) -> Failure {
+pub(super) fn failed(message: String) -> Failure {
     Failure::new(ExitClass::Error, codes::INSTALL_FAILED, message)
         .next("correct the cause and run the same command again: objects that were already applied stay")
 }
@@ -136,6 +136,28 @@ impl Cluster {
             Some(_) => "is changed",
         };
         Ok(ApplyOutcome { object: label, change })
+    }
+
+    /// Returns the API server's version, such as `v1.31.4+k3s1`.
+    pub(super) fn version(&self) -> Result<String, Failure> {
+        Ok(self.request("version", self.client.apiserver_version())?.git_version)
+    }
+
+    /// Returns up to `limit` objects of a kind without namespace, or `None` if they cannot be listed.
+    pub(super) fn sample(&self, api_version: &str, kind: &str, limit: u32) -> Option<Vec<Value>> {
+        let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &resource(api_version, kind));
+        let list = self.request(kind, api.list(&ListParams::default().limit(limit))).ok()?;
+        list.items.iter().map(|object| serde_json::to_value(object).ok()).collect()
+    }
+
+    /// Returns the ports of the API server behind its Service, which are those that a network policy sees.
+    pub(super) fn api_server_ports(&self) -> Vec<u64> {
+        let slices = resource("discovery.k8s.io/v1", "EndpointSlice");
+        let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), "default", &slices);
+        // Without an answer, the usual ports must do.
+        let slice =
+            self.request("endpointslice", api.get("kubernetes")).map(|slice| slice.data).unwrap_or_default();
+        slice["ports"].as_array().into_iter().flatten().filter_map(|port| port["port"].as_u64()).collect()
     }
 
     /// Returns the number of nodes.

@@ -4,16 +4,19 @@
 //! |---|---|
 //! | `mod` | the commands and their output |
 //! | `objects` | the pre-rendered objects of the Helm charts, patched with the user's options |
+//! | `preflight` | checks of the cluster before anything is installed |
 //! | `cluster` | the API server client: applies objects and waits for pods |
 
 mod cluster;
 mod objects;
+mod preflight;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
+use codeco_actors::process::HubAddress;
 use codeco_hub::api::TokenRequest;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, Role};
@@ -25,6 +28,7 @@ use crate::render::numbers::seconds;
 use crate::session::Session;
 use cluster::Cluster;
 use objects::{InstallComponent, InstallSettings};
+use preflight::Preset;
 
 /// Subcommands of `install`.
 #[derive(Debug, Subcommand)]
@@ -48,6 +52,9 @@ struct TargetArgs {
     /// Namespace to install in. It is created if it does not exist.
     #[arg(short = 'n', long, default_value = "codeco")]
     namespace: String,
+    /// Kind of the cluster.
+    #[arg(long, value_enum)]
+    preset: Option<Preset>,
     /// Container image, including its tag [default: codeco-hub or codeco-agent of this version].
     #[arg(long)]
     image: Option<String>,
@@ -63,6 +70,24 @@ struct TargetArgs {
     /// Maximum time to wait for all pods to be ready, such as 90s or 5m.
     #[arg(long, default_value = "5m", value_parser = seconds)]
     timeout: u64,
+}
+
+/// Optional features of the agents.
+#[derive(Debug, Args)]
+struct AgentFeatures {
+    /// Install the guard that `fence` services need. It can write to the socket of the container runtime,
+    /// which allows anything on the node.
+    #[arg(long)]
+    guard: bool,
+    /// Grant the permissions for scheduling foreign pods.
+    #[arg(long)]
+    place_pods: bool,
+}
+
+impl AgentFeatures {
+    fn chart_values(&self) -> String {
+        format!("guard.enabled={},pods.place={}", self.guard, self.place_pods)
+    }
 }
 
 /// Output format of the objects.
@@ -101,8 +126,10 @@ pub(crate) struct AgentArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// UDP addresses of the hubs, as reachable from pods of this cluster.
-    #[arg(long = "hub", value_name = "IP:PORT", required = true, value_delimiter = ',')]
-    hubs: Vec<SocketAddr>,
+    #[arg(long = "hub", value_name = "HOST:PORT", required = true, value_delimiter = ',')]
+    hubs: Vec<HubAddress>,
+    #[command(flatten)]
+    features: AgentFeatures,
     /// File with a join token for the nodes, as printed by `codeco token create --cluster NAME --nodes 100`,
     /// or - for standard input [default: the token in the Secret codeco-join, if it exists].
     #[arg(long, value_name = "FILE")]
@@ -118,8 +145,10 @@ pub(crate) struct JoinArgs {
     target: TargetArgs,
     /// UDP addresses of the hubs, as reachable from pods of this cluster [default: the addresses that the hub
     /// advertises].
-    #[arg(long = "hub", value_name = "IP:PORT", value_delimiter = ',')]
-    hubs: Vec<SocketAddr>,
+    #[arg(long = "hub", value_name = "HOST:PORT", value_delimiter = ',')]
+    hubs: Vec<HubAddress>,
+    #[command(flatten)]
+    features: AgentFeatures,
     /// Number of nodes that can join within one day [default: the cluster's current number of nodes].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(MEMBERS_PER_TOKEN_MAX)))]
     nodes: Option<u32>,
@@ -138,15 +167,18 @@ impl InstallCommand {
 }
 
 impl TargetArgs {
-    fn install_settings(&self) -> Result<InstallSettings, Failure> {
+    fn install_settings(&self, values: &str) -> Result<InstallSettings, Failure> {
         let settings = self.settings.iter().map(|text| match text.split_once('=') {
             Some((name, value)) if name.starts_with("CODECO_") => Ok((name.to_owned(), value.to_owned())),
             _ => Err(Failure::usage(format!("--set {text:?}: expected CODECO_NAME=VALUE"))
                 .next("`codeco hub --help` and `codeco agent --help` list the names")),
         });
-        let settings = settings.collect::<Result<_, _>>()?;
+        let settings: Vec<(String, String)> = settings.collect::<Result<_, _>>()?;
+        let kepler = settings.iter().filter(|(name, _)| name == "CODECO_KEPLER_PORT");
+        let ports = kepler.filter_map(|(_, port)| port.parse().ok()).collect();
+        let values = format!("preset={},{values}", self.preset.map(Preset::name).unwrap_or_default());
         let (namespace, image) = (self.namespace.clone(), self.image.clone());
-        Ok(InstallSettings { namespace, image, settings, service: None, token: None })
+        Ok(InstallSettings { namespace, image, settings, values, ports, token: None })
     }
 
     fn connect(&self) -> Result<Cluster, Failure> {
@@ -157,13 +189,12 @@ impl TargetArgs {
     fn install(
         &self,
         component: InstallComponent,
-        settings: &InstallSettings,
+        mut settings: InstallSettings,
         session: &mut Session<'_>,
     ) -> Result<bool, Failure> {
-        let objects = objects::render(component, settings)?;
         if let Some(output) = self.output {
             let yaml = output == Format::Yaml;
-            for object in &objects {
+            for object in &objects::render(component, &settings)? {
                 if yaml {
                     writeln!(session.stdout, "---")?;
                 }
@@ -174,6 +205,11 @@ impl TargetArgs {
         let cluster = self.connect()?;
         let verb = if self.dry_run { "checking against" } else { "installing on" };
         writeln!(session.stdout, "{verb} {}, namespace {}", cluster.name(), self.namespace)?;
+        settings.ports.extend(cluster.api_server_ports());
+        let objects = objects::render(component, &settings)?;
+        for note in preflight::check(&cluster, component, self.preset, &objects)? {
+            writeln!(session.stdout, "  note: {note}")?;
+        }
         for object in &objects {
             let outcome = cluster.apply(object, component.manager(), self.dry_run)?;
             writeln!(session.stdout, "  {outcome}")?;
@@ -210,8 +246,8 @@ impl HubArgs {
             Expose::NodePort => "NodePort",
             Expose::LoadBalancer => "LoadBalancer",
         };
-        let settings = InstallSettings { service: Some(service), ..self.target.install_settings()? };
-        if !self.target.install(InstallComponent::Hub, &settings, session)? {
+        let settings = self.target.install_settings(&format!("service.type={service}"))?;
+        if !self.target.install(InstallComponent::Hub, settings, session)? {
             return Ok(());
         }
         let namespace = &self.target.namespace;
@@ -224,7 +260,7 @@ impl HubArgs {
              kubectl{context} -n {namespace} exec codeco-hub-0 -- /codeco-hub --print-access |\n    \
              codeco context import - --server https://127.0.0.1:7443\n\
              and give it a cluster:\n  \
-             codeco join NAME --kube-context CONTEXT --hub IP:7300\n"
+             codeco join NAME --kube-context CONTEXT --hub HOST:7300\n"
         )?;
         Ok(())
     }
@@ -239,7 +275,7 @@ fn read_token(path: &std::path::Path, session: &mut Session<'_>) -> Result<Strin
     Ok(text.to_owned())
 }
 
-fn hubs_setting(addresses: &[SocketAddr]) -> (String, String) {
+fn hubs_setting(addresses: &[HubAddress]) -> (String, String) {
     let all: Vec<String> = addresses.iter().map(ToString::to_string).collect();
     ("CODECO_HUBS".to_owned(), all.join(","))
 }
@@ -247,11 +283,11 @@ fn hubs_setting(addresses: &[SocketAddr]) -> (String, String) {
 impl AgentArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         check_context(session)?;
-        let mut settings = self.target.install_settings()?;
+        let mut settings = self.target.install_settings(&self.features.chart_values())?;
         // The inner `settings` are the program's environment variables.
         settings.settings.push(hubs_setting(&self.hubs));
         settings.token = self.token.as_deref().map(|path| read_token(path, session)).transpose()?;
-        if self.target.install(InstallComponent::Agent, &settings, session)? {
+        if self.target.install(InstallComponent::Agent, settings, session)? {
             writeln!(session.stdout, "\nThe agents run. Next:\n  codeco get nodes")?;
         }
         Ok(())
@@ -260,7 +296,7 @@ impl AgentArgs {
 
 impl JoinArgs {
     pub(crate) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
-        let mut settings = self.target.install_settings()?;
+        let mut settings = self.target.install_settings(&self.features.chart_values())?;
         // A preview changes nothing, so no token is created for it.
         let is_preview = self.target.dry_run || self.target.output.is_some();
         let mut addresses = self.hubs.clone();
@@ -273,17 +309,18 @@ impl JoinArgs {
             if addresses.is_empty() {
                 let advertised = created.hubs.iter().filter_map(|hub| hub.parse::<SocketAddr>().ok());
                 // An unspecified address, such as `0.0.0.0`, cannot be dialled.
-                addresses.extend(advertised.filter(|hub| !hub.ip().is_unspecified()));
+                addresses
+                    .extend(advertised.filter(|hub| !hub.ip().is_unspecified()).map(HubAddress::Numeric));
             }
             settings.token = Some(created.token);
             writeln!(session.stdout, "cluster {}: a token for {nodes} nodes, for a day", self.cluster)?;
         }
         if addresses.is_empty() {
             return Err(Failure::usage("the hub does not know at which address this cluster reaches it")
-                .next("name it: --hub IP:PORT, such as that of its Service; nothing was installed"));
+                .next("name it: --hub HOST:PORT, such as that of its Service; nothing was installed"));
         }
         settings.settings.push(hubs_setting(&addresses));
-        if self.target.install(InstallComponent::Agent, &settings, session)? {
+        if self.target.install(InstallComponent::Agent, settings, session)? {
             let cluster = &self.cluster;
             writeln!(
                 session.stdout,

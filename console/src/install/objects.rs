@@ -1,5 +1,5 @@
-//! The Kubernetes objects of hub and agents. `deploy/manifests/` holds the rendered Helm charts, and
-//! `tests/stories/kubernetes_install` checks that these files match the charts.
+//! The Kubernetes objects of hub and agents. `deploy/manifests/` holds the rendered Helm charts, and in
+//! `variants.json` the objects that other values change. `tests/stories/kubernetes_install` checks that these files match the charts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +11,7 @@ use crate::failure::{ExitClass, Failure};
 
 const HUB: &str = include_str!("../../../deploy/manifests/hub.yaml");
 const AGENT: &str = include_str!("../../../deploy/manifests/node-agent.yaml");
+const VARIANTS: &str = include_str!("../../../deploy/manifests/variants.json");
 /// Name of the Secret from which the agent chart reads the join token.
 const TOKEN_SECRET: &str = "codeco-join";
 
@@ -41,10 +42,39 @@ pub(super) struct InstallSettings {
     pub(super) image: Option<String>,
     /// Environment variables of the program.
     pub(super) settings: Vec<(String, String)>,
-    /// Type of the hub's Service.
-    pub(super) service: Option<&'static str>,
+    /// Values of the chart, as for `helm --set`.
+    pub(super) values: String,
+    /// TCP ports that the network policy must allow besides its own.
+    pub(super) ports: Vec<u64>,
     /// Join token of the agents.
     pub(super) token: Option<String>,
+}
+
+/// The objects that differ from a chart's defaults.
+#[derive(serde::Deserialize)]
+struct Variants {
+    /// For each set of values, the indices of its objects.
+    values: std::collections::BTreeMap<String, Vec<usize>>,
+    objects: Vec<Value>,
+}
+
+/// Returns the objects of a rendered chart, changed as by `values`.
+fn chart_objects(text: &str, values: &str) -> Result<Vec<Value>, String> {
+    let documents = serde_yaml_ng::Deserializer::from_str(text).map(Value::deserialize);
+    let mut objects: Vec<Value> = documents.collect::<Result<_, _>>().map_err(|error| error.to_string())?;
+    let variants: Variants = serde_json::from_str(VARIANTS).map_err(|error| error.to_string())?;
+    let changed = variants.values.get(values).ok_or_else(|| format!("no objects for {values}"))?;
+    for object in changed.iter().filter_map(|index| variants.objects.get(*index)) {
+        let is_same = |other: &&mut Value| {
+            other["kind"] == object["kind"] && other["metadata"]["name"] == object["metadata"]["name"]
+        };
+        match objects.iter_mut().find(is_same) {
+            Some(default) => default.clone_from(object),
+            // A further object comes first, so that it exists before the pods.
+            None => objects.insert(0, object.clone()),
+        }
+    }
+    Ok(objects)
 }
 
 /// Returns the objects in the order in which they must be applied.
@@ -65,16 +95,15 @@ pub(super) fn render(component: InstallComponent, settings: &InstallSettings) ->
             "data": { "token": STANDARD.encode(token) },
         }));
     }
-    for document in serde_yaml_ng::Deserializer::from_str(text) {
-        let mut object = Value::deserialize(document)
-            .map_err(|error| Failure::new(ExitClass::Error, codes::INTERNAL, error.to_string()))?;
+    let chart = chart_objects(text, &settings.values);
+    for mut object in chart.map_err(|error| Failure::new(ExitClass::Error, codes::INTERNAL, error))? {
         adapt(&mut object, settings);
         objects.push(object);
     }
     Ok(objects)
 }
 
-/// Patches one rendered object with the user's namespace, Service type, image and environment variables.
+/// Patches one rendered object with the user's namespace, ports, image and environment variables.
 fn adapt(object: &mut Value, settings: &InstallSettings) {
     if let Some(namespace) = object.pointer_mut("/metadata/namespace") {
         *namespace = settings.namespace.as_str().into();
@@ -84,8 +113,13 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
     for subject in subjects.into_iter().flatten() {
         subject["namespace"] = settings.namespace.as_str().into();
     }
-    if let (Some(service_type), Some(field)) = (settings.service, object.pointer_mut("/spec/type")) {
-        *field = service_type.into();
+    // The second rule of a network policy lists its TCP ports.
+    if let Some(allowed) = object.pointer_mut("/spec/egress/1/ports").and_then(Value::as_array_mut) {
+        for port in &settings.ports {
+            if !allowed.iter().any(|known| known["port"] == *port) {
+                allowed.push(json!({ "port": port, "protocol": "TCP" }));
+            }
+        }
     }
     let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
     for list in ["initContainers", "containers"] {
@@ -93,7 +127,9 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
             if let Some(image) = &settings.image {
                 container["image"] = image.as_str().into();
             }
-            if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut) {
+            if let Some(variables) = container.get_mut("env").and_then(Value::as_array_mut)
+                && list == "containers"
+            {
                 for (name, value) in &settings.settings {
                     variables.retain(|variable| variable["name"] != name.as_str());
                     variables.push(json!({ "name": name, "value": value }));
@@ -114,7 +150,8 @@ mod tests {
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],
             token: Some("secret".into()),
-            service: None,
+            values: "preset=,guard.enabled=false,pods.place=false".into(),
+            ports: Vec::new(),
         };
         let objects = render(InstallComponent::Agent, &settings).unwrap();
         assert_eq!(objects[0]["metadata"]["name"], "fleet");
@@ -134,8 +171,11 @@ mod tests {
             container["env"].as_array().unwrap().iter().filter(|variable| variable["name"] == "CODECO_HUBS");
         assert_eq!(hubs.map(|variable| &variable["value"]).collect::<Vec<_>>(), ["203.0.113.7:7300"]);
 
-        let hub = render(InstallComponent::Hub, &InstallSettings { service: Some("NodePort"), ..settings })
-            .unwrap();
+        let hub = render(
+            InstallComponent::Hub,
+            &InstallSettings { values: "preset=,service.type=NodePort".into(), ..settings },
+        )
+        .unwrap();
         let types =
             hub.iter().filter(|object| object["kind"] == "Service").map(|service| &service["spec"]["type"]);
         // Only the first Service is exposed. The second one serves the metrics and keeps its default type.

@@ -122,6 +122,8 @@ pub struct Cluster {
     ports: Ports,
     /// Node lease duration: seconds for which a fake node counts as alive after a heartbeat.
     lease_s: u32,
+    /// Path of a configuration for the API server's admission plugins.
+    admission: Option<PathBuf>,
     running: Vec<(KubernetesComponent, Process)>,
 }
 
@@ -131,7 +133,21 @@ impl Cluster {
     /// # Errors
     /// [`KubernetesError`]. Processes that were already started are stopped.
     pub fn start(tools: &Tools, folder: &Path, name: &str) -> Result<Self, KubernetesError> {
+        Self::start_with_admission(tools, folder, name, None)
+    }
+
+    /// Like [`Self::start`], with a file that configures the API server's admission plugins.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_with_admission(
+        tools: &Tools,
+        folder: &Path,
+        name: &str,
+        admission: Option<&Path>,
+    ) -> Result<Self, KubernetesError> {
         let mut cluster = Self::prepare(tools, folder, name)?;
+        cluster.admission = admission.map(Path::to_owned);
         for component in [KubernetesComponent::Etcd, KubernetesComponent::ApiServer] {
             cluster.start_component(component)?;
         }
@@ -155,6 +171,7 @@ impl Cluster {
             folder,
             ports,
             lease_s: LEASE_S,
+            admission: None,
             running: Vec::new(),
         };
         let accounts_key = cluster.folder.join("accounts.key");
@@ -261,7 +278,9 @@ impl Cluster {
                 ("kube-api-burst", "10000".into()),
             ],
         };
-        pairs.into_iter().map(|(flag, value)| format!("--{flag}={value}")).collect()
+        let admission = self.admission.iter().filter(|_| component == KubernetesComponent::ApiServer);
+        let admission = admission.map(|file| ("admission-control-config-file", file.display().to_string()));
+        pairs.into_iter().chain(admission).map(|(flag, value)| format!("--{flag}={value}")).collect()
     }
 
     /// Starts a process of the cluster. Does not wait until it is ready.

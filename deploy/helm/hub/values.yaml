@@ -1,5 +1,8 @@
 # Every value is described here and checked by values.schema.json.
 
+# The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install.md says what each changes.
+preset: ""
+
 image:
   # Built from deploy/images/Containerfile, target hub; where your cluster pulls it from.
   repository: codeco-hub
@@ -42,8 +45,8 @@ podDisruptionBudget:
 
 networkPolicy:
   enabled: true
-  # TCP ports of the API server, as pods reach it.
-  apiServerPorts: [443, 6443]
+  # TCP ports of the API server behind its Service. The port that the cluster reports at installation is added.
+  apiServerPorts: [443, 6443, 8443, 16443]
 
 nodeSelector: {}
 tolerations: []

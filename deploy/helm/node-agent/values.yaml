@@ -1,6 +1,9 @@
 # Every value is described here and checked by values.schema.json.
 
-# UDP addresses of hubs, such as 203.0.113.7:7300, as pods of this cluster reach them.
+# The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install.md says what each changes.
+preset: ""
+
+# UDP addresses of hubs, such as 203.0.113.7:7300 or hub.example:7300, as pods of this cluster reach them.
 hubs: []
 
 # The Secret that holds the join token, under the key `token`. One token admits all nodes of the cluster:
@@ -37,12 +40,12 @@ pods:
 # that can do anything on the node. Without it such applications are refused, with that reason.
 guard:
   enabled: false
-  # Of containerd; that of CRI-O is /run/crio/crio.sock, that of k3s /run/k3s/containerd/containerd.sock.
+  # Of containerd; a preset replaces this default. That of CRI-O is /run/crio/crio.sock.
   criSocket: /run/containerd/containerd.sock
   # Group that may write to the socket.
   criGroup: 0
 
-# Energy as Kepler measures it, where it runs on each node with this port of the node (docs/energy.md).
+# Energy as Kepler measures it, where its DaemonSet serves metrics at this port (docs/energy.md).
 kepler:
   enabled: false
   port: 28282
@@ -67,8 +70,8 @@ podDisruptionBudget:
 
 networkPolicy:
   enabled: true
-  # TCP ports of the API server, as pods reach it.
-  apiServerPorts: [443, 6443]
+  # TCP ports of the API server behind its Service. The port that the cluster reports at installation is added.
+  apiServerPorts: [443, 6443, 8443, 16443]
 
 # Agents run on the nodes that these allow, and applications with them.
 nodeSelector: {}

@@ -254,7 +254,7 @@ fn build_supervision_tree(
     let links_observer: Arc<dyn LinksObserver> =
         Arc::new(observer::HubObserver { member: Arc::clone(member) });
     // A hub is given no addresses to dial.
-    let (hubs, peers, relays) = (Vec::new(), Vec::new(), Vec::new());
+    let (hubs, peers, relays) = (codeco_actors::process::Hubs::default(), Vec::new(), Vec::new());
     let links_config = LinksConfig {
         hubs,
         peers,

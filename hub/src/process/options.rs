@@ -7,7 +7,9 @@ use std::time::Duration;
 use clap::Args;
 use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
-use codeco_actors::process::{ConfigError, LogFormat, MembershipProfile, load_file, resolve_options};
+use codeco_actors::process::{
+    ConfigError, LogFormat, MembershipProfile, in_family_of, load_file, resolve_options,
+};
 use codeco_membership::RingConfig;
 use codeco_protocol::ids::HubName;
 use codeco_transport::identity::TrustDomain;
@@ -49,6 +51,10 @@ pub struct HubOptions {
     /// TCP address of /healthz, /readyz and /metrics [default: 127.0.0.1:7301].
     #[arg(long, env = "CODECO_HTTP")]
     pub http: Option<SocketAddr>,
+    /// Address of this hub's pod. If it is an IPv6 address, `0.0.0.0` in the three addresses above stands for
+    /// `[::]` [default: none].
+    #[arg(long, env = "CODECO_POD_IP", value_name = "IP")]
+    pub pod_ip: Option<std::net::IpAddr>,
     /// Name of the trust domain; only used when the authority is created [default: codeco.local].
     #[arg(long, env = "CODECO_TRUST_DOMAIN")]
     pub trust_domain: Option<String>,
@@ -169,9 +175,18 @@ impl HubOptions {
             ca: self.ca.clone().unwrap_or_else(|| state.join("ca")),
             state,
             name,
-            listen: self.listen.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 7300))),
-            api: self.api.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7443))),
-            http: self.http.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7301))),
+            listen: in_family_of(
+                self.pod_ip,
+                self.listen.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 7300))),
+            ),
+            api: in_family_of(
+                self.pod_ip,
+                self.api.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7443))),
+            ),
+            http: in_family_of(
+                self.pod_ip,
+                self.http.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7301))),
+            ),
             trust_domain,
             certificate_life: Duration::from_secs(seconds),
             issuer_life: Duration::from_secs(days * 24 * 3_600),

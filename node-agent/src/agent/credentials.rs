@@ -28,6 +28,14 @@ pub enum EnrolError {
     /// No hub address was given.
     #[error("this node has no certificate yet and was given no hub to join: pass its UDP address as --hub")]
     NoHub,
+    /// The name of a hub has no address.
+    #[error("this node has no certificate yet, and the hub {name} cannot be looked up: {why}")]
+    HubName {
+        /// The name and port.
+        name: String,
+        /// The resolver's error.
+        why: String,
+    },
     /// The private key could not be created, loaded or saved.
     #[error(transparent)]
     Key(#[from] KeyError),
@@ -95,7 +103,7 @@ async fn join(
     let mut last_error = None;
     let mut has_silent_hub = false;
     loop {
-        for issuer in &config.hubs {
+        for issuer in &config.hubs.addresses() {
             let wildcard = if issuer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
             let Ok(bind) = wildcard.parse() else { continue };
             let join = JoinConfig {
@@ -108,7 +116,7 @@ async fn join(
             match join_or_found(&join, key).await {
                 Ok(joined) => return Ok(joined),
                 Err(JoinError::Refused { refusal, .. })
-                    if has_silent_hub
+                    if (has_silent_hub || !config.hubs.unresolved().is_empty())
                         && matches!(
                             refusal.code,
                             JoinRefusalCode::UnknownToken | JoinRefusalCode::Unavailable
@@ -122,12 +130,15 @@ async fn join(
                 Err(error) => {
                     tracing::warn!(%issuer, %error, "not joined yet; trying again");
                     has_silent_hub = true;
+                    config.hubs.on_dial_failed(*issuer);
                     last_error = Some(error);
                 }
             }
         }
         if began.elapsed() > JOIN_DEADLINE {
-            return Err(last_error.map_or(EnrolError::NoHub, EnrolError::Join));
+            let unresolved =
+                config.hubs.unresolved().pop().map(|(name, why)| EnrolError::HubName { name, why });
+            return Err(last_error.map(EnrolError::Join).or(unresolved).unwrap_or(EnrolError::NoHub));
         }
         tokio::time::sleep(backoff.next_wait(&mut rng)).await;
     }

@@ -28,7 +28,7 @@ use super::rapl::{self, Registers};
 use super::workloads::Workloads;
 use super::{LedgerRef, Periodic};
 use crate::replica::RunningReplica;
-use crate::runtime::kubernetes::pod_name;
+use crate::runtime::kubernetes::{KubernetesRuntime, pod_name};
 
 /// Timeout for Kepler's complete response.
 const KEPLER_DEADLINE: Duration = Duration::from_secs(5);
@@ -42,6 +42,8 @@ const POWER_LABEL: &str = "codeco.he-codeco.eu/power-watts";
 pub struct EnergyConfig {
     /// URL of Kepler's metrics on this node.
     pub kepler: Option<String>,
+    /// Port of Kepler's pod on this node, used if there is no URL.
+    pub kepler_port: Option<u16>,
     /// Folder of the RAPL energy counters; `None` disables them.
     pub rapl: Option<PathBuf>,
     /// Interval between readings.
@@ -73,6 +75,7 @@ impl EnergyConfig {
         let rapl = rapl.unwrap_or(Path::new(rapl::FOLDER));
         Ok(Self {
             kepler: kepler.map(ToOwned::to_owned),
+            kepler_port: None,
             rapl: (rapl != Path::new("none")).then(|| rapl.to_owned()),
             period: Duration::from_millis(period_ms),
         })
@@ -95,10 +98,28 @@ pub(super) fn power_from_labels(labels: &[(String, String)]) -> Option<(MilliWat
     range
 }
 
+/// The place of Kepler's metrics.
+enum KeplerAddress {
+    Url(String),
+    /// A port of its pod, which gets a new address whenever it is replaced.
+    Pod(Arc<KubernetesRuntime>, u16),
+}
+
+impl KeplerAddress {
+    fn url(&self) -> Result<String, String> {
+        match self {
+            Self::Url(url) => Ok(url.clone()),
+            Self::Pod(runtime, port) => {
+                let address = runtime.kepler_address().ok_or("this node has no pod of Kepler")?;
+                Ok(format!("http://{}/metrics", std::net::SocketAddr::new(address, *port)))
+            }
+        }
+    }
+}
+
 /// The source of energy readings.
 enum EnergyReader {
-    // An HTTP client and the URL of Kepler's metrics.
-    Kepler(ureq::Agent, String),
+    Kepler(ureq::Agent, KeplerAddress),
     Rapl(Registers),
     // An estimate from the CPU load, between the idle and the full-load power.
     Curve(MilliWatts, MilliWatts),
@@ -108,15 +129,18 @@ enum EnergyReader {
 
 impl EnergyReader {
     /// Picks the best available source: Kepler, then RAPL, then the declared power range.
-    fn find(config: &AgentConfig) -> Self {
-        if let Some(address) = &config.energy.kepler {
+    fn find(config: &AgentConfig, kubernetes: Option<Arc<KubernetesRuntime>>) -> Self {
+        let pod = kubernetes
+            .zip(config.energy.kepler_port)
+            .map(|(runtime, port)| KeplerAddress::Pod(runtime, port));
+        if let Some(address) = config.energy.kepler.clone().map(KeplerAddress::Url).or(pod) {
             let agent = ureq::Agent::config_builder()
                 .timeout_global(Some(KEPLER_DEADLINE))
                 // Kepler runs on this node, so no proxy is needed.
                 .proxy(None)
                 .max_redirects(0)
                 .build();
-            return Self::Kepler(agent.new_agent(), address.clone());
+            return Self::Kepler(agent.new_agent(), address);
         }
         let registers = match &config.energy.rapl {
             Some(folder) => Registers::open(folder),
@@ -175,7 +199,7 @@ pub(super) struct Energy {
 }
 
 impl Energy {
-    pub(super) fn open(config: &AgentConfig) -> Arc<Self> {
+    pub(super) fn open(config: &AgentConfig, kubernetes: Option<Arc<KubernetesRuntime>>) -> Arc<Self> {
         let path = config.state.join("energy");
         // The boot id tells the meter whether the machine has rebooted since the last save.
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
@@ -183,7 +207,7 @@ impl Energy {
             tracing::warn!(path = %path.display(), %why, "energy accounts restart from zero");
             Meter::default()
         });
-        let origin = EnergyReader::find(config);
+        let origin = EnergyReader::find(config, kubernetes);
         if let EnergyReader::Unavailable(why) = &origin {
             tracing::info!(%why, "the energy of this node is unknown");
         }
@@ -276,6 +300,7 @@ impl Energy {
         let mut pods = Default::default();
         let node = match &self.reader {
             EnergyReader::Kepler(agent, address) => {
+                let address = &address.url()?;
                 let failed = |error: &dyn std::fmt::Display| format!("Kepler at {address}: {error}");
                 let mut response = agent.get(address).call().map_err(|e| failed(&e))?;
                 let body = BufReader::new(response.body_mut().with_config().limit(BODY_MAX).reader());

@@ -4,6 +4,7 @@ mod acm;
 mod credentials;
 mod energy;
 mod exec;
+mod host_size;
 mod inspector;
 mod load;
 mod options;
@@ -147,6 +148,7 @@ async fn run_until(
     let clock = TrustClock::system_off_by(config.wall_clock_off_by);
     let clock_file = ClockFile::open(&config.state.join("time"), &clock).map_err(RenewalError::from)?;
     let began = clock_file.began();
+    config.hubs.start_lookups(config.listen);
     let enrolled = credentials::enrol(&config, &clock).await?;
     let (renewals, credentials) = Renewals::open(&config, clock.clone(), clock_file, enrolled)?;
     let Some(cluster) = credentials.identity().cluster().cloned() else {
@@ -214,7 +216,9 @@ async fn run_until(
         .map_err(|source| AgentError::Http { address: config.http, source })?;
 
     let tokens = acm::tokens(&config.state)?;
-    let energy = energy::Energy::open(&config);
+    let kubernetes =
+        if let RuntimeHandle::Kubernetes(runtime) = &handle { Some(Arc::clone(runtime)) } else { None };
+    let energy = energy::Energy::open(&config, kubernetes);
     let tree = build_supervision_tree(&config, &cluster, &member, &workloads, &renewals, &tokens, &energy);
     let (home, faults, leave_requested) = (tree.home, tree.faults, tree.leave_requested);
     tokio::spawn(Arc::clone(&workloads).forward_events(reports));

@@ -1,6 +1,6 @@
 //! Options of the agent: one struct for flags, environment, file and `--print-config`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::pdlc::sampler::replay_problem;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_actors::process::{
-    ConfigError, LogFormat, MembershipProfile, addresses, load_file, parse_address, resolve_options,
-    text_or_number,
+    ConfigError, HubAddress, Hubs, LogFormat, MembershipProfile, addresses, in_family_of, load_file,
+    parse_address, parse_listen, resolve_options, text_or_number,
 };
 use codeco_membership::RingConfig;
 use codeco_membership::sites::{NEIGHBOURS_DEFAULT, NEIGHBOURS_MAX};
@@ -26,6 +26,7 @@ use codeco_transport::identity::JoinToken;
 use serde::{Deserialize, Serialize};
 
 use super::energy::EnergyConfig;
+use super::host_size::host_size;
 
 /// Default limit on automatic rebalancing moves per cluster and hour.
 const MOVES_PER_HOUR: u32 = 8;
@@ -63,18 +64,22 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_NODE_NAME")]
     pub name: Option<String>,
     /// UDP address for incoming and outgoing connections [default: 0.0.0.0:7400].
-    #[arg(long, env = "CODECO_LISTEN")]
+    #[arg(long, env = "CODECO_LISTEN", value_parser = parse_listen)]
     pub listen: Option<SocketAddr>,
+    /// Address of this agent's pod. If it is an IPv6 address, `0.0.0.0` in --listen and --http stands for
+    /// `[::]` [default: none].
+    #[arg(long, env = "CODECO_POD_IP", value_name = "IP")]
+    pub pod_ip: Option<IpAddr>,
     /// TCP address that serves /healthz, /readyz and /metrics [default: 127.0.0.1:7401].
     #[arg(long, env = "CODECO_HTTP")]
     pub http: Option<SocketAddr>,
     /// TCP address that serves the API over TLS, or `none` to disable the API [default: 127.0.0.1:7402].
     #[arg(long, env = "CODECO_API")]
     pub api: Option<String>,
-    /// UDP addresses of the hubs.
-    #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',', value_parser = parse_address)]
-    #[serde(alias = "hub", deserialize_with = "addresses")]
-    pub hubs: Vec<SocketAddr>,
+    /// UDP addresses of the hubs, as HOST:PORT. A name is looked up again whenever its hub does not answer.
+    #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',')]
+    #[serde(alias = "hub")]
+    pub hubs: Vec<HubAddress>,
     /// UDP addresses of other agents in this cluster, used when no hub is reachable.
     #[arg(long = "peer", env = "CODECO_PEERS", value_delimiter = ',', value_parser = parse_address)]
     #[serde(alias = "peer", deserialize_with = "addresses")]
@@ -108,7 +113,7 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_CPU")]
     #[serde(deserialize_with = "text_or_number")]
     pub cpu: Option<String>,
-    /// Memory available to replicas, such as 8Gi [default: all memory of the machine].
+    /// Memory available to replicas, such as 8Gi [default: all memory of the machine, or the limit of the agent's control group].
     #[arg(long, env = "CODECO_MEMORY")]
     #[serde(deserialize_with = "text_or_number")]
     pub memory: Option<String>,
@@ -132,6 +137,10 @@ pub struct AgentOptions {
     /// RAPL energy counters or, if that fails, estimate energy from --power-watts].
     #[arg(long, env = "CODECO_KEPLER", value_name = "URL")]
     pub kepler: Option<String>,
+    /// Port of Kepler's metrics, such as 28282, for the `kubernetes` runtime. The agent finds Kepler's pod on
+    /// its node, or else asks the node's own address. --kepler takes precedence [default: none].
+    #[arg(long, env = "CODECO_KEPLER_PORT", value_name = "PORT")]
+    pub kepler_port: Option<u16>,
     /// Directory of the CPU's RAPL energy counters, or `none` to disable them [default: /sys/class/powercap].
     #[arg(long, env = "CODECO_RAPL", value_name = "FOLDER")]
     pub rapl: Option<PathBuf>,
@@ -231,7 +240,7 @@ pub struct AgentConfig {
     /// TCP address of the API; `None` disables it.
     pub api: Option<SocketAddr>,
     /// UDP addresses of the hubs.
-    pub hubs: Vec<SocketAddr>,
+    pub hubs: Hubs,
     /// UDP addresses of other agents in this cluster.
     pub peers: Vec<SocketAddr>,
     /// Relays to try first.
@@ -353,10 +362,10 @@ impl AgentOptions {
         Ok(AgentConfig {
             state: self.state.clone().unwrap_or_else(|| "/var/lib/codeco/agent".into()),
             name,
-            listen: self.listen.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 7400))),
-            http: self.http.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 7401))),
+            listen: in_family_of(self.pod_ip, self.listen.unwrap_or_else(|| ([0, 0, 0, 0], 7400).into())),
+            http: in_family_of(self.pod_ip, self.http.unwrap_or_else(|| ([127, 0, 0, 1], 7401).into())),
             api: api(self.api.as_deref())?,
-            hubs: self.hubs.clone(),
+            hubs: Hubs::new(&self.hubs),
             peers: self.peers.clone(),
             relays: relays(&self.relays)?,
             dial_out_only: self.dial_out_only,
@@ -369,7 +378,7 @@ impl AgentOptions {
             data_sources: data_sources(&self.data_sources)?,
             cluster_labels: cluster_labels(&self.cluster_labels)?,
             power: self.power_watts.as_deref().map(power).transpose()?,
-            energy: EnergyConfig::new(self.kepler.as_deref(), self.rapl.as_deref(), self.energy_ms)?,
+            energy: self.energy()?,
             traits: self.traits()?,
             uplink: self.uplink.as_deref().map(|text| bandwidth("uplink", text)).transpose()?,
             // Clocks may drift by 10,000 parts per million, which is 1%.
@@ -401,6 +410,15 @@ impl AgentOptions {
         let replay = load_replay
             .and_then(|file| Some(format!("load-replay: {}: {}", file.display(), replay_problem(file)?)));
         rates.chain(memory).chain(replay).collect()
+    }
+
+    fn energy(&self) -> Result<EnergyConfig, ConfigError> {
+        if let Some(port) = self.kepler_port.filter(|_| self.runtime != Some(RuntimeKind::Kubernetes)) {
+            let expected = "none without --runtime kubernetes: use --kepler URL";
+            return Err(invalid_value("kepler-port", &port.to_string(), expected));
+        }
+        let energy = EnergyConfig::new(self.kepler.as_deref(), self.rapl.as_deref(), self.energy_ms)?;
+        Ok(EnergyConfig { kepler_port: self.kepler_port, ..energy })
     }
 
     fn traits(&self) -> Result<NodeTraits, ConfigError> {
@@ -556,15 +574,6 @@ fn power(text: &str) -> Result<(MilliWatts, MilliWatts), ConfigError> {
         .ok_or_else(|| invalid_value("power-watts", text, "two whole numbers, idle and full, such as 60,180"))
 }
 
-/// Returns the CPU and memory of this machine.
-fn host_size() -> (MilliCpu, Bytes) {
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZeroUsize::get);
-    let info = rustix::system::sysinfo();
-    let unit = u64::from(info.mem_unit.max(1));
-    let memory = info.totalram.saturating_mul(unit);
-    (MilliCpu(u64::try_from(cores).unwrap_or(1) * 1_000), Bytes(memory))
-}
-
 /// Total time for which the agent retries joining.
 pub(super) const JOIN_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -591,7 +600,8 @@ mod tests {
         let labels = [("zone", "north"), ("rack", "2"), ("row", "7")];
         assert_eq!(config.labels, labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         assert_eq!(config.warnings, ["link: 100m is 1 bit/s: m is a thousandth; did you mean 100M?"]);
-        let error = read("hub = ['hub.example:7300']").unwrap_err().to_string();
+        assert_eq!(read("hub = ['hub.example:7300']").unwrap().hubs[0].to_string(), "hub.example:7300");
+        let error = read("peer = ['node.example:7400']").unwrap_err().to_string();
         assert!(error.contains("names of hosts are not looked up"), "{error}");
     }
 

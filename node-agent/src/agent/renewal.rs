@@ -85,7 +85,7 @@ pub(super) struct Renewals {
     key: MemberKey,
     own: Identity,
     cluster: Option<ClusterName>,
-    hubs: Vec<SocketAddr>,
+    hubs: codeco_actors::process::Hubs,
     peers: Vec<SocketAddr>,
     trust: Trust,
     trust_updater: TrustUpdater,
@@ -354,7 +354,7 @@ impl Renewals {
                 .collect()
         });
         if links.is_empty() {
-            addresses.extend(self.hubs.iter().map(|hub| (*hub, ExpectedPeer::Hub)));
+            addresses.extend(self.hubs.addresses().into_iter().map(|hub| (hub, ExpectedPeer::Hub)));
             let mut peers = self.peers.clone();
             fastrand::shuffle(&mut peers);
             addresses.extend(peers.into_iter().map(|peer| (peer, node_of_cluster.clone())));

@@ -19,17 +19,18 @@ use codeco_placement::election::electorate::{Electorate, Voter};
 use codeco_placement::facts::{
     LeadDigest, PublishedCopies, RunDetails, brake_fact, cluster_fact, electorate_fact,
 };
-use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput, Mandate};
+use codeco_placement::lead::{Lead, LeadConfig, LeadNote, LeadOutput};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerNote, LedgerOutput, Maintenance};
 use codeco_placement::ranking::decision::Decision;
 use codeco_protocol::api::EventType;
 use codeco_protocol::demands::{ARCH_LABEL, architecture};
 use codeco_protocol::gossip::{Fact, FactKey};
-use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName, ReplicaId};
+use codeco_protocol::ids::{ClusterName, Incarnation, MemberId, NodeName};
 use codeco_protocol::journal::JournalError;
 use codeco_protocol::messages::NodeFacts;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
+use codeco_protocol::workload::WorkloadSpec;
 use futures::FutureExt as _;
 
 use super::options::AgentConfig;
@@ -37,6 +38,7 @@ use super::presence::PresenceFeed;
 use super::rebalancing::PLAN_WITHIN;
 use super::watch::ElectorStatus;
 use super::workloads::{Workloads, WorkloadsMessage, capacity_inputs};
+use crate::runtime::DesiredService;
 use crate::runtime::NodeCapacity;
 use crate::scheduler::CapacityHold;
 
@@ -372,33 +374,51 @@ impl ElectorEffects {
         scheduler.hold(CapacityHold { node: node.clone(), replica, token, resources });
     }
 
-    /// Updates the services that need network names. A lead that is not ready yet has incomplete knowledge
+    /// Updates the services that need network names and disruption budgets. A lead that is not ready yet has incomplete knowledge
     /// and counts as no lead.
     fn update_service_names(&self, lead: Option<&Lead>) {
         let Some(names) = self.workloads.names.get() else { return };
         let lead = lead.filter(|lead| lead.is_ready());
-        names.send_if_modified(|current| {
-            let mandates = || lead.into_iter().flat_map(Lead::mandates);
-            let key = |replica: &ReplicaId, m: &Mandate| {
-                (m.context.namespace.clone(), m.context.name.clone(), replica.service.clone())
-            };
-            // Compare the generations first, to avoid cloning the pod specs when nothing has changed.
-            let generations: BTreeMap<_, u64> =
-                mandates().map(|(replica, m)| (key(replica, m), m.spec.generation)).collect();
-            let current_generations =
-                current.as_ref().map(|known| known.iter().map(|(key, (generation, _))| (key, generation)));
-            // Nothing has changed if there still is a lead, and every service has the same generation.
-            if current_generations.is_some_and(|current_generations| current_generations.eq(&generations))
-                && lead.is_some()
-            {
-                return false;
+        let Some(lead) = lead else {
+            names.send_if_modified(|current| current.take().is_some());
+            return;
+        };
+        // For each service: its newest specification, its replicas, and how many of them may be evicted.
+        let mut services: BTreeMap<_, (&WorkloadSpec, u32, u32)> = BTreeMap::new();
+        for (replica, m) in lead.mandates() {
+            let key = (&m.context.namespace, &m.context.name, &replica.service);
+            let (spec, replicas, evictable) = services.entry(key).or_insert((&m.spec, 0, u32::MAX));
+            if m.spec.generation > spec.generation {
+                *spec = &m.spec;
             }
-            let specs = mandates()
-                .map(|(replica, m)| (key(replica, m), (m.spec.generation, m.spec.pod_spec_json.clone())));
-            let desired = lead.map(|_| specs.collect());
-            let changed = *current != desired;
-            *current = desired;
-            changed
+            // A job ends, and a replica that belongs to its node goes with it.
+            *replicas += u32::from(!m.recalled && !m.spec.is_job() && m.spec.each().is_none());
+            *evictable = m.spec.evictable().min(*evictable);
+        }
+        let wanted = || {
+            services
+                .iter()
+                .map(|(key, (spec, replicas, evictable))| (*key, *spec, replicas.saturating_sub(*evictable)))
+        };
+        names.send_if_modified(|current| {
+            // Generations are compared, to avoid cloning the pod specs when nothing has changed.
+            let is_unchanged = current.as_ref().is_some_and(|current| {
+                let known = current
+                    .iter()
+                    .map(|((n, a, s), known)| ((n, a, s), known.generation, known.min_available));
+                known.eq(wanted().map(|(key, spec, min_available)| (key, spec.generation, min_available)))
+            });
+            if !is_unchanged {
+                let desired = wanted().map(|((n, a, s), spec, min_available)| {
+                    let (generation, pod_spec) = (spec.generation, spec.pod_spec_json.clone());
+                    (
+                        (n.clone(), a.clone(), s.clone()),
+                        DesiredService { generation, pod_spec, min_available },
+                    )
+                });
+                *current = Some(desired.collect());
+            }
+            !is_unchanged
         });
     }
 

@@ -7,21 +7,42 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CallError {
-    /// The API server returned an error: its HTTP status code and its message.
+pub(crate) enum CallError {
+    /// The request had no effect: the HTTP status code, and the API server's message.
     #[error("{1}")]
     Refused(u16, String),
     /// The request may or may not have been executed.
     #[error("the API server cannot be reached: {0}")]
-    Unknown(String),
+    Inconclusive(String),
 }
 
-/// Awaits a request to the API server with a timeout.
-pub(super) async fn call<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
+impl CallError {
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Refused(404, _))
+    }
+
+    /// Returns `true` if a permission is missing, as with the chart of an earlier version.
+    pub(crate) fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Refused(403, _))
+    }
+
+    /// Returns `true` if the request definitely had no effect.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(..))
+    }
+}
+
+/// Awaits a request to the API server with a timeout, and classifies its error.
+pub(crate) async fn call<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
     match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(kube::Error::Api(status))) => Err(CallError::Refused(status.code, status.message.clone())),
-        Ok(Err(error)) => Err(CallError::Unknown(error.to_string())),
-        Err(_) => Err(CallError::Unknown(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
+        // Only client errors are definite refusals, except a timeout (408) and throttling (429). After a
+        // server error, such as an etcd timeout, the outcome is unknown.
+        Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
+            Err(CallError::Refused(status.code, status.message.clone()))
+        }
+        Ok(Err(kube::Error::Api(status))) => Err(CallError::Inconclusive(status.message.clone())),
+        Ok(Err(error)) => Err(CallError::Inconclusive(error.to_string())),
+        Err(_) => Err(CallError::Inconclusive(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
     }
 }

@@ -89,7 +89,7 @@ fn requests(pod: &KubernetesPod) -> Amounts {
 }
 
 /// Converts a node.
-pub(super) fn node(node: &Node) -> NodeSpec {
+pub(crate) fn node(node: &Node) -> NodeSpec {
     let spec = node.spec.clone().unwrap_or_default();
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
     let taints = spec.taints.into_iter().flatten().filter_map(|taint| {
@@ -114,7 +114,7 @@ fn effect(text: &str) -> Option<Effect> {
 }
 
 /// Returns the reason why a pod's scheduler has found no node for it.
-pub(super) fn refusal(pod: &Pod) -> Option<&str> {
+pub(crate) fn refusal(pod: &Pod) -> Option<&str> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let scheduled = conditions.iter().find(|condition| condition.type_ == "PodScheduled")?;
     (scheduled.reason.as_deref() == Some("Unschedulable"))
@@ -122,7 +122,7 @@ pub(super) fn refusal(pod: &Pod) -> Option<&str> {
 }
 
 /// Returns the names of a pod's volume claims, including the generated claims of ephemeral volumes.
-pub(super) fn claims(pod: &Pod) -> Vec<String> {
+pub(crate) fn claims(pod: &Pod) -> Vec<String> {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let claims = volumes.filter_map(|volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
         (Some(claim), _) => Some(claim.claim_name.clone()),
@@ -134,7 +134,7 @@ pub(super) fn claims(pod: &Pod) -> Vec<String> {
 
 /// Converts a pod. `volumes` lists the nodes that can reach each of its volumes, and `exclusive_claims` the
 /// claims that it cannot share.
-pub(super) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, exclusive_claims: Vec<String>) -> PodSpec {
+pub(crate) fn pod(pod: &Pod, volumes: Vec<Vec<NodeTerm>>, exclusive_claims: Vec<String>) -> PodSpec {
     let empty_spec = KubernetesPod::default();
     let spec = pod.spec.as_ref().unwrap_or(&empty_spec);
     let namespace = pod.namespace().unwrap_or_default();
@@ -211,7 +211,7 @@ fn one_of(values: impl IntoIterator<Item = String>) -> LabelCondition {
 }
 
 /// Converts a node selector term.
-pub(super) fn node_term(term: &NodeSelectorTerm) -> NodeTerm {
+pub(crate) fn node_term(term: &NodeSelectorTerm) -> NodeTerm {
     let convert = |list: &Option<Vec<NodeSelectorRequirement>>| -> Selector {
         list.iter().flatten().map(|r| (r.key.clone(), condition(&r.operator, r.values.as_deref()))).collect()
     };
@@ -238,7 +238,7 @@ fn never_matches() -> LabelCondition {
 }
 
 /// Converts a label selector. An absent selector matches nothing, and an empty one matches everything.
-fn selector(selector: Option<&LabelSelector>) -> Selector {
+pub(crate) fn selector(selector: Option<&LabelSelector>) -> Selector {
     let Some(selector) = selector else { return [(String::new(), never_matches())].into_iter().collect() };
     let labels = selector.match_labels.iter().flatten();
     let labels = labels.map(|(key, value)| (key.clone(), one_of([value.clone()])));
@@ -313,7 +313,7 @@ fn ports(spec: &KubernetesPod) -> Vec<HostPort> {
 }
 
 /// Converts a disruption budget.
-pub(super) fn budget(budget: &PodDisruptionBudget) -> Budget {
+pub(crate) fn budget(budget: &PodDisruptionBudget) -> Budget {
     let spec = budget.spec.as_ref();
     let left = budget.status.as_ref().map_or(0, |status| status.disruptions_allowed);
     Budget {

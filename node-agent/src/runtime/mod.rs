@@ -21,7 +21,9 @@ use codeco_protocol::workload::Workload;
 use crate::replica::{LogsError, ReplicaPhase, RunningReplica, StartError, StopError, Unavailable};
 
 pub(crate) use kubernetes::run_of;
-pub use kubernetes::{DesiredServices, GuardSettings, KubernetesError, KubernetesRuntime, NodeCapacity};
+pub use kubernetes::{
+    DesiredService, DesiredServices, GuardSettings, KubernetesError, KubernetesRuntime, NodeCapacity,
+};
 pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};
 

@@ -15,7 +15,7 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::call::call;
+use crate::kubernetes::call::call;
 
 /// Capacity of the queue of unwritten events.
 const EVENTS_MAX: usize = 4_096;

@@ -10,11 +10,13 @@
 
 use std::time::Duration;
 
+use codeco_actors::clock::boot_now;
 use codeco_actors::kubernetes::WatchBackoff;
 use codeco_actors::kubernetes::lease::{self, Candidacy};
 use codeco_protocol::api::{EdgeClusterSpec, EdgeClusterStatus, ShadowReport, ShadowView, StatusCondition};
 use codeco_protocol::authority::Authority;
 use codeco_protocol::gossip::ClusterFact;
+use codeco_protocol::units::{BootTime, Micros};
 use futures::{FutureExt as _, StreamExt as _};
 use kube::Client;
 use kube::api::{Api, ApiResource, DynamicObject, Patch, PatchParams, PostParams};
@@ -24,9 +26,9 @@ use kube::runtime::watcher::{self, Event, watcher};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
-use super::call::call;
 use super::watches::WATCH_BACKOFF_MAX;
 use super::{CapacityHold, SCHEDULER_NAMES, SchedulerOptions};
+use crate::kubernetes::call::call;
 
 /// Interval between updates of the `EdgeCluster` status.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
@@ -121,7 +123,7 @@ async fn serve(
     let (object_sender, object_state) = watch::channel(EdgeClusterState::default());
     let (authority_sender, effective_authority) = watch::channel(Authority::Observe);
     let (report, reports) = watch::channel(ShadowReport::default());
-    let (lease_sender, lease_state) = watch::channel(None);
+    let (lease_sender, lease_state) = watch::channel(None::<BootTime>);
     // The Lease is never released: the next lead takes it over as soon as it is elected.
     let (_release_sender, never_released) = watch::channel(false);
     let candidacy = Candidacy {
@@ -135,11 +137,17 @@ async fn serve(
     let update_authority = async {
         let (mut object, mut lease_state) = (object_state.clone(), lease_state.clone());
         loop {
-            let (is_held, requested) =
-                (lease_state.borrow_and_update().is_some(), object.borrow_and_update().authority);
-            let authority = if is_held { requested } else { Authority::Observe };
+            // The Lease also ends when it cannot be renewed, and nothing announces that.
+            let time_left = lease_state.borrow_and_update().map(|until: BootTime| until.since(boot_now()));
+            let time_left = time_left.map(Micros::to_duration).filter(|left| !left.is_zero());
+            let requested = object.borrow_and_update().authority;
+            let authority = if time_left.is_some() { requested } else { Authority::Observe };
             authority_sender.send_if_modified(|current| std::mem::replace(current, authority) != authority);
-            let changed = tokio::select! { changed = object.changed() => changed, changed = lease_state.changed() => changed };
+            let changed = tokio::select! {
+                changed = object.changed() => changed,
+                changed = lease_state.changed() => changed,
+                () = tokio::time::sleep(time_left.unwrap_or(Duration::MAX)) => Ok(()),
+            };
             if changed.is_err() {
                 return;
             }

@@ -8,19 +8,15 @@
 //! | file | concept |
 //! |---|---|
 //! | `mod` | the loop: watch, decide, bind |
-//! | `read` | converts Kubernetes nodes and pods |
-//! | `claims` | volumes of pods |
+//! | `writes` | binds and preempts pods |
 //! | `events` | events and conditions for users |
 //! | `watches` | all watches as one stream |
 //! | `lead` | runs the scheduler on a cluster's lead, with the configured authority |
-//! | `call` | API requests with a timeout |
 
-mod call;
-mod claims;
 mod events;
 mod lead;
-mod read;
 mod watches;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +24,7 @@ use std::time::Duration;
 
 use codeco_actors::clock::boot_now;
 use codeco_placement::pods::{Amounts, COMMON, Choice, NodeSpec, PodSpec, Queue, Scheduler, Shadow};
-use codeco_protocol::api::ShadowReport;
+use codeco_protocol::api::{LabelCondition, ShadowReport};
 use codeco_protocol::authority::Authority;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
@@ -36,40 +32,36 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions};
+use kube::api::Api;
 use kube::{Client, ResourceExt as _};
-use serde_json::json;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use call::{CallError, call};
 pub use lead::LeadScheduler;
 
-use claims::{PendingClaim, VolumeConstraints, VolumeError, bind_volumes, volume_constraints};
 use events::PodEventWriter;
 use watches::{ClusterChange, Watches};
 
+use crate::kubernetes::binding::BindError;
+use crate::kubernetes::claims::{PendingClaim, VolumeConstraints, VolumeError, by_name, volume_constraints};
+use crate::kubernetes::read;
 use crate::runtime::run_of;
 
 /// The `schedulerName` values that select this scheduler.
 pub const SCHEDULER_NAMES: [&str; 2] = ["codeco", "qos-scheduler"];
 /// Maximum number of concurrent bindings.
 const BINDINGS_MAX: usize = 32;
-/// Poll interval for volumes that are being provisioned.
-const VOLUME_PAUSE: Duration = Duration::from_millis(500);
-/// Number of volume polls (two minutes) after which the pod is queued again.
-const VOLUME_POLLS: usize = 240;
 /// Retry delay for a pod that could not be bound.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// Retry delay for a pod that waits for a manually created volume.
+/// Time for which a pod avoids a node on which it did not get its volumes.
+const AVOID_FOR: Micros = Micros::from_secs(120);
+/// Retry delay for a pod that waits for a volume, or for room to make one.
 const VOLUME_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Interval between updates of the shadow report, which tells where this scheduler would have placed the pods
 /// of others.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 /// Time after which a hold, the capacity reserved for a replica, is released if its pod has not appeared.
 const HOLD_FOR: Micros = Micros::from_secs(30);
-/// Pod annotation with the reason for its placement.
-const DECISION: &str = "codeco.he-codeco.eu/decision";
 
 /// The pods that the scheduler handles, and its authority.
 #[derive(Debug, Clone)]
@@ -115,10 +107,10 @@ impl CapacityHold {
 enum TaskResult {
     /// The volume constraints of a pod, with the number of the lookup.
     VolumesResolved(u64, Box<Pod>, Result<VolumeConstraints, VolumeError>),
-    /// The current state of a pod to retry, or `None` if it is gone.
-    Refetched(Option<Box<Pod>>),
-    /// The result of a binding, with the text for its `Scheduled` event.
-    Bound(Arc<PodSpec>, String, Result<(), CallError>),
+    /// The uid of a pod to retry, and its current state, or `None` if it is gone.
+    Refetched(String, Option<Box<Pod>>),
+    /// The result of a binding, with its node and the reason for that node.
+    Bound { pod: Arc<PodSpec>, node: String, why: String, result: Result<(), BindError> },
 }
 
 struct Shell {
@@ -135,6 +127,8 @@ struct Shell {
     lookup_count: u64,
     /// The claims that unscheduled pods are waiting for, by pod uid.
     volumes: BTreeMap<String, Vec<PendingClaim>>,
+    /// Nodes on which unscheduled pods did not get their volumes, by pod uid, each with the end of its ban.
+    avoided: BTreeMap<String, BTreeMap<String, BootTime>>,
     /// The known nodes, used to match volumes to the chosen node.
     nodes: BTreeMap<String, NodeSpec>,
     /// Pods whose binding is in progress.
@@ -179,6 +173,7 @@ async fn run_until(
         lookups: BTreeMap::new(),
         lookup_count: 0,
         volumes: BTreeMap::new(),
+        avoided: BTreeMap::new(),
         nodes: BTreeMap::new(),
         binding: BTreeMap::new(),
         holds: BTreeMap::new(),
@@ -278,6 +273,10 @@ impl Shell {
             }
         } else if self.options.authority < Authority::Place {
             // Leave the pod pending: this scheduler is not authorized to place it.
+        } else if spec.resource_claims.as_ref().is_some_and(|claims| !claims.is_empty()) {
+            // The kubelet starts such a pod only if its scheduler has allocated the devices.
+            let why = "scheduler codeco does not allocate resourceClaims; use default-scheduler for this pod";
+            self.events.refused(&read::pod(&pod, Vec::new(), Vec::new()), why.to_owned(), None);
         } else if read::claims(&pod).is_empty() {
             self.enqueue(read::pod(&pod, Vec::new(), Vec::new()), Vec::new());
         } else {
@@ -285,7 +284,8 @@ impl Shell {
             self.lookups.insert(uid, self.lookup_count);
             let (client, lookup) = (self.client.clone(), self.lookup_count);
             self.tasks.spawn(async move {
-                let constraints = volume_constraints(&client, &pod).await;
+                let namespace = pod.namespace().unwrap_or_default();
+                let constraints = volume_constraints(&client, &namespace, read::claims(&pod)).await;
                 TaskResult::VolumesResolved(lookup, Box::new(pod), constraints)
             });
         }
@@ -328,6 +328,7 @@ impl Shell {
         self.queue.remove(uid);
         self.lookups.remove(uid);
         self.volumes.remove(uid);
+        self.avoided.remove(uid);
         self.events.forget(uid);
     }
 
@@ -360,8 +361,8 @@ impl Shell {
                         self.preempt(&pod, &victim);
                     }
                     self.events.refused(&pod, unfit.to_string(), nominated);
-                    if self.volumes.get(&pod.uid).is_some_and(|all| all.iter().any(PendingClaim::is_manual)) {
-                        // Volumes are not watched, so poll for new ones.
+                    let mut claims = self.volumes.get(&pod.uid).into_iter().flatten();
+                    if claims.any(|claim| claim.needs_polling) || self.avoided.contains_key(&pod.uid) {
                         self.queue.remove(&pod.uid);
                         self.volumes.remove(&pod.uid);
                         self.retry_later(pod, VOLUME_RETRY_DELAY);
@@ -381,8 +382,8 @@ impl Shell {
         let (client, why) = (self.client.clone(), events::why(choice));
         let node = self.nodes.get(&choice.node).cloned().unwrap_or_default();
         self.tasks.spawn(async move {
-            let bound = bind(&client, &pod, &node, &waiting, &why).await;
-            TaskResult::Bound(pod, events::assigned(&node.name, &why), bound)
+            let result = writes::bind(&client, &pod, &node, &waiting, &why).await;
+            TaskResult::Bound { pod, node: node.name, why, result }
         });
     }
 
@@ -391,11 +392,8 @@ impl Shell {
         self.events.preempted(victim, pod);
         let (client, victim) = (self.client.clone(), Arc::clone(victim));
         tokio::spawn(async move {
-            let same_uid = Preconditions { uid: Some(victim.uid.clone()), resource_version: None };
-            let parameters = DeleteParams { preconditions: Some(same_uid), ..DeleteParams::default() };
-            let api: Api<Pod> = Api::namespaced(client, &victim.namespace);
             // Errors are only logged: the waiting pod triggers another preemption if needed.
-            if let Err(error) = call(api.delete(&victim.name, &parameters)).await {
+            if let Err(error) = writes::preempt(client, &victim).await {
                 tracing::info!(pod = victim.name, %error, "a pod was not preempted");
             }
         });
@@ -410,7 +408,12 @@ impl Shell {
                 }
                 self.lookups.remove(&uid);
                 match result {
-                    Ok(constraints) => {
+                    Ok(mut constraints) => {
+                        if let Some(avoided) = self.avoided.get_mut(&uid) {
+                            avoided.retain(|_, until| *until > boot_now());
+                            let names = avoided.keys().cloned().collect();
+                            constraints.volumes.push(by_name(LabelCondition::NotIn(names)));
+                        }
                         self.enqueue(
                             read::pod(&pod, constraints.volumes, constraints.exclusive_claims),
                             constraints.waiting,
@@ -423,17 +426,20 @@ impl Shell {
                     }
                 }
             }
-            TaskResult::Refetched(Some(pod)) => self.on_pod(*pod),
-            TaskResult::Refetched(None) => {}
-            TaskResult::Bound(pod, placement, Ok(())) => {
+            TaskResult::Refetched(_, Some(pod)) => self.on_pod(*pod),
+            TaskResult::Refetched(uid, None) => self.dequeue(&uid),
+            TaskResult::Bound { pod, node, why, result: Ok(()) } => {
                 self.binding.remove(&pod.uid);
-                self.events.assigned(&pod, &placement);
+                self.events.assigned(&pod, &events::assigned(&node, &why));
             }
-            TaskResult::Bound(pod, _, Err(error)) => {
+            TaskResult::Bound { pod, node, result: Err(error), .. } => {
                 self.binding.remove(&pod.uid);
                 self.scheduler.remove_pod(&pod.uid);
+                if matches!(error, BindError::OtherNode(_)) {
+                    self.avoided.entry(pod.uid.clone()).or_default().insert(node, boot_now() + AVOID_FOR);
+                }
                 // 404 means that the pod is gone, so there is nothing to retry.
-                if !matches!(error, CallError::Refused(404, _)) {
+                if !matches!(&error, BindError::Call(error) if error.is_missing()) {
                     self.events.refused(&pod, format!("it was not bound: {error}"), None);
                     self.retry_later(pod, RETRY_DELAY);
                 }
@@ -448,56 +454,11 @@ impl Shell {
             let api: Api<Pod> = Api::namespaced(client, &pod.namespace);
             loop {
                 tokio::time::sleep(pause).await;
-                if let Ok(found) = find(&api, &pod.name).await {
+                if let Ok(found) = writes::find(&api, &pod.name).await {
                     let same = found.filter(|found| found.uid().as_ref() == Some(&pod.uid));
-                    return TaskResult::Refetched(same.map(Box::new));
+                    return TaskResult::Refetched(pod.uid.clone(), same.map(Box::new));
                 }
             }
         });
-    }
-}
-
-/// Fetches a pod by name. Uses `list` instead of `get`, so that the permissions for watching pods are enough.
-async fn find(api: &Api<Pod>, name: &str) -> Result<Option<Pod>, CallError> {
-    let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
-    Ok(call(api.list(&by_name)).await?.items.pop())
-}
-
-/// Binds a pod once its volumes are bound.
-async fn bind(
-    client: &Client,
-    pod: &PodSpec,
-    node: &NodeSpec,
-    waiting: &[PendingClaim],
-    why: &str,
-) -> Result<(), CallError> {
-    let mut polls = 0;
-    while !bind_volumes(client, &pod.namespace, waiting, node).await? {
-        polls += 1;
-        if polls == VOLUME_POLLS {
-            return Err(CallError::Refused(504, "its volumes are not there yet".to_owned()));
-        }
-        tokio::time::sleep(VOLUME_PAUSE).await;
-    }
-    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    // The API server copies a binding's annotations to the pod atomically.
-    let binding = json!({
-        "apiVersion": "v1",
-        "kind": "Binding",
-        "metadata": { "name": pod.name, "namespace": pod.namespace, "uid": pod.uid, "annotations": { DECISION: why } },
-        "target": { "apiVersion": "v1", "kind": "Node", "name": node.name },
-    });
-    let parameters = PostParams::default();
-    let bound =
-        call(api.create_subresource::<_, serde_json::Value>("binding", &pod.name, &parameters, &binding));
-    match bound.await {
-        Err(CallError::Unknown(error)) => {
-            // The pod may have been bound despite the error.
-            let found = find(&api, &pod.name).await?;
-            let found = found.ok_or_else(|| CallError::Refused(404, "it is gone".to_owned()))?;
-            let bound_node = found.spec.and_then(|spec| spec.node_name);
-            if bound_node.as_deref() == Some(&node.name) { Ok(()) } else { Err(CallError::Unknown(error)) }
-        }
-        answer => answer.map(drop),
     }
 }

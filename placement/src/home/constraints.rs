@@ -203,16 +203,18 @@ impl Home {
         self.clusters.values().filter_map(|facts| facts.traits.power).sum()
     }
 
-    /// Returns one copy's share of the application's power limit.
+    /// Returns one copy's share of the application's power limit. There is none while no node knows its power,
+    /// because a share of nothing would keep the application from running anywhere.
     fn power_share(&self, app: &App, service: &ServiceSpec) -> Option<MilliWatts> {
         let percent = u128::from(app.spec.context.demands.energy_limit_percent?);
+        let fleet_power = Some(self.fleet_power().0).filter(|power| *power > 0)?;
         let total_cpu: u128 = app
             .spec
             .services
             .iter()
             .map(|s| u128::from(s.spec.resources.cpu.0) * u128::from(app.count_wanted(s)))
             .sum();
-        let limit = u128::from(self.fleet_power().0) * percent / 100;
+        let limit = u128::from(fleet_power) * percent / 100;
         let share =
             (limit * u128::from(service.spec.resources.cpu.0)).checked_div(total_cpu).unwrap_or(limit);
         Some(MilliWatts(u64::try_from(share).unwrap_or(u64::MAX)))

@@ -172,6 +172,7 @@ impl Home {
         let node =
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
+        spec.set_max_unavailable(service.max_unavailable);
         spec.add_receiver_variables(&service.name, &app.spec.context.channels);
         if let Some((returned_with, checkpoint)) =
             app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use codeco_protocol::demands::{Priority, SpreadPreference};
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{
-    AppContext, ClosedReason, ControlMessage, FilterReason, HeldBrief, ReplacePolicy, ReportOrder, RunPhase,
-    Shortage,
+    AppContext, ClosedReason, ControlMessage, FilterReason, HeldBrief, NO_VOLUME, ReplacePolicy, ReportOrder,
+    RunPhase, Shortage,
 };
 use codeco_protocol::resources::{PODS, Resources};
 use codeco_protocol::token::{Attempt, Token};
@@ -457,6 +457,10 @@ impl Lead {
         let Some(m) = self.mandates.get_mut(replica) else { return };
         let Some(p) = m.stage.placement().filter(|p| p.node == from && p.token == token) else { return };
         let rejected = matches!(reason, ClosedReason::Rejected(_));
+        // A node without the replica's volume has made no pod, so the others are asked without a pause. Only
+        // the first such answer of a round counts as a rejection, which makes the rounds back off.
+        let is_search_for_volume = !m.search.refused.is_empty()
+            && matches!(reason, ClosedReason::Rejected(text) if text.starts_with(NO_VOLUME));
         // The node did not accept this attempt, so try other nodes first.
         if rejected || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_)) {
             m.search.refused.insert(p.node);
@@ -470,7 +474,7 @@ impl Lead {
             _ => Cause::NodeRefused,
         };
         self.on_attempt_ended(now, replica, token, cause, out);
-        if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected) {
+        if let Some(m) = self.mandates.get_mut(replica).filter(|_| rejected && !is_search_for_volume) {
             // The first retry is immediate, since a rejection by one node says nothing about the next.
             let doublings = m.search.rejections.min(REJECTED_RETRY_DOUBLINGS_MAX);
             m.search.next_try = now + Micros(((1 << doublings) - 1) * RETRY.0);

@@ -38,6 +38,27 @@ esac
 exec "$KUBECTL" "$@"
 "#;
 
+/// The strictest admission that platforms have by default: restricted pod security, and GKE's rule that
+/// critical pods need a quota. The example application's namespace is exempt.
+const ADMISSION: &str = "
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins:
+- name: PodSecurity
+  configuration:
+    apiVersion: pod-security.admission.config.k8s.io/v1
+    kind: PodSecurityConfiguration
+    defaults: {enforce: restricted}
+    exemptions: {namespaces: [default]}
+- name: ResourceQuota
+  configuration:
+    apiVersion: apiserver.config.k8s.io/v1
+    kind: ResourceQuotaConfiguration
+    limitedResources:
+    - resource: pods
+      matchScopes: [{scopeName: PriorityClass, operator: In, values: [system-node-critical]}]
+";
+
 /// Extracts the `sh` code blocks of a guide.
 fn commands(text: &str) -> String {
     let blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split_once("\n```"));
@@ -124,8 +145,11 @@ impl Kubelets<'_> {
 fn install_guide_commands_work_in_order() {
     let tools = kubernetes();
     let folder = codeco_tests::folder("codeco-guide-").unwrap();
+    let admission = folder.path().join("admission.yaml");
+    std::fs::write(&admission, ADMISSION).unwrap();
     let start = |(name, nodes): (&str, u8)| {
-        let mut cluster = Cluster::start(&tools, &folder.path().join("clusters").join(name), name).unwrap();
+        let files = folder.path().join("clusters").join(name);
+        let mut cluster = Cluster::start_with_admission(&tools, &files, name, Some(&admission)).unwrap();
         cluster.start_component(KubernetesComponent::Scheduler).unwrap();
         cluster.add_nodes(&(1..=nodes.into()).map(node).collect::<Vec<_>>()).unwrap();
         cluster

@@ -4,6 +4,7 @@
 use std::io::Write as _;
 use std::process::Stdio;
 
+use codeco_console::kubernetes::KubernetesComponent;
 use codeco_protocol::api::{List, NodeView};
 use codeco_tests::until;
 
@@ -19,12 +20,14 @@ pub(crate) const STORIES: &[Story] = &[
 ];
 
 const NODES: u32 = 3;
-/// Three autonomous replicas of one core each.
+/// Three autonomous replicas of one core each. The energy limit is that of published manifests; no node of a
+/// standard installation knows its power.
 const WEB: &str = "
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata: {name: web}
 spec:
+  appEnergyLimit: '20'
   codecoapp-msspec:
   - serviceName: front
     podspec:
@@ -57,8 +60,20 @@ spec:
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {name: made}
-provisioner: example.com/none
+provisioner: disks.example.com
 volumeBindingMode: WaitForFirstConsumer
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata: {name: disks.example.com}
+spec: {storageCapacity: true}
+---
+apiVersion: storage.k8s.io/v1
+kind: CSIStorageCapacity
+metadata: {name: everywhere}
+storageClassName: made
+nodeTopology: {}
+capacity: 1Ti
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -304,15 +319,29 @@ fn ordinary_work(stage: &Stage) {
     let refused = stage.codeco(&["logs", "web/front-0"]).unwrap_err();
     assert!(!refused.contains("forbidden"), "{refused}");
     // An application in a namespace that does not exist yet, applied directly at the hub.
-    let other =
-        WEB.replace("name: web", "name: shop, namespace: retail").replace("replicas: 3", "replicas: 1");
+    let other = WEB.replace("name: web", "name: shop, namespace: retail").replace("cpu: 1", "cpu: 10m");
     let file = stage.folder.path().join("shop.yaml");
     std::fs::write(&file, other).unwrap();
+    // Its pods stay pending while the kubelets are suspended.
+    stage.cluster.set_suspended(KubernetesComponent::Kwok, true);
     stage.codeco(&["apply", "-f", file.to_str().unwrap()]).unwrap();
-    let service = ["-n", "retail", "wait", "service/front", "--timeout=60s"];
-    kubectl(&[&service[..], &["--for=create"]].concat(), "");
+    let asked = until("an agent reads the events of a pending pod", || {
+        let right = (String::new(), "events".to_owned(), "list".to_owned());
+        used(&stage.cluster, "agents", "codeco-node-agent")
+            .contains(&right)
+            .then_some(())
+            .ok_or_else(String::new)
+    });
+    stage.cluster.set_suspended(KubernetesComponent::Kwok, false);
+    asked.unwrap();
+    let wait = |state: &str| {
+        for object in ["service/front", "pdb/shop.front"] {
+            kubectl(&["-n", "retail", "wait", object, "--timeout=60s", state], "");
+        }
+    };
+    wait("--for=create");
     stage.codeco(&["delete", "app/shop", "-n", "retail"]).unwrap();
-    kubectl(&[&service[..], &["--for=delete"]].concat(), "");
+    wait("--for=delete");
     wait_ready(stage);
 }
 

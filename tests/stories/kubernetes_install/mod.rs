@@ -12,9 +12,11 @@
 //! | `pods` | runs a pod's program as the pod specifies |
 //! | `rights` | a service account's granted and used permissions |
 //! | `life` | the life cycle of an installation |
+//! | `platforms` | presets, and the rules of the platforms |
 //! | `guide` | the commands of `docs/install.md` |
 pub(crate) mod guide;
 pub(crate) mod life;
+pub(crate) mod platforms;
 mod pods;
 pub(crate) mod rights;
 mod stage;
@@ -35,7 +37,7 @@ pub(crate) const STORIES: &[Story] = &[
 const CHARTS: [&str; 2] = ["hub", "node-agent"];
 
 /// Parses the non-empty documents of a YAML text.
-fn documents(text: &str) -> Vec<Value> {
+pub(crate) fn documents(text: &str) -> Vec<Value> {
     let all =
         serde_yaml_ng::Deserializer::from_str(text).map(|document| Value::deserialize(document).unwrap());
     all.filter(|document| !document.is_null()).collect()
@@ -69,7 +71,8 @@ fn charts_reject_invalid_values_and_name_them() {
     // Each case: the chart, the values to set, and the expected error.
     for (chart, values, expected) in [
         ("node-agent", vec![], "hubs: no hub is named"),
-        ("node-agent", vec!["hubs={hub.example:7300}"], "expected an IP address and a UDP port"),
+        ("node-agent", vec!["hubs={:7300}"], "expected a host and a UDP port"),
+        ("node-agent", vec![hub, "preset=aks"], "'k3s', 'microk8s'"),
         ("node-agent", vec![hub, "imgae.tag=3"], "additional properties 'imgae' not allowed"),
         ("node-agent", vec![hub, "podDisruptionBudget.minAvailable=-1"], "minimum"),
         ("node-agent", vec![hub, "settings.LABELS=a"], "additional properties 'LABELS' not allowed"),
@@ -95,29 +98,57 @@ fn manifests_of_codeco_install_match_the_rendered_charts() {
     let stage = Stage::start(0);
     let definition = std::fs::read_to_string(deploy("crds/codecoapps.yaml")).unwrap();
     let definition = documents(&definition).remove(0);
-    for chart in CHARTS {
-        let (folder, path) =
-            (deploy("helm").join(chart), deploy("manifests").join(chart).with_extension("yaml"));
-        // The address is a placeholder for the real hub's.
-        let placeholder: &[&str] = if chart == "hub" { &[] } else { &["--set", "hubs={192.0.2.1:7300}"] };
-        let name = format!("codeco-{chart}");
-        let arguments = ["template", &name, folder.to_str().unwrap(), "--namespace", "codeco"];
-        let rendered = stage.helm(&[&arguments[..], placeholder].concat()).unwrap();
-        let head = "# Made from the chart in deploy/helm: CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test \
-                    stories manifests -- --include-ignored\n";
-        let wanted = head.to_owned() + &rendered;
+    let check = |file: &str, wanted: &str| {
+        let path = deploy("manifests").join(file);
         if std::env::var_os("CODECO_RENEW_MANIFESTS").is_some() {
-            std::fs::write(&path, &wanted).unwrap();
+            std::fs::write(&path, wanted).unwrap();
         }
         let found = std::fs::read_to_string(&path).unwrap_or_default();
         assert!(found == wanted, "{} differs: see above this test how it is renewed", path.display());
+    };
+    let (mut variants, mut objects) = (Vec::new(), Vec::<Value>::new());
+    for chart in CHARTS {
+        let rendered = stage.render(chart, "preset=");
+        let head = "# Made from the chart in deploy/helm: CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test \
+                    stories manifests -- --include-ignored\n";
+        check(&format!("{chart}.yaml"), &(head.to_owned() + &rendered));
+        let defaults = documents(&rendered);
         if chart == "hub" {
-            let rendered = documents(&rendered);
-            let rendered =
-                rendered.iter().find(|object| object["kind"] == "CustomResourceDefinition").unwrap();
-            assert_eq!(rendered["spec"], definition["spec"], "the chart's CRD equals the one in deploy/crds");
+            let rendered = defaults.iter().find(|object| object["kind"] == "CustomResourceDefinition");
+            assert_eq!(
+                rendered.unwrap()["spec"],
+                definition["spec"],
+                "the chart's CRD equals the one in deploy/crds"
+            );
+        }
+        for values in variants_of(chart) {
+            let changed = documents(&stage.render(chart, &values))
+                .into_iter()
+                .filter(|object| !defaults.contains(object));
+            let index_of = |object| {
+                objects.iter().position(|known| *known == object).unwrap_or_else(|| {
+                    objects.push(object);
+                    objects.len() - 1
+                })
+            };
+            variants.push(format!("{values:?}: {:?}", changed.map(index_of).collect::<Vec<_>>()));
         }
     }
+    let objects: Vec<String> = objects.iter().map(Value::to_string).collect();
+    let (variants, objects) = (variants.join(",\n"), objects.join(",\n"));
+    check("variants.json", &format!("{{\"values\": {{\n{variants}\n}},\n\"objects\": [\n{objects}\n]}}\n"));
+}
+
+/// All values of a chart that the options of `codeco install` can stand for.
+fn variants_of(chart: &str) -> Vec<String> {
+    let others = if chart == "hub" {
+        ["ClusterIP", "NodePort", "LoadBalancer"].map(|kind| format!("service.type={kind}")).to_vec()
+    } else {
+        let features = [(false, false), (false, true), (true, false), (true, true)];
+        features.map(|(guard, place)| format!("guard.enabled={guard},pods.place={place}")).to_vec()
+    };
+    let presets = ["", "k3s", "microk8s", "gke", "eks", "openshift"].into_iter();
+    presets.flat_map(|preset| others.iter().map(move |other| format!("preset={preset},{other}"))).collect()
 }
 
 fn kubectl_plugin_shows_its_plugin_name_in_help() {

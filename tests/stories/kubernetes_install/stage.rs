@@ -78,6 +78,15 @@ impl Stage {
         helm(&self.tools, &self.cluster, self.folder.path(), arguments)
     }
 
+    /// Renders a chart with `values`, as for `--set`. The hub's address is a placeholder.
+    pub(crate) fn render(&self, chart: &str, values: &str) -> String {
+        let (name, folder) = (format!("codeco-{chart}"), deploy("helm").join(chart));
+        let placeholder: &[&str] = if chart == "hub" { &[] } else { &["--set", "hubs={192.0.2.1:7300}"] };
+        let arguments =
+            ["template", &name, folder.to_str().unwrap(), "--namespace", "codeco", "--set", values];
+        self.helm(&[&arguments[..], placeholder].concat()).unwrap()
+    }
+
     /// Runs `codeco` with this test's own contexts file.
     pub(crate) fn codeco(&self, arguments: &[&str]) -> Result<String, String> {
         output_of(&mut self.command(arguments))

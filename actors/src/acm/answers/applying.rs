@@ -72,6 +72,12 @@ impl MemberFleet {
         let (namespace, name) = (resolved.namespace.clone(), resolved.name.clone());
         self.ensure_owned(&namespace, &name).await?;
         let mut warnings = self.warnings(app, &resolved);
+        if resolved.energy_limit_percent.is_some()
+            && matches!(ask(&self.home, |home, _, _| home.fleet_power().0).await, Ok(0))
+        {
+            let warning = "appEnergyLimit has no effect while no node knows its power: give agents --power-watts or Kepler";
+            warnings.push(warning.to_owned());
+        }
         warnings.extend(self.infeasibility_warnings(app).await);
         let spec = app_spec(resolved, app, AppUid::random());
         let nodes = self.nodes_for(&spec);

@@ -139,7 +139,7 @@ impl MemberFleet {
     fn hub_addresses(&self) -> Vec<String> {
         let shared_state = &self.member.shared_state;
         let own = shared_state.own.is_hub().then(|| shared_state.address()).flatten();
-        let configured = self.member.hubs.get().into_iter().flatten().copied();
+        let configured = self.member.hubs.get().into_iter().flat_map(crate::process::Hubs::addresses);
         let mut all: Vec<String> = own.into_iter().chain(configured).map(|a| a.to_string()).collect();
         all.sort();
         all.dedup();

@@ -39,7 +39,31 @@ pub(super) struct Target {
     pub(super) pinned: bool,
 }
 
+/// Reports each change in the addresses of the hubs to the actor.
+pub(super) async fn follow_hubs(
+    mut changes: tokio::sync::watch::Receiver<()>,
+    links: crate::supervision::ChildRef<LinksMessage>,
+) {
+    while changes.changed().await.is_ok() {
+        if let Some(running) = links.running().await {
+            // A restarted actor reads the addresses itself.
+            let _ = running.send(LinksMessage::HubsMoved);
+        }
+    }
+}
+
 impl LinksActor {
+    /// Makes the current addresses of the hubs targets, in place of their former ones.
+    pub(super) fn update_hub_targets(&self, now: BootTime, state: &mut LinksState) {
+        let hubs = self.config.hubs.addresses();
+        state
+            .targets
+            .retain(|address, target| target.expected != ExpectedPeer::Hub || hubs.contains(address));
+        for hub in hubs {
+            state.targets.entry(hub).or_insert_with(|| Target::new(ExpectedPeer::Hub, now));
+        }
+    }
+
     pub(super) fn dial_failed(
         &self,
         now: BootTime,
@@ -50,6 +74,7 @@ impl LinksActor {
     ) {
         let Some(target) = state.targets.get_mut(&address) else { return };
         target.dialling = false;
+        self.config.hubs.on_dial_failed(address);
         if let (ConnectError::Refused { reason, .. }, ExpectedPeer::Hub) = (error, &target.expected) {
             // The hub's refusal arrived before its greeting.
             self.on_refused(&Role::Hub, *reason);

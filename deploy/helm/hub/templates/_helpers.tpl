@@ -20,3 +20,17 @@ readOnlyRootFilesystem: true
 capabilities:
   drop: [ALL]
 {{- end -}}
+
+{{- /* Network plugins see the port behind the Service `kubernetes`. `helm template` looks nothing up. */ -}}
+{{- define "codeco.apiServerPorts" -}}
+{{- $ports := .Values.networkPolicy.apiServerPorts | toJson | fromJsonArray }}
+{{- range (lookup "discovery.k8s.io/v1" "EndpointSlice" "default" "kubernetes").ports }}
+{{- $ports = append $ports (float64 .port) }}
+{{- end }}
+{{- $ports | uniq | toJson }}
+{{- end -}}
+
+{{- /* Not empty where a load balancer may refuse TCP beside UDP (aws/containers-roadmap#841, kubernetes/kubernetes#115966). */ -}}
+{{- define "codeco.splitsService" -}}
+{{- if and (eq .Values.service.type "LoadBalancer") (has .Values.preset (list "eks" "gke")) }}true{{ end }}
+{{- end -}}

@@ -40,12 +40,10 @@ spec:
   egress:
     # Members that can be dialled, at whatever port they are seen.
     - ports:
-        - port: 1
-          endPort: 65535
-          protocol: UDP
+        - protocol: UDP
     {{- if .Values.applications.serve }}
     - ports:
-        {{- range .Values.networkPolicy.apiServerPorts }}
+        {{- range include "codeco.apiServerPorts" . | fromJsonArray }}
         - port: {{ . }}
           protocol: TCP
         {{- end }}

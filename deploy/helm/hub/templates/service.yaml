@@ -1,3 +1,4 @@
+{{- $splits := include "codeco.splitsService" . }}
 # For agents and people.
 apiVersion: v1
 kind: Service
@@ -6,12 +7,12 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
+  {{- with and (not $splits) .Values.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
+  type: {{ if $splits }}ClusterIP{{ else }}{{ .Values.service.type }}{{ end }}
   selector:
     {{- include "codeco.selector" . | nindent 4 }}
   ports:
@@ -23,6 +24,37 @@ spec:
       port: 7443
       protocol: TCP
       targetPort: api
+{{- if $splits }}
+{{- $annotations := deepCopy .Values.service.annotations }}
+{{- if eq .Values.preset "eks" }}
+{{- /* A classic load balancer carries no UDP. */}}
+{{- $annotations = merge $annotations (dict "service.beta.kubernetes.io/aws-load-balancer-type" "nlb") }}
+{{- end }}
+---
+# For agents of other clusters. The API stays inside.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Chart.Name }}-quic
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+  {{- with $annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: LoadBalancer
+  # This gives the load balancer a TCP port for its health checks, which cannot use UDP.
+  externalTrafficPolicy: Local
+  selector:
+    {{- include "codeco.selector" . | nindent 4 }}
+  ports:
+    - name: quic
+      port: 7300
+      protocol: UDP
+      targetPort: quic
+{{- end }}
 ---
 # For Prometheus, never outside of the cluster.
 apiVersion: v1

@@ -30,9 +30,12 @@ spec:
       {{- end }}
       securityContext:
         runAsNonRoot: true
+        {{- /* OpenShift assigns these from the namespace's range, and refuses others. */}}
+        {{- if ne (.Values.preset | default "") "openshift" }}
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        {{- end }}
         # Once: otherwise each start opens the hub's keys to the group, and it refuses keys that others may read.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
@@ -46,6 +49,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: CODECO_POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: CODECO_STATE
               value: /var/lib/codeco/hub
             - name: CODECO_LISTEN

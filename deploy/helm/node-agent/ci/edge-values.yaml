@@ -1,5 +1,5 @@
 # A factory's cluster, some of whose nodes are not for applications.
-hubs: ["203.0.113.7:7300", "[2001:db8::7]:7300"]
+hubs: ["203.0.113.7:7300", "[2001:db8::7]:7300", "hub.example:7300"]
 join: {secret: of-the-factory}
 image: {repository: registry.example/codeco/agent, pullPolicy: Always}
 imagePullSecrets: [{name: registry}]

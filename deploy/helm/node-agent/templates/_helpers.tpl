@@ -20,3 +20,22 @@ readOnlyRootFilesystem: true
 capabilities:
   drop: [ALL]
 {{- end -}}
+
+{{- /* Network plugins see the port behind the Service `kubernetes`. `helm template` looks nothing up. */ -}}
+{{- define "codeco.apiServerPorts" -}}
+{{- $ports := .Values.networkPolicy.apiServerPorts | toJson | fromJsonArray }}
+{{- range (lookup "discovery.k8s.io/v1" "EndpointSlice" "default" "kubernetes").ports }}
+{{- $ports = append $ports (float64 .port) }}
+{{- end }}
+{{- $ports | uniq | toJson }}
+{{- end -}}
+
+{{- /* The socket of the preset, unless another than the default is given. */ -}}
+{{- define "codeco.criSocket" -}}
+{{- $sockets := dict "k3s" "/run/k3s/containerd/containerd.sock" "microk8s" "/var/snap/microk8s/common/run/containerd.sock" "openshift" "/run/crio/crio.sock" }}
+{{- if eq .Values.guard.criSocket "/run/containerd/containerd.sock" }}
+{{- get $sockets (.Values.preset | default "") | default .Values.guard.criSocket }}
+{{- else }}
+{{- .Values.guard.criSocket }}
+{{- end }}
+{{- end -}}

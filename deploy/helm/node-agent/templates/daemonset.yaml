@@ -1,11 +1,12 @@
 {{- if not .Values.hubs }}
-{{- fail "hubs: no hub is named, so no agent could join: --set 'hubs={203.0.113.7:7300}' names one by IP address and UDP port" }}
+{{- fail "hubs: no hub is named, so no agent could join: --set 'hubs={203.0.113.7:7300}' names one by its address or name and its UDP port" }}
 {{- end }}
 {{- range .Values.hubs }}
-{{- if not (regexMatch "^([0-9]{1,3}([.][0-9]{1,3}){3}|\\[[0-9a-fA-F:.]+\\]):[0-9]{1,5}$" .) }}
-{{- fail (printf "hubs: found %q, expected an IP address and a UDP port, such as 203.0.113.7:7300" .) }}
+{{- if not (regexMatch "^([0-9]{1,3}([.][0-9]{1,3}){3}|\\[[0-9a-fA-F:.]+\\]|[0-9.-]*[a-zA-Z][a-zA-Z0-9.-]*):[0-9]{1,5}$" .) }}
+{{- fail (printf "hubs: found %q, expected a host and a UDP port, such as 203.0.113.7:7300 or hub.example:7300" .) }}
 {{- end }}
 {{- end }}
+{{- $criSocket := printf "/run/cri/%s" (include "codeco.criSocket" . | base) }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -45,6 +46,11 @@ spec:
         runAsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
+        {{- if eq (.Values.preset | default "") "openshift" }}
+        # SELinux keeps a confined container from the node's folders.
+        seLinuxOptions:
+          type: spc_t
+        {{- end }}
         {{- if .Values.guard.enabled }}
         supplementalGroups: [{{ .Values.guard.criGroup }}]
         {{- end }}
@@ -73,7 +79,7 @@ spec:
           image: {{ include "codeco.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           restartPolicy: Always
-          args: [guard, --standby, --state, /var/lib/codeco/agent/guard, --node, $(CODECO_NODE_NAME), --cri, /run/cri.sock]
+          args: [guard, --standby, --state, /var/lib/codeco/agent/guard, --node, $(CODECO_NODE_NAME), --cri, {{ $criSocket }}]
           env:
             - name: CODECO_NODE_NAME
               valueFrom:
@@ -87,7 +93,8 @@ spec:
             - name: state
               mountPath: /var/lib/codeco/agent
             - name: cri
-              mountPath: /run/cri.sock
+              mountPath: /run/cri
+              readOnly: true
         {{- end }}
       containers:
         - name: agent
@@ -124,15 +131,15 @@ spec:
                   optional: true
             {{- if .Values.guard.enabled }}
             - name: CODECO_CRI_SOCKET
-              value: /run/cri.sock
+              value: {{ $criSocket }}
             {{- end }}
             {{- if .Values.kepler.enabled }}
             - name: CODECO_HOST_IP
               valueFrom:
                 fieldRef:
                   fieldPath: status.hostIP
-            - name: CODECO_KEPLER
-              value: http://$(CODECO_HOST_IP):{{ .Values.kepler.port }}/metrics
+            - name: CODECO_KEPLER_PORT
+              value: {{ .Values.kepler.port | quote }}
             {{- end }}
             {{- range $name, $value := .Values.settings }}
             {{- if has $name (list "CODECO_DIAL_OUT_ONLY" "CODECO_HTTP" "CODECO_HUBS" "CODECO_JOIN" "CODECO_LISTEN" "CODECO_NODE_NAME" "CODECO_POD_IP" "CODECO_RUNTIME" "CODECO_STATE") }}
@@ -177,7 +184,8 @@ spec:
               mountPath: /var/lib/codeco/agent
             {{- if .Values.guard.enabled }}
             - name: cri
-              mountPath: /run/cri.sock
+              mountPath: /run/cri
+              readOnly: true
             {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
@@ -194,8 +202,9 @@ spec:
             path: {{ .Values.stateFolder }}
             type: DirectoryOrCreate
         {{- if .Values.guard.enabled }}
+        # The folder, because the runtime makes a new socket at each start, and a mounted file stays the old one.
         - name: cri
           hostPath:
-            path: {{ .Values.guard.criSocket }}
-            type: Socket
+            path: {{ include "codeco.criSocket" . | dir }}
+            type: Directory
         {{- end }}

@@ -10,6 +10,25 @@ spec:
   selector:
     matchLabels:
       {{- include "codeco.selector" . | nindent 6 }}
+{{- if hasPrefix "system-" .Values.priorityClassName }}
+---
+# GKE admits pods of this class only to a namespace that has a quota for it.
+apiVersion: v1
+kind: ResourceQuota
+metadata:
+  name: {{ .Chart.Name }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+spec:
+  hard:
+    pods: 10k
+  scopeSelector:
+    matchExpressions:
+      - scopeName: PriorityClass
+        operator: In
+        values: [{{ .Values.priorityClassName }}]
+{{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
 apiVersion: networking.k8s.io/v1
@@ -36,13 +55,14 @@ spec:
         - port: http
           protocol: TCP
   egress:
-    # Hubs and other members, at whatever port they are seen.
+    # Hubs and other members, at whatever port they are seen, and DNS. A range would need `endPort`, which some plugins ignore.
     - ports:
-        - port: 1
-          endPort: 65535
-          protocol: UDP
+        - protocol: UDP
     - ports:
-        {{- range .Values.networkPolicy.apiServerPorts }}
+        # DNS, for answers too long for UDP.
+        - port: 53
+          protocol: TCP
+        {{- range include "codeco.apiServerPorts" . | fromJsonArray }}
         - port: {{ . }}
           protocol: TCP
         {{- end }}

@@ -31,10 +31,27 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
-  # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
-    verbs: [list, watch]
+    verbs: [list, watch, create, patch, delete]
+  # Why a pod does not start.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [list]
+  # Where a pod's volumes are, or can be made.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [get, patch]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
+    verbs: [get, list, patch]
+  - apiGroups: [storage.k8s.io]
+    resources: [storageclasses, csidrivers]
+    verbs: [get]
+  - apiGroups: [storage.k8s.io]
+    resources: [csistoragecapacities]
+    verbs: [list]
+  # What it would do with pods of others, and how this cluster stands.
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters]
     verbs: [list, watch, create]
@@ -51,15 +68,6 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  - apiGroups: [""]
-    resources: [persistentvolumeclaims]
-    verbs: [get, patch]
-  - apiGroups: [""]
-    resources: [persistentvolumes]
-    verbs: [get, list, patch]
-  - apiGroups: [storage.k8s.io]
-    resources: [storageclasses]
-    verbs: [get]
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -105,3 +113,22 @@ subjects:
   - kind: ServiceAccount
     name: {{ .Chart.Name }}
     namespace: {{ .Release.Namespace }}
+{{- if eq (.Values.preset | default "") "openshift" }}
+---
+# Of OpenShift's default constraints, only this one allows a folder of the node together with CHOWN and the type spc_t.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ .Chart.Name }}-scc
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: system:openshift:scc:privileged
+subjects:
+  - kind: ServiceAccount
+    name: {{ .Chart.Name }}
+    namespace: {{ .Release.Namespace }}
+{{- end }}

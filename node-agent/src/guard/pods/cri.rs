@@ -118,6 +118,13 @@ struct StopPodSandboxRequest {
     pod_sandbox_id: String,
 }
 
+/// The field `timeout` is left at 0, which kills the container at once.
+#[derive(Clone, PartialEq, Message)]
+struct StopContainerRequest {
+    #[prost(string, tag = "1")]
+    container_id: String,
+}
+
 #[derive(Clone, PartialEq, Message)]
 struct Empty {}
 
@@ -185,7 +192,16 @@ impl Cri {
     }
 
     /// Kills a sandbox and all its containers. Nothing can be started in it afterwards.
+    ///
+    /// The containers are killed first, because CRI-O would tear down the network for up to a minute and then
+    /// grant them a grace period (`stopPodSandbox` in its server/sandbox_stop_linux.go).
     pub(super) async fn stop_sandbox(&self, sandbox: &str) -> Result<(), String> {
+        let kills = self.containers(sandbox).await.unwrap_or_default().into_iter().map(|container| {
+            let request = StopContainerRequest { container_id: container.id };
+            self.call::<_, Empty>("/runtime.v1.RuntimeService/StopContainer", request, REQUEST_TIMEOUT)
+        });
+        // Their errors do not matter: stopping the sandbox ends what is left, or fails too.
+        futures::future::join_all(kills).await;
         let request = StopPodSandboxRequest { pod_sandbox_id: sandbox.to_owned() };
         let method = "/runtime.v1.RuntimeService/StopPodSandbox";
         self.call(method, request, STOP_TIMEOUT).await.map(|_: Empty| ())

@@ -13,18 +13,28 @@
 //! | `pod_watch` | watches the node and its pods, and emits runtime events |
 //! | `node` | reads capacity and taints from a Node object |
 //! | `pods` | builds pods and interprets their status |
-//! | `names` | Kubernetes Services, maintained by the cluster's lead |
+//! | `create` | creates the pod of a run, and its namespace |
+//! | `volumes` | gets a pod's volumes on this node before the pod is created |
+//! | `unready` | the reason why a pod is not ready |
+//! | `desired` | the services of the cluster, whose objects the lead maintains |
+//! | `names` | their Kubernetes Services |
+//! | `budgets` | their disruption budgets |
 //! | `fenced` | replicas that must run at most once, and their guard |
 
+mod budgets;
+mod create;
+mod desired;
 mod fenced;
 mod names;
 mod node;
 mod pod_watch;
 mod pods;
 mod unready;
+mod volumes;
 
 pub(crate) use pods::{name_of as pod_name, run_of};
 
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -36,22 +46,21 @@ use codeco_protocol::taints::Taint;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
-use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
-use kube::api::{Api, DeleteParams, ListParams, LogParams, Patch, PatchParams, PostParams, Preconditions};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::api::{Api, DeleteParams, ListParams, LogParams, Preconditions};
 use kube::{Client, ResourceExt as _};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
+use crate::kubernetes::call::{CallError, call};
 use crate::replica::{LogsError, RunningReplica, RuntimeEvent, StartError, StopError, Unavailable};
 use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 use pod_watch::{PodRun, State};
 
-pub use names::DesiredServices;
+pub use desired::{DesiredService, DesiredServices};
 
 pub use fenced::GuardSettings;
-use fenced::{Guard, GuardedReplicas, is_fenced};
+use fenced::{Guard, GuardedReplicas};
 
-/// Timeout of one request to the API server.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent write requests. Each uses a connection.
 const WRITES_MAX: usize = 16;
 /// Time beyond its grace period that a pod may take to disappear.
@@ -98,6 +107,7 @@ struct Shared {
     watch_events: watch::Sender<u64>,
     capacity: watch::Sender<NodeCapacity>,
     write_permits: Semaphore,
+    namespaces: create::NamespaceUids,
 }
 
 impl std::fmt::Debug for Shared {
@@ -122,7 +132,7 @@ impl KubernetesRuntime {
             |detail: String| KubernetesError { node: node.to_owned(), from: from.to_owned(), detail };
         let client = codeco_actors::kubernetes::client(from).await.map_err(failed)?;
         let node_object =
-            request(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
+            call(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);
         let (alive, dropped) = oneshot::channel();
         let (guard, guard_events, guarded) = match Guard::connect(guard_settings).await {
@@ -139,15 +149,22 @@ impl KubernetesRuntime {
             watch_events: watch::Sender::default(),
             capacity: capacity_sender,
             write_permits: Semaphore::new(WRITES_MAX),
+            namespaces: create::NamespaceUids::default(),
         });
         shared.state().guarded = GuardedReplicas::of(&guarded);
         let on_this_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
         let running =
-            request(Api::<Pod>::all(client).list(&on_this_node)).await.map_err(|e| failed(e.to_string()))?;
+            call(Api::<Pod>::all(client).list(&on_this_node)).await.map_err(|e| failed(e.to_string()))?;
         running.items.iter().for_each(|pod| shared.on_pod_applied(pod));
         shared.recover_orphaned_runs(guarded);
         shared.on_node_changed(Some(&node_object));
-        tokio::spawn(pod_watch::follow(Arc::clone(&shared), dropped));
+        let watched = Arc::clone(&shared);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = pod_watch::follow(Arc::clone(&watched), dropped) => {}
+                () = watched.explain_stuck_pods() => {}
+            }
+        });
         if let Some(events) = guard_events {
             tokio::spawn(Arc::clone(&shared).forward_guard_events(events));
         }
@@ -161,9 +178,9 @@ impl KubernetesRuntime {
         self.capacity.clone()
     }
 
-    /// Maintains a Kubernetes Service for each wanted name while this agent is the lead.
+    /// Maintains a Kubernetes Service and a disruption budget for each wanted service while this agent is the lead.
     pub fn maintain_services(&self, wanted: watch::Receiver<Option<DesiredServices>>) {
-        tokio::spawn(names::maintain(self.shared.client.clone(), wanted));
+        tokio::spawn(desired::maintain(self.shared.client.clone(), wanted));
     }
 
     /// Returns the client for the API server.
@@ -178,6 +195,13 @@ impl KubernetesRuntime {
         self.shared.guard.as_ref().err().map(String::as_str)
     }
 
+    /// Returns the address of this node's Kepler: that of its pod or, if there is none, the node's own.
+    #[must_use]
+    pub fn kepler_address(&self) -> Option<IpAddr> {
+        let state = self.shared.state();
+        state.kepler_pods.values().next().copied().or(state.node_address)
+    }
+
     /// Labels of the node.
     #[must_use]
     pub fn labels(&self) -> &[(String, String)] {
@@ -185,89 +209,19 @@ impl KubernetesRuntime {
     }
 }
 
-/// Awaits a request to the API server with a timeout, and classifies its error.
-async fn request<T>(call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
-    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
-        Ok(Ok(answer)) => Ok(answer),
-        // Only client errors are definite refusals, except a timeout (408) and throttling (429). After a
-        // server error, such as an etcd timeout, the outcome is unknown.
-        Ok(Err(kube::Error::Api(status))) if status.code < 500 && !matches!(status.code, 408 | 429) => {
-            Err(RequestError::Refused(status.code, status.message.clone()))
-        }
-        Ok(Err(error)) => Err(RequestError::Inconclusive(error.to_string())),
-        Err(_) => {
-            Err(RequestError::Inconclusive(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())))
-        }
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum RequestError {
-    #[error("{1}")]
-    Refused(u16, String),
-    #[error("the API server cannot be reached: {0}")]
-    Inconclusive(String),
-}
-
-impl RequestError {
-    fn is_missing(&self) -> bool {
-        matches!(self, Self::Refused(404, _))
-    }
-
-    /// Returns `true` if the request definitely had no effect.
-    fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused(..))
-    }
-}
-
 impl Shared {
     /// Sends a write request, subject to the concurrency limit.
-    async fn write<T>(&self, call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
+    async fn write<T>(&self, request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
         let _permit = self.write_permits.acquire().await;
-        request(call).await
+        call(request).await
     }
 
     fn pods(&self, workload: &Workload) -> Api<Pod> {
         Api::namespaced(self.client.clone(), workload.spec.namespace.as_str())
     }
 
-    /// Applies the pod of a run, which is one copy under one fencing token. Creates its namespace if needed,
-    /// and returns the pod's uid. Idempotent.
-    async fn apply_pod(&self, workload: &Workload) -> Result<Option<String>, RequestError> {
-        // An invalid pod spec is refused with 422, as the API server would do.
-        let pod = pods::pod_of(workload, &self.node).map_err(|reason| RequestError::Refused(422, reason))?;
-        let parameters = PatchParams::apply(pods::MANAGER).force();
-        let (api, name) = (self.pods(workload), pods::name_of(workload));
-        let mut result = self.write(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
-        // A 404 on apply means that the namespace does not exist.
-        if result.as_ref().is_err_and(RequestError::is_missing) {
-            self.make_namespace(workload.spec.namespace.as_str()).await?;
-            result = self.write(api.patch(&name, &parameters, &Patch::Apply(&pod))).await;
-        }
-        match result {
-            Ok(pod) => Ok(pod.uid()),
-            // A new namespace does not have its service account yet, so retry later.
-            Err(RequestError::Refused(403, message)) if message.contains("service account") => {
-                Err(RequestError::Inconclusive(message))
-            }
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Creates a namespace. It is never deleted, because others may have put objects into it.
-    async fn make_namespace(&self, name: &str) -> Result<(), RequestError> {
-        let mut namespace = Namespace::default();
-        namespace.metadata.name = Some(name.to_owned());
-        namespace.labels_mut().insert(pods::MANAGED_BY.to_owned(), pods::MANAGER.to_owned());
-        match request(Api::all(self.client.clone()).create(&PostParams::default(), &namespace)).await {
-            // A conflict means that another agent has created it.
-            Ok(_) | Err(RequestError::Refused(409, _)) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
     /// Deletes a pod, unless its name now belongs to another pod.
-    async fn delete(&self, namespace: &str, pod: &str, uid: Option<String>) -> Result<(), RequestError> {
+    async fn delete(&self, namespace: &str, pod: &str, uid: Option<String>) -> Result<(), CallError> {
         let preconditions = uid.map(|uid| Preconditions { uid: Some(uid), resource_version: None });
         let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
@@ -310,40 +264,7 @@ impl Runtime for KubernetesRuntime {
                 }
             }
         }
-        if is_fenced(&workload)
-            && let Err(error) = self.shared.admit(&workload, &pods::name_of(&workload)).await
-        {
-            // Remove the entry that was added above, unless its pod exists.
-            self.shared.state().runs.retain(|known, run| *known != replica || run.pod_confirmed);
-            return Err(error);
-        }
-        let result = match self.shared.taint_against(&workload) {
-            Some(taint) => Err(RequestError::Refused(403, format!("its node has the taint {taint}"))),
-            None => self.shared.apply_pod(&workload).await,
-        };
-        let mut state = self.shared.state();
-        match result {
-            Ok(uid) => {
-                if let Some(run) =
-                    state.runs.get_mut(&replica).filter(|run| run.replica.workload.token == token)
-                {
-                    // Keep a uid that the watch has already seen.
-                    (run.pod_confirmed, run.uid) = (true, run.uid.take().or(uid));
-                }
-                Ok(())
-            }
-            Err(RequestError::Refused(_, reason)) => {
-                if state
-                    .runs
-                    .get(&replica)
-                    .is_some_and(|run| run.replica.workload.token == token && !run.pod_confirmed)
-                {
-                    state.runs.remove(&replica);
-                }
-                Err(StartError::Rejected { replica, reason })
-            }
-            Err(error @ RequestError::Inconclusive(_)) => Err(Unavailable::new(error.to_string()).into()),
-        }
+        self.shared.create_pod(&workload).await
     }
 
     async fn stop(&self, replica: &ReplicaId, token: Token) -> Result<(), StopError> {
@@ -429,7 +350,7 @@ impl Runtime for KubernetesRuntime {
             limit_bytes: Some(i64::try_from(8 * LOG_TAIL_BYTES_MAX).unwrap_or(i64::MAX)),
             ..LogParams::default()
         };
-        let text = match request(self.shared.pods(&workload).logs(&pod, &parameters)).await {
+        let text = match call(self.shared.pods(&workload).logs(&pod, &parameters)).await {
             Ok(text) => text,
             Err(error) if error.is_missing() => return Err(missing()),
             Err(error) => {

@@ -1,32 +1,23 @@
 //! Network names for services: one Kubernetes `Service` for each, with the ports of its pod spec, or headless
-//! if there are none. The cluster's lead maintains them, because only it knows all copies, including those
-//! moving between nodes. Agents only create pods that match the selector.
+//! if there are none. Agents only create pods that match the selector.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Client, ResourceExt as _};
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
+use super::DesiredServices;
 use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
-use super::{RequestError, request};
+use crate::kubernetes::call::{CallError, call};
 
-/// Resync interval, in case a Service was changed or deleted externally.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
-/// Retry delay after a failure.
-const RETRY: Duration = Duration::from_secs(2);
 /// Annotation with the spec that a Service was created from. The live spec cannot be compared, because the
 /// API server fills in many defaults.
 const MADE_FROM: &str = "codeco.he-codeco.eu/made-from";
 /// Maximum number of ports of a Service.
 const PORTS_MAX: usize = 64;
-
-/// The services with copies in this cluster, each with its generation and pod spec.
-pub type DesiredServices = BTreeMap<(Namespace, AppName, ServiceName), (u64, String)>;
 
 /// One reconciliation step.
 #[derive(Debug, PartialEq)]
@@ -45,36 +36,13 @@ enum Step {
     },
 }
 
-/// Reconciles the Services with `wanted` until its sender is dropped. `None` means that this agent is not the
-/// lead.
-pub(super) async fn maintain(client: Client, mut wanted: watch::Receiver<Option<DesiredServices>>) {
-    // The names of the Services about which a warning was already logged.
-    let mut warned = BTreeSet::new();
-    loop {
-        let names = wanted.borrow_and_update().clone();
-        let wait = match names {
-            None => Duration::MAX,
-            Some(names) => match reconcile(&client, &names, &mut warned).await {
-                Ok(()) => RESYNC_INTERVAL,
-                Err(error) => {
-                    tracing::debug!(%error, "not all Services are up to date; trying again");
-                    RETRY
-                }
-            },
-        };
-        if let Ok(Err(_)) = tokio::time::timeout(wait, wanted.changed()).await {
-            return;
-        }
-    }
-}
-
-async fn reconcile(
+pub(super) async fn reconcile(
     client: &Client,
     names: &DesiredServices,
     warned: &mut BTreeSet<String>,
-) -> Result<(), RequestError> {
+) -> Result<(), CallError> {
     let managed = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let existing = request(Api::<Service>::all(client.clone()).list(&managed)).await?.items;
+    let existing = call(Api::<Service>::all(client.clone()).list(&managed)).await?.items;
     let mut first_error = None;
     for step in steps(&existing, names) {
         let result = match step {
@@ -98,10 +66,10 @@ fn api(client: &Client, service: &Value) -> Api<Service> {
     Api::namespaced(client.clone(), namespace)
 }
 
-async fn create(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -> Result<(), RequestError> {
+async fn create(client: &Client, service: &Value, warned: &mut BTreeSet<String>) -> Result<(), CallError> {
     let object: Service =
-        serde_json::from_value(service.clone()).map_err(|e| RequestError::Inconclusive(e.to_string()))?;
-    match request(api(client, service).create(&PostParams::default(), &object)).await {
+        serde_json::from_value(service.clone()).map_err(|e| CallError::Inconclusive(e.to_string()))?;
+    match call(api(client, service).create(&PostParams::default(), &object)).await {
         Ok(_) => Ok(()),
         // The namespace is created with its first pod, so retry later.
         Err(error) if error.is_missing() => Err(error),
@@ -116,13 +84,13 @@ async fn create(client: &Client, service: &Value, warned: &mut BTreeSet<String>)
     }
 }
 
-async fn update(client: &Client, service: &Value) -> Result<(), RequestError> {
+async fn update(client: &Client, service: &Value) -> Result<(), CallError> {
     let name = service["metadata"]["name"].as_str().unwrap_or_default();
     let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
     let parameters = PatchParams::apply(MANAGER).force();
-    match request(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
+    match call(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
         // Changing to or from a headless Service is refused as invalid (422), and requires recreating it.
-        Err(RequestError::Refused(422, _)) => {
+        Err(CallError::Refused(422, _)) => {
             remove(client, namespace, name, None).await?;
             create(client, service, &mut BTreeSet::new()).await
         }
@@ -130,16 +98,11 @@ async fn update(client: &Client, service: &Value) -> Result<(), RequestError> {
     }
 }
 
-async fn remove(
-    client: &Client,
-    namespace: &str,
-    name: &str,
-    uid: Option<String>,
-) -> Result<(), RequestError> {
+async fn remove(client: &Client, namespace: &str, name: &str, uid: Option<String>) -> Result<(), CallError> {
     let preconditions = Some(Preconditions { uid, resource_version: None });
     let parameters = DeleteParams { preconditions, ..DeleteParams::default() };
     let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-    match request(services.delete(name, &parameters)).await {
+    match call(services.delete(name, &parameters)).await {
         Err(error) if !error.is_missing() => Err(error),
         _ => Ok(()),
     }
@@ -149,10 +112,10 @@ async fn remove(
 fn steps(existing: &[Service], names: &DesiredServices) -> Vec<Step> {
     let mut steps = Vec::new();
     let label = |service: &Service, key: &str| service.labels().get(key).cloned().unwrap_or_default();
+    let wanted: BTreeSet<_> = names.keys().map(|(n, a, s)| (n.as_str(), a.as_str(), s.as_str())).collect();
     let is_wanted = |service: &Service| {
         let namespace = service.namespace().unwrap_or_default();
-        let (app, name) = (label(service, APP), service.name_any());
-        names.keys().any(|(n, a, s)| (n.as_str(), a.as_str(), s.as_str()) == (&namespace, &app, &name))
+        wanted.contains(&(namespace.as_str(), label(service, APP).as_str(), service.name_any().as_str()))
     };
     // The application that owns each namespace and name.
     let mut owners: BTreeMap<(String, String), String> = BTreeMap::new();
@@ -164,12 +127,12 @@ fn steps(existing: &[Service], names: &DesiredServices) -> Vec<Step> {
             steps.push(Step::Remove { namespace, name, uid: service.uid() });
         }
     }
-    for ((namespace, app, name), (_, pod_spec)) in names {
+    for ((namespace, app, name), desired) in names {
         let key = (namespace.to_string(), name.to_string());
         // The name belongs to another application, to this one (its Service is updated if the spec differs),
         // or to none.
         let owner = owners.get(&key).cloned();
-        let wanted = service_of(namespace, app, name, pod_spec);
+        let wanted = service_of(namespace, app, name, &desired.pod_spec);
         match owner {
             Some(by) if by != app.as_str() => steps.push(Step::Taken { name: key.1, by }),
             Some(_) => {
@@ -247,7 +210,9 @@ mod tests {
                 ServiceName::new(service).unwrap(),
             )
         };
-        apps.iter().map(|(app, service, pod)| (key(app, service), (1, (*pod).to_owned()))).collect()
+        let desired =
+            |pod: &str| super::super::DesiredService { pod_spec: pod.to_owned(), ..Default::default() };
+        apps.iter().map(|(app, service, pod)| (key(app, service), desired(pod))).collect()
     }
 
     fn written_services(steps: &[Step]) -> Vec<Service> {

@@ -17,6 +17,12 @@ pub(super) fn capacity_of(node: &Node) -> Resources {
     pods::resources(allocatable.into_iter().flatten())
 }
 
+/// Returns the node's first internal address, which its pods see as `status.hostIP`.
+pub(super) fn address_of(node: &Node) -> Option<std::net::IpAddr> {
+    let addresses = node.status.as_ref()?.addresses.as_ref()?;
+    addresses.iter().find(|address| address.type_ == "InternalIP")?.address.parse().ok()
+}
+
 /// Returns the node's taints, including one for a cordoned node.
 pub(super) fn taints_of(node: &Node) -> Vec<Taint> {
     let spec = node.spec.as_ref();

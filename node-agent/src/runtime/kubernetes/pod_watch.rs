@@ -3,16 +3,18 @@
 //! with which a watch starts or restarts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codeco_actors::clock::boot_now;
 use codeco_actors::kubernetes::WatchBackoff;
+use codeco_placement::pods::NodeSpec;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration, untolerated};
 use codeco_protocol::token::Token;
-use codeco_protocol::units::Micros;
+use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -24,6 +26,8 @@ use tokio::sync::oneshot;
 
 use super::fenced::{GuardedReplicas, guarded_pod_name, is_fenced};
 use super::{Shared, node, pods};
+use crate::kubernetes::binding::VolumeBinding;
+use crate::kubernetes::read;
 use crate::replica::{REPLICA_COUNT_MAX, ReplicaPhase, RunningReplica, RuntimeEvent, RuntimeEventKind};
 
 /// Maximum back-off for re-establishing a watch. The agents of all nodes retry at the same time.
@@ -44,6 +48,11 @@ pub(super) struct State {
     missing: Option<BTreeSet<String>>,
     taints: Vec<Taint>,
     capacity: Resources,
+    /// The node's name and labels, against which volumes are matched.
+    pub(super) node: NodeSpec,
+    pub(super) node_address: Option<IpAddr>,
+    /// Addresses of Kepler's pods on this node, by pod uid.
+    pub(super) kepler_pods: BTreeMap<String, IpAddr>,
     /// State of the fenced replicas.
     pub(super) guarded: GuardedReplicas,
     /// Runs that were stopped while the creation of their pod was uncertain. The pod may still appear.
@@ -62,6 +71,13 @@ pub(super) struct PodRun {
     /// True if the API server has confirmed that the pod exists. A stop must also search for a pod whose
     /// creation was not confirmed.
     pub(super) pod_confirmed: bool,
+    /// True if a request to create the pod had no definite answer.
+    pub(super) may_have_pod: bool,
+    pub(super) volumes: VolumeBinding,
+    /// The last reported reason for waiting that is not in the pod's status.
+    pub(super) explanation: Option<String>,
+    /// The time at which the pod's events were last read.
+    pub(super) events_read_at: Option<BootTime>,
     pub(super) stopping: bool,
     tolerations: Vec<Toleration>,
     /// True if the agent was notified that another party is evicting the pod.
@@ -73,6 +89,11 @@ pub(super) struct PodRun {
 }
 
 impl State {
+    /// Returns the run of this workload, and not another run of its replica.
+    pub(super) fn run_mut(&mut self, workload: &Workload) -> Option<&mut PodRun> {
+        self.runs.get_mut(&workload.replica).filter(|run| run.replica.workload.token == workload.token)
+    }
+
     /// Saves a pod's termination message, which disappears when the pod is deleted.
     fn save_checkpoint(&mut self, workload: &Workload, pod: &Pod) {
         let (replica, token) = (&workload.replica, workload.token);
@@ -97,12 +118,22 @@ impl PodRun {
             pod,
             uid: None,
             pod_confirmed: false,
+            may_have_pod: false,
+            volumes: VolumeBinding::default(),
+            explanation: None,
+            events_read_at: None,
             stopping: false,
             tolerations,
             leaving: false,
             rejected: None,
             unready_reason: None,
         }
+    }
+
+    /// Returns `true` if the pod is not ready and its status gives no reason.
+    pub(super) fn is_silently_starting(&self) -> bool {
+        let is_wanted = self.pod_confirmed && !self.stopping && !self.leaving;
+        is_wanted && self.replica.phase == ReplicaPhase::Starting && self.unready_reason.is_none()
     }
 
     /// Returns the taint that evicts this run, or that prevents recreating a pod which another party has
@@ -209,6 +240,8 @@ impl Shared {
     pub(super) fn on_node_changed(&self, node_object: Option<&Node>) {
         {
             let mut state = self.state();
+            state.node = node_object.map(read::node).unwrap_or_default();
+            state.node_address = node_object.and_then(node::address_of);
             state.capacity = node_object.map(node::capacity_of).unwrap_or_default();
             state.taints = node_object.map_or_else(node::deleted_node_taints, node::taints_of);
         }
@@ -227,6 +260,10 @@ impl Shared {
         let uid = pod.uid().unwrap_or_default();
         let mut state = self.state();
         let Some(workload) = pods::workload_of(pod) else {
+            match pods::kepler_address(pod) {
+                Some(address) => state.kepler_pods.insert(uid.clone(), address),
+                None => state.kepler_pods.remove(&uid),
+            };
             state.foreign.insert(uid, pods::foreign_usage_of(pod));
             return;
         };
@@ -357,6 +394,7 @@ impl Shared {
     fn on_pod_deleted(self: &Arc<Self>, uid: &str) {
         let mut state = self.state();
         state.foreign.remove(uid);
+        state.kepler_pods.remove(uid);
         let run = state.runs.iter_mut().find(|(_, run)| run.uid.as_deref() == Some(uid));
         let Some((replica, run)) = run else { return };
         if !is_fenced(&run.replica.workload) {

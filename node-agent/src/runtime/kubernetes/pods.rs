@@ -3,6 +3,9 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use codeco_protocol::api::{
@@ -21,6 +24,7 @@ use serde_json::{Value, json};
 
 use crate::guard::pods::LABEL as FENCE_LABEL;
 use crate::guard::{ENV_REPLICA, replica_label};
+use crate::kubernetes::claims::SELECTED_NODE;
 use crate::replica::{Exit, ReplicaPhase};
 
 /// The field manager, and the value of the managed-by label.
@@ -33,6 +37,11 @@ pub(super) const APP: &str = "app.kubernetes.io/name";
 pub(super) const SERVICE: &str = "app.kubernetes.io/component";
 /// Annotation with the replica, token and specification that the agent passed to the runtime.
 const WORKLOAD: &str = "codeco.he-codeco.eu/workload";
+/// Annotation without which Cluster Autoscaler keeps the node of a pod whose controller it does not know
+/// (cluster-autoscaler/FAQ.md, «What types of pods can prevent CA from removing a node?»).
+const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+/// Values of the label `app.kubernetes.io/name` in Kepler's chart and manifests.
+const KEPLER_NAMES: [&str; 2] = ["kepler", "kepler-exporter"];
 /// Fields of a Deployment that some existing application manifests have in their pod specs. The API server
 /// would reject them in a pod.
 const DEPLOYMENT_FIELDS: [&str; 3] = ["replicas", "selector", "template"];
@@ -67,9 +76,13 @@ pub(crate) fn run_of(pod: &Pod) -> Option<(ReplicaId, Token)> {
 
 /// Builds the pod of a run: the user's pod spec plus CODECO's labels, annotations and variables.
 ///
+/// Its controller is its namespace, whose uid is `owner`. `kubectl drain` refuses a pod without a controller
+/// (`unreplicatedFilter` in k8s.io/kubectl, pkg/drain/filters.go), and any other owner would take the pod with
+/// it when it is deleted.
+///
 /// # Errors
 /// The pod spec is invalid, or the workload cannot be encoded.
-pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
+pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Value, String> {
     let (spec, replica) = (&workload.spec, &workload.replica);
     let mut pod: Value =
         serde_json::from_str(&spec.pod_spec_json).map_err(|e| format!("its pod spec: {e}"))?;
@@ -105,13 +118,7 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
             }
         }
     }
-    let mut labels = json!({
-        MANAGED_BY: MANAGER,
-        APP: spec.app.as_str(),
-        SERVICE: replica.service.as_str(),
-        // The label that the Services of existing application manifests select on.
-        "serviceName": replica.service.as_str(),
-    });
+    let mut labels = json!(labels_of(spec.app.as_str(), replica.service.as_str()));
     if spec.partition == PartitionPolicy::Fence {
         // The kubelet must not restart a container that the guard has killed. The agent creates a new pod
         // instead.
@@ -132,20 +139,64 @@ pub(super) fn pod_of(workload: &Workload, node: &str) -> Result<Value, String> {
         tolerations.push(json!({ "key": taint, "operator": "Exists", "effect": "NoExecute" }));
     }
     pod["tolerations"] = tolerations.into();
+    let mut has_host_data = false;
+    for volume in pod.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
+        has_host_data |= volume.get("hostPath").is_some();
+        // The claim of an ephemeral volume is made after the pod, with the annotations of this template.
+        if let Some(template) =
+            volume.pointer_mut("/ephemeral/volumeClaimTemplate").and_then(Value::as_object_mut)
+            && let Some(metadata) = template.entry("metadata").or_insert(json!({})).as_object_mut()
+            && let Some(annotations) = metadata.entry("annotations").or_insert(json!({})).as_object_mut()
+        {
+            annotations.insert(SELECTED_NODE.to_owned(), node.into());
+        }
+    }
+    let namespace = spec.namespace.as_str();
     Ok(json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
             "name": name_of(workload),
-            "namespace": spec.namespace.as_str(),
+            "namespace": namespace,
             "labels": labels,
+            "ownerReferences": [
+                { "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": owner, "controller": true },
+            ],
             "annotations": {
                 WORKLOAD: STANDARD_NO_PAD.encode(encoded),
                 "codeco.he-codeco.eu/token": workload.token.to_string(),
+                SAFE_TO_EVICT: (!has_host_data).to_string(),
             },
         },
         "spec": pod,
     }))
+}
+
+/// Returns the labels that all pods of a service have.
+pub(super) fn labels_of<'a>(app: &'a str, service: &'a str) -> BTreeMap<&'static str, &'a str> {
+    // The Services of existing application manifests select on `serviceName`.
+    BTreeMap::from([(MANAGED_BY, MANAGER), (APP, app), (SERVICE, service), ("serviceName", service)])
+}
+
+/// Returns the names of the claims that must exist before the pod of a run.
+pub(super) fn claims_of(workload: &Workload) -> Vec<String> {
+    let pod: Value = serde_json::from_str(&workload.spec.pod_spec_json).unwrap_or_default();
+    let volumes = pod["volumes"].as_array().into_iter().flatten();
+    let names = volumes.filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+    // The API server refuses a pod with any other name, which must not become part of a URL.
+    let is_name = |name: &&str| {
+        name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c))
+    };
+    names.filter(is_name).map(str::to_owned).collect()
+}
+
+/// Returns the address of a running pod of Kepler's DaemonSet, or `None` for any other pod.
+pub(super) fn kepler_address(pod: &Pod) -> Option<IpAddr> {
+    let is_kepler = KEPLER_NAMES.contains(&pod.metadata.labels.as_ref()?.get(APP)?.as_str())
+        && pod.metadata.owner_references.as_ref()?.iter().any(|owner| owner.kind == "DaemonSet");
+    let is_running = pod.metadata.deletion_timestamp.is_none() && !has_ended(pod);
+    pod.status.as_ref().filter(|_| is_kepler && is_running)?.pod_ip.as_ref()?.parse().ok()
 }
 
 /// Returns the workload that a managed pod was created from, or `None` for a foreign pod.
@@ -279,8 +330,12 @@ pub(super) fn requests_of(pod: &Pod) -> Resources {
     let is_sidecar = |container: &Container| container.restart_policy.as_deref() == Some("Always");
     let init_containers =
         spec.init_containers.iter().flatten().map(|container| (is_sidecar(container), requests(container)));
-    let overhead = resources(spec.overhead.iter().flatten());
-    of_pod(spec.containers.iter().map(requests), init_containers, &overhead)
+    let mut sum = of_pod(spec.containers.iter().map(requests), init_containers, &Resources::default());
+    // Requests of the pod as a whole replace those of its containers.
+    let whole = resources(spec.resources.iter().flat_map(|all| all.requests.iter().flatten()));
+    sum.cpu = if whole.cpu.0 > 0 { whole.cpu } else { sum.cpu };
+    sum.memory = if whole.memory.0 > 0 { whole.memory } else { sum.memory };
+    sum.plus(&resources(spec.overhead.iter().flatten()))
 }
 
 /// Returns the requests of a foreign pod, including one of the node's pod slots.
@@ -317,7 +372,7 @@ mod tests {
     }
 
     fn build_pod(workload: &Workload) -> Pod {
-        serde_json::from_value(pod_of(workload, "node-1").unwrap()).unwrap()
+        serde_json::from_value(pod_of(workload, "node-1", "uid").unwrap()).unwrap()
     }
 
     #[test]
@@ -333,6 +388,42 @@ mod tests {
         assert_eq!(requests_of(&pod), Resources::new(MilliCpu(250), Bytes(128 << 20)));
         pod.metadata.labels.as_mut().unwrap().insert(MANAGED_BY.into(), "Helm".into());
         assert_eq!(workload_of(&pod), None, "it is somebody else's");
+    }
+
+    #[test]
+    fn volumes_decide_on_claims_and_on_eviction_by_an_autoscaler() {
+        let with_volumes = |volumes: Value| {
+            let mut workload = workload(1);
+            workload.spec.pod_spec_json = json!({ "containers": [], "volumes": volumes }).to_string();
+            workload
+        };
+        let workload = with_volumes(json!([
+            { "name": "a", "persistentVolumeClaim": { "claimName": "data" } },
+            { "name": "b", "persistentVolumeClaim": { "claimName": "../secrets/x" } },
+            { "name": "c", "ephemeral": { "volumeClaimTemplate": { "spec": {} } } },
+        ]));
+        assert_eq!(claims_of(&workload), ["data"]);
+        let pod = pod_of(&workload, "node-1", "uid").unwrap();
+        let template = &pod["spec"]["volumes"][2]["ephemeral"]["volumeClaimTemplate"];
+        assert_eq!(template["metadata"]["annotations"][SELECTED_NODE], "node-1");
+        assert_eq!(pod["metadata"]["annotations"][SAFE_TO_EVICT], "true");
+        let workload = with_volumes(json!([{ "name": "a", "hostPath": { "path": "/data" } }]));
+        let pod = pod_of(&workload, "node-1", "uid").unwrap();
+        assert_eq!(pod["metadata"]["annotations"][SAFE_TO_EVICT], "false", "its data would go with the node");
+    }
+
+    /// An agent that cannot read the annotation of a running pod takes it for a foreign one, and starts a
+    /// second copy.
+    #[test]
+    fn workload_annotation_keeps_its_bytes() {
+        let mut workload = workload(1);
+        workload.spec.pod_spec_json = r#"{"containers":[]}"#.into();
+        let container = &mut workload.spec.containers[0];
+        (container.image, container.env) = ("i".into(), vec![("A".into(), "b".into())]);
+        (container.command, container.args) = (vec!["c".into()], Vec::new());
+        let pinned = "AAZvcmlnaW4DAQcBAQcBB2RlZmF1bHQPbWVkaWEtc3RyZWFtaW5nAQEGb3JpZ2luAWkBAWMAAQFBAWIA+vwAAAAIAAD8gMPJ\
+                      Afr8AAAACAAAEXsiY29udGFpbmVycyI6W119AA";
+        assert_eq!(build_pod(&workload).metadata.annotations.unwrap()[WORKLOAD], pinned);
     }
 
     #[test]
@@ -473,6 +564,8 @@ mod tests {
         let usage = foreign_usage_of(&pod);
         // The peak is during initialization: 100m for the sidecar, 1000m for `once`, and 10m of overhead.
         assert_eq!((usage.cpu.0, usage.extended.get(PODS)), (1_110, Some(&1)));
+        pod.spec.as_mut().unwrap().resources = serde_json::from_value(cpu("2")).unwrap();
+        assert_eq!(foreign_usage_of(&pod).cpu.0, 2_010, "requests of the whole pod count instead");
         pod.status = serde_json::from_value(json!({ "phase": "Succeeded" })).unwrap();
         assert_eq!(foreign_usage_of(&pod), Resources::default());
     }

@@ -1,9 +1,24 @@
-//! Derives the reason why a pod is not ready from the statuses of its containers.
+//! Derives the reason why a pod is not ready from the statuses of its containers, or else from its events.
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use std::time::Duration;
 
-use crate::replica::Exit;
+use codeco_actors::clock::boot_now;
+use codeco_protocol::units::Micros;
+use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
+use kube::api::{Api, ListParams};
 
+use super::Shared;
+use super::pod_watch::PodRun;
+use crate::kubernetes::call::call;
+use crate::replica::{Exit, RuntimeEventKind};
+
+/// Time after which the events of a starting pod are first read. Later pauses grow up to `EVENTS_PAUSE_MAX`.
+const EVENTS_PAUSE: Micros = Micros::from_secs(5);
+const EVENTS_PAUSE_MAX: Micros = Micros::from_secs(300);
+/// Maximum number of pods whose events are read in one second.
+const PODS_PER_ROUND: usize = 4;
+/// Maximum number of events read for one pod.
+const EVENTS_MAX: u32 = 50;
 /// Waiting reasons that occur in every normal start (`convertToAPIContainerStatuses` in
 /// pkg/kubelet/kubelet_pods.go).
 const ORDINARY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
@@ -38,6 +53,60 @@ fn ended(container: &ContainerStatus) -> Option<String> {
     }
     let memory = if end.reason.as_deref() == Some("OOMKilled") { ", out of memory" } else { "" };
     Some(format!("ended with {}{memory}", Exit::Code(end.exit_code)))
+}
+
+impl Shared {
+    /// Reports the latest warning of each pod that stays in its start. A volume that cannot be mounted, such
+    /// as that of a missing Secret, and a failing probe show only there. Never returns.
+    pub(super) async fn explain_stuck_pods(&self) {
+        let mut changes = self.watch_events.subscribe();
+        loop {
+            changes.mark_unchanged();
+            if !self.state().runs.values().any(PodRun::is_silently_starting) {
+                // The sender lives as long as `self`.
+                let _ = changes.changed().await;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            for (namespace, uid) in self.take_due_pods() {
+                let Some(message) = self.latest_warning(&namespace, &uid).await else { continue };
+                // The lock orders this event before that of a pod that becomes ready meanwhile.
+                let mut state = self.state();
+                let run = state.runs.values_mut().find(|run| run.uid.as_ref() == Some(&uid));
+                if let Some(run) = run.filter(|run| run.is_silently_starting())
+                    && run.explanation.replace(message.clone()).as_ref() != Some(&message)
+                {
+                    let workload = &run.replica.workload;
+                    self.emit(&workload.replica, workload.token, RuntimeEventKind::Unready { message });
+                }
+            }
+        }
+    }
+
+    /// Returns the namespaces and uids of the pods whose events are to be read now.
+    fn take_due_pods(&self) -> Vec<(String, String)> {
+        let now = boot_now();
+        let is_due = |run: &&mut PodRun| {
+            let (start, last) =
+                (run.replica.started_at, run.events_read_at.unwrap_or(run.replica.started_at));
+            run.is_silently_starting()
+                && now.since(last) >= last.since(start).clamp(EVENTS_PAUSE, EVENTS_PAUSE_MAX)
+        };
+        let mut state = self.state();
+        let due = state.runs.values_mut().filter(is_due).take(PODS_PER_ROUND).filter_map(|run| {
+            run.events_read_at = Some(now);
+            Some((run.replica.workload.spec.namespace.to_string(), run.uid.clone()?))
+        });
+        due.collect()
+    }
+
+    async fn latest_warning(&self, namespace: &str, uid: &str) -> Option<String> {
+        let api: Api<Event> = Api::namespaced(self.client.clone(), namespace);
+        let warnings = ListParams::default().fields(&format!("involvedObject.uid={uid},type=Warning"));
+        let events = call(api.list(&warnings.limit(EVENTS_MAX))).await.ok()?.items;
+        let latest = events.into_iter().max_by_key(|event| event.last_timestamp.clone())?;
+        let message: String = latest.message?.chars().take(MESSAGE_MAX).collect();
+        Some(format!("{}: {message}", latest.reason?))
+    }
 }
 
 #[cfg(test)]

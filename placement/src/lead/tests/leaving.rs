@@ -127,6 +127,26 @@ fn replica_rejected_by_every_node_backs_off_and_is_handed_back() {
 }
 
 #[test]
+fn search_for_the_node_of_a_volume_does_not_pause() {
+    let mut harness = Harness::with_nodes();
+    for node in 10..16 {
+        harness.join_node(MemberId(node), 500);
+    }
+    let (mut node, mut token) = harness.place_replica(PartitionPolicy::Autonomous);
+    let mut asked = std::collections::BTreeSet::from([node]);
+    while asked.len() < 8 {
+        let reason =
+            ClosedReason::Rejected(format!("{}it is elsewhere", codeco_protocol::messages::NO_VOLUME));
+        let mut sent = harness.send_closed(node, token, reason);
+        sent.extend(harness.feed(LeadInput::Tick));
+        (node, token) = find_reserve(&sent).unwrap_or_else(|| panic!("it pauses after {asked:?}"));
+        assert!(asked.insert(node), "{node:?} is asked twice");
+        harness.receive(node, M::Reserved { replica: replica(), token });
+        harness.receive(node, M::Committed { replica: replica(), token });
+    }
+}
+
+#[test]
 fn rejected_replica_waits_briefly_for_other_nodes_then_retries_the_same() {
     // Returns the node that the replica is finally placed on, and after how many seconds. The other node is
     // full for `others_full_for` seconds. With `selector`, the replica needs labels that only the first node

@@ -1,0 +1,136 @@
+//! Presets and the preflight. The platforms do not run here, so the objects are held to their rules. GKE's
+//! quota rule and pod security are enforced by real API servers in `guide`.
+
+use serde_json::{Value, json};
+
+use super::documents;
+use super::pods::object;
+use super::stage::{Stage, deploy};
+use codeco_tests::{KUBERNETES, Story, story};
+
+pub(crate) const STORIES: &[Story] = &[
+    story!(presets_meet_the_rules_of_their_platforms_by_chart_and_by_command, members: 3).needs(&KUBERNETES),
+    story!(installation_asks_the_cluster_first, members: 3).needs(&KUBERNETES),
+];
+
+fn of_kind<'a>(objects: &'a [Value], kind: &'a str) -> impl Iterator<Item = &'a Value> {
+    objects.iter().filter(move |object| object["kind"] == kind)
+}
+
+fn pod_of<'a>(objects: &'a [Value], kind: &'a str) -> &'a Value {
+    &of_kind(objects, kind).next().unwrap()["spec"]["template"]["spec"]
+}
+
+fn presets_meet_the_rules_of_their_platforms_by_chart_and_by_command() {
+    let stage = Stage::start(0);
+    let agent = ["install", "agent", "--hub", "hub.example:7300", "--guard", "-o", "yaml", "--preset"];
+    let hub = ["install", "hub", "--expose", "load-balancer", "-o", "yaml", "--preset"];
+    for (preset, socket) in [
+        ("k3s", "/run/k3s/containerd"),
+        ("microk8s", "/var/snap/microk8s/common/run"),
+        ("gke", "/run/containerd"),
+        ("eks", "/run/containerd"),
+        ("openshift", "/run/crio"),
+    ] {
+        let by_chart = [
+            stage.render("node-agent", &format!("preset={preset},guard.enabled=true")),
+            stage.render("hub", &format!("preset={preset},service.type=LoadBalancer")),
+        ];
+        let by_command =
+            [&agent[..], &hub[..]].map(|start| stage.codeco(&[start, &[preset]].concat()).unwrap());
+        for texts in [by_chart, by_command] {
+            let objects: Vec<Value> = texts.iter().flat_map(|text| documents(text)).collect();
+            assert_eq!(pod_of(&objects, "DaemonSet")["volumes"][1]["hostPath"]["path"], socket);
+            // A plugin without `endPort` would open only the first port of a range.
+            for policy in of_kind(&objects, "NetworkPolicy") {
+                assert_eq!(policy["spec"]["egress"][0]["ports"], json!([{ "protocol": "UDP" }]));
+            }
+            match preset {
+                "gke" | "eks" => check_load_balancer(&objects, preset),
+                "openshift" => check_constraints(&objects),
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Load balancers of these clouds take one protocol, and a classic one of AWS takes no UDP.
+fn check_load_balancer(objects: &[Value], preset: &str) {
+    let balanced: Vec<&Value> =
+        of_kind(objects, "Service").filter(|service| service["spec"]["type"] == "LoadBalancer").collect();
+    let [service] = balanced[..] else { panic!("{balanced:#?}") };
+    let ports = service["spec"]["ports"].as_array().unwrap();
+    assert_eq!(ports.iter().map(|port| &port["protocol"]).collect::<Vec<_>>(), ["UDP"]);
+    let kind = &service["metadata"]["annotations"]["service.beta.kubernetes.io/aws-load-balancer-type"];
+    assert_eq!(kind == "nlb", preset == "eks");
+}
+
+/// OpenShift's default constraint `restricted-v2` allows no fixed user and no folder of the node.
+fn check_constraints(objects: &[Value]) {
+    let hub = pod_of(objects, "StatefulSet").to_string();
+    for field in ["runAsUser", "runAsGroup", "\"fsGroup\"", "hostPath"] {
+        assert!(!hub.contains(field), "{field} in {hub}");
+    }
+    let agent = pod_of(objects, "DaemonSet");
+    assert_eq!(agent["securityContext"]["seLinuxOptions"]["type"], "spc_t");
+    let is_granted = of_kind(objects, "RoleBinding").any(|binding| {
+        binding["roleRef"]["name"] == "system:openshift:scc:privileged"
+            && binding["subjects"][0]["name"] == agent["serviceAccountName"]
+    });
+    assert!(is_granted, "agents may not use another constraint");
+}
+
+/// An API server at an unusual port, and an admission policy that refuses DaemonSets.
+const PECULIAR: &str = "
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: kubernetes, namespace: default}
+addressType: IPv4
+endpoints: [{addresses: [192.0.2.9]}]
+ports: [{name: https, port: 9443}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: no-daemons}
+spec:
+  matchConstraints:
+    resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [daemonsets]}]
+  validations: [{expression: 'false', message: ask the platform team}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: no-daemons}
+spec: {policyName: no-daemons, validationActions: [Deny]}
+";
+
+fn installation_asks_the_cluster_first() {
+    let stage = Stage::start(1);
+    let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
+    kubectl(&["apply", "-f", "-"], PECULIAR);
+    kubectl(&["label", "nodes", "--all", "microk8s.io/cluster=true"], "");
+    let kubeconfig = stage.cluster.kubeconfig().display().to_string();
+    let install = |arguments: &[&str]| {
+        stage.codeco(&[&["install"], arguments, &["--kubeconfig", &kubeconfig]].concat())
+    };
+    let agent = ["agent", "--hub", "hub.example:7300"];
+    let dry_run = [&agent[..], &["--dry-run"]].concat();
+    crate::stage::until("the policy is in force", || install(&dry_run).err().ok_or_else(String::new));
+    let error = install(&agent).unwrap_err();
+    assert!(error.contains("nothing was installed") && error.contains("ask the platform team"), "{error}");
+    let ours = ["get", "namespaces,clusterroles,crds", "-o", "name"];
+    assert!(!kubectl(&ours, "").contains("codeco"));
+
+    let notes = install(&["hub", "--dry-run"]).unwrap();
+    assert!(notes.contains("--preset microk8s") && notes.contains("no default StorageClass"), "{notes}");
+
+    kubectl(&["delete", "validatingadmissionpolicybinding", "no-daemons"], "");
+    crate::stage::until("the policy is gone", || install(&dry_run));
+    install(&agent).unwrap();
+    let chart = deploy("helm/hub");
+    stage.helm(&["install", "codeco-hub", chart.to_str().unwrap(), "-n", "codeco"]).unwrap();
+    for name in ["codeco-node-agent", "codeco-hub"] {
+        let policy = object(&stage.cluster, &["-n", "codeco", "networkpolicy", name]);
+        let ports = policy["spec"]["egress"][1]["ports"].as_array().unwrap();
+        assert!(ports.iter().any(|port| port["port"] == 9_443), "{name}: {ports:?}");
+    }
+}

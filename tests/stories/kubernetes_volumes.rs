@@ -1,0 +1,162 @@
+//! A stateful application on real nodes. The story plays a provisioner of the kind of local-path, which makes
+//! a folder on the node that the claim names.
+
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::Command;
+
+use codeco_protocol::api::ENV_APP;
+use codeco_tests::{CONTAINERS, IMAGE, PodEvent, PodLog, Story, kubernetes, story};
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+
+use crate::kubernetes_guard::{GuardStage, fenced_app, processes};
+use crate::kubernetes_install::documents;
+use crate::stage::{until, workspace};
+
+pub(crate) const STORIES: &[Story] =
+    &[story!(stateful_application_stays_with_its_volume_and_under_its_guard, members: 8).needs(&CONTAINERS)];
+
+const CLAIM: &str = "
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: local-path}
+provisioner: example.com/local-path
+volumeBindingMode: WaitForFirstConsumer
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], storageClassName: local-path, resources: {requests: {storage: 1Gi}}}
+";
+
+/// A fenced application with `volume` at `/data`, to which each copy adds a line.
+fn with_volume(app: &str, volume: &str) -> String {
+    fenced_app(app, None)
+        .replace("hostNetwork: true", &format!("hostNetwork: true\n      volumes: [{{name: data, {volume}}}]"))
+        .replace("command: [/bin/sh, -c, '", "volumeMounts: [{name: data, mountPath: /data}]\n        command: [/bin/sh, -c, 'echo >>/data/starts; ")
+}
+
+impl GuardStage {
+    fn kubectl(&self, arguments: &[&str]) -> String {
+        self.cluster.kubectl(arguments, "").unwrap()
+    }
+
+    fn await_description(&self, app: &str, wanted: &str) {
+        until(&format!("`describe` says {wanted:?}"), || {
+            let text = self.fleet.codeco(&["describe", &format!("app/{app}")]).map_err(|e| e.to_string())?;
+            if text.contains(wanted) { Ok(()) } else { Err(text) }
+        });
+    }
+
+    fn await_selected_node(&self) -> String {
+        let path = r"-o=jsonpath={.metadata.annotations.volume\.kubernetes\.io/selected-node}";
+        until("the claim names a node", || {
+            Some(self.kubectl(&["get", "pvc", "data", path]))
+                .filter(|node| !node.is_empty())
+                .ok_or_else(String::new)
+        })
+    }
+
+    fn provision(&self, node: &str, folder: &Path) {
+        let on_node = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [node] });
+        let uid = self.kubectl(&["get", "pvc", "data", "-o=jsonpath={.metadata.uid}"]);
+        let volume = json!({
+            "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": "made" },
+            "spec": {
+                "capacity": { "storage": "1Gi" }, "accessModes": ["ReadWriteOnce"], "storageClassName": "local-path",
+                "claimRef": { "namespace": "default", "name": "data", "uid": uid },
+                "hostPath": { "path": folder, "type": "DirectoryOrCreate" },
+                "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } },
+            },
+        });
+        self.cluster.kubectl(&["create", "-f", "-"], &volume.to_string()).unwrap();
+    }
+
+    /// Starts a pod that mounts the runtime's socket as the chart's agent does. Returns the path by which this
+    /// machine reaches the socket that the pod sees.
+    fn mount_socket_as_the_chart(&self, node: &str, socket: &Path) -> String {
+        let values = format!("hubs={{hub:7300}},guard.enabled=true,guard.criSocket={}", socket.display());
+        let mut helm = Command::new(kubernetes().program("helm"));
+        let rendered =
+            helm.arg("template").arg(workspace("deploy/helm/node-agent")).args(["--set", &values]).output();
+        let objects = documents(&String::from_utf8(rendered.unwrap().stdout).unwrap());
+        let pod =
+            &objects.iter().find(|object| object["kind"] == "DaemonSet").unwrap()["spec"]["template"]["spec"];
+        let named = |list: &Value, name: &str| {
+            list.as_array().unwrap().iter().find(|item| item["name"] == name).cloned().unwrap()
+        };
+        let agent = &pod["containers"][0];
+        let env = json!([{ "name": ENV_APP, "value": "mounter" }, { "name": "CODECO_FENCING_TOKEN", "value": "none" }]);
+        let container = json!({ "name": "a", "image": IMAGE, "env": env, "volumeMounts": [named(&agent["volumeMounts"], "cri")] });
+        let mounter = json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "mounter" },
+            "spec": { "nodeName": node, "hostNetwork": true, "containers": [container], "volumes": [named(&pod["volumes"], "cri")] },
+        });
+        self.cluster.kubectl(&["create", "-f", "-"], &mounter.to_string()).unwrap();
+        let (_, pid) = until("the pod runs", || processes("mounter").pop_first().ok_or_else(String::new));
+        format!("/proc/{pid}/root{}", named(&agent["env"], "CODECO_CRI_SOCKET")["value"].as_str().unwrap())
+    }
+}
+
+fn stateful_application_stays_with_its_volume_and_under_its_guard() {
+    let mut stage = GuardStage::start();
+    let folder = stage.folder.path().join("volume");
+    let await_starts = |count: usize| {
+        until(&format!("{count} copies have written to the volume"), || {
+            let starts = std::fs::read(folder.join("starts")).unwrap_or_default().len();
+            if starts == count { Ok(()) } else { Err(starts.to_string()) }
+        });
+    };
+    // Only the events of a pod tell that its Secret is missing.
+    stage.apply("sealed", &with_volume("sealed", "secret: {secretName: forgotten}"));
+    stage.apply("store", &with_volume("store", "persistentVolumeClaim: {claimName: data}"));
+    stage.await_description("store", "persistentvolumeclaim \"data\" not found");
+    stage.cluster.kubectl(&["create", "-f", "-"], CLAIM).unwrap();
+
+    // The provisioner has no room on the first node, and makes the volume on the second.
+    let full = stage.await_selected_node();
+    stage.await_description("store", "waits for the volume of claim data");
+    stage.kubectl(&["annotate", "pvc", "data", "volume.kubernetes.io/selected-node-"]);
+    stage.await_description("store", &format!("cannot make its volume on {full}"));
+    let node = stage.await_selected_node();
+    stage.provision(&node, &folder);
+    await_starts(1);
+    stage.await_description("sealed", "secret \"forgotten\" not found");
+    stage.fleet.codeco(&["delete", "app/sealed"]).unwrap();
+
+    // The other node cannot reach the volume, so the replica waits for its drained node.
+    stage.kubectl(&["drain", &node, "--timeout=90s"]);
+    stage.await_description("store", "claim data cannot be reached from");
+    stage.kubectl(&["uncordon", &node]);
+    await_starts(2);
+    let (_, agent) = stage.await_single_copy("store");
+
+    let socket = stage.mount_socket_as_the_chart(&node, &stage.nodes[agent - 1].containers().socket());
+    let before = processes("store");
+    stage.nodes[agent - 1].containers_mut().restart().unwrap();
+    UnixStream::connect(&socket).expect("a pod of the chart reaches the restarted runtime");
+    assert_eq!(processes("store"), before);
+
+    // The guard still ends the pod of a node that is cut off, and has its containers killed first.
+    kill_process(stage.agent_pid(agent), Signal::STOP).unwrap();
+    let ended = codeco_tests::until("the guard has the runtime kill the pod", || {
+        let (left, log) = (processes("store"), stage.nodes[agent - 1].containers().log());
+        if left.is_empty() && log.contains("with timeout 0 (s)") {
+            Ok(())
+        } else {
+            Err(format!("{left:?}\n{log}"))
+        }
+    });
+    kill_process(stage.agent_pid(agent), Signal::CONT).unwrap();
+    ended.unwrap();
+    await_starts(3);
+
+    let log = PodLog::read(&stage.cluster.audit_log()).unwrap();
+    for (_, pod, event) in log.0.iter().filter(|(_, pod, _)| pod.contains("store")) {
+        assert!(
+            !matches!(event, PodEvent::Created { node: other, .. } if *other != node),
+            "{pod}: {event:?}"
+        );
+    }
+}
