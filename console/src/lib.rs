@@ -89,15 +89,16 @@ pub(crate) fn own_command() -> io::Result<Vec<OsString>> {
     Ok(command)
 }
 
-/// Entry point of the `codeco` binary. If invoked as `codeco-agent`, as in the agent's image, it runs the
-/// agent instead.
+/// Entry point of the `codeco` binary. If invoked as `codeco-agent` or `codeco-hub`, as in the images, it
+/// runs that program instead.
 #[must_use]
 pub fn program() -> ExitCode {
     let invoked_as = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
-    if invoked_as.file_name().is_some_and(|name| name == "codeco-agent") {
-        return codeco_node_agent::program::main();
+    match invoked_as.file_name().and_then(|name| name.to_str()) {
+        Some("codeco-agent") => codeco_node_agent::program::main(),
+        Some("codeco-hub") => codeco_hub::program::main(),
+        _ => main_after(&[]),
     }
-    main_after(&[])
 }
 
 /// Runs `codeco` with the process's arguments that follow `prefix`. A binary that embeds `codeco` passes the
@@ -112,7 +113,8 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
     }
     // The streams are not locked, because a command's threads may write to them too.
     let (mut stdin, mut stdout, mut stderr) = (io::stdin(), io::stdout(), io::stderr());
-    let paint = stdout.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let is_terminal = stdout.is_terminal();
+    let paint = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let session = Session {
         contexts: contexts::default_path(),
         context: None,
@@ -120,6 +122,7 @@ pub fn main_after(prefix: &[&str]) -> ExitCode {
         stdout: &mut stdout,
         stderr: &mut stderr,
         paint,
+        is_terminal,
     };
     let arguments = std::iter::once(OsString::from(invoked_name())).chain(arguments);
     ExitCode::from(run(arguments, session).code())

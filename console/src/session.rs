@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use codeco_protocol::api::codes;
 use serde::Serialize;
 
-use crate::client::Client;
+use crate::client::{Client, LearnedMembers};
 use crate::contexts::Contexts;
 use crate::failure::{ExitClass, Failure};
 
@@ -26,13 +26,16 @@ pub(crate) struct Session<'a> {
     pub(crate) stderr: &'a mut dyn Write,
     /// True if output may be coloured.
     pub(crate) paint: bool,
+    /// True if standard output is a terminal.
+    pub(crate) is_terminal: bool,
 }
 
 impl Session<'_> {
     /// Creates a client for the current context.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let contexts = Contexts::load(&self.contexts)?;
-        Client::new(contexts.pick(self.context.as_deref(), &self.contexts)?)
+        let context = contexts.pick(self.context.as_deref(), &self.contexts)?;
+        Client::with_learned(context, LearnedMembers::load(&self.contexts, context))
     }
 
     /// Replaces the trusted certificate authorities of the current context with `authorities` (PEM). Does
@@ -47,6 +50,16 @@ impl Session<'_> {
             authorities.clone_into(&mut context.ca);
         }
         contexts.save(&self.contexts)
+    }
+
+    /// Returns a workload's output as it may be shown: unchanged for a file or pipe, but on a terminal without
+    /// the control characters by which it could steer that.
+    pub(crate) fn workload_output(&self, bytes: &[u8]) -> Vec<u8> {
+        if self.is_terminal {
+            crate::render::clean_output(&String::from_utf8_lossy(bytes)).into_bytes()
+        } else {
+            bytes.to_vec()
+        }
     }
 
     /// Prints warnings, such as about incomplete results, to standard error.

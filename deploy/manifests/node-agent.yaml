@@ -604,3 +604,52 @@ spec:
           hostPath:
             path: /var/lib/codeco/agent
             type: DirectoryOrCreate
+
+---
+# Source: codeco-node-agent/templates/admission.yaml
+# Roles cannot name a node. The token of a pod does, and so a stolen one reaches no other node.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: codeco-node-agent
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE, UPDATE, DELETE]
+  matchConditions:
+    - name: agent
+      expression: request.userInfo.username == 'system:serviceaccount:codeco:codeco-node-agent'
+    - name: token-of-a-pod
+      expression: has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
+  variables:
+    - name: pod
+      expression: "request.operation == 'CREATE' ? object : oldObject"
+  validations:
+    - expression: >-
+        has(variables.pod.spec.nodeName) &&
+        variables.pod.spec.nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name']
+      message: an agent may change pods on its own node only
+      reason: Forbidden
+
+---
+# Source: codeco-node-agent/templates/admission.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: codeco-node-agent
+  labels:
+    app.kubernetes.io/name: codeco-node-agent
+    app.kubernetes.io/instance: codeco-node-agent
+    app.kubernetes.io/part-of: codeco
+    app.kubernetes.io/version: "0.1.0"
+spec:
+  policyName: codeco-node-agent
+  validationActions: [Deny]

@@ -6,3 +6,4 @@ pub use codeco_actors::acm::{api, fleet};
 pub mod kubernetes;
 pub mod learner;
 pub mod process;
+pub mod program;

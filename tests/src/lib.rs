@@ -37,7 +37,10 @@ pub use kepler::FakeKepler;
 pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
-pub use needs::{CONTAINERS, FAKETIME, KUBERNETES, NETWORKS, PROMETHEUS, RELEASED_AGENT};
+pub use needs::{
+    CONTAINERS, FAKETIME, KUBERNETES, KUBERNETES_AND_RELEASED_AGENT, KUBERNETES_IN_NETWORKS, NETWORKS,
+    POD_NETWORKS, PROMETHEUS, RELEASED_AGENT,
+};
 pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};
 pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, processes_mentioning, workloads};

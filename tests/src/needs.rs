@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use codeco_console::kubernetes::Tools;
 
 use crate::netlab::{faketime, missing};
-use crate::real_node::missing_for_containers;
+use crate::real_node::{missing_for_containers, missing_for_pod_networks};
 use crate::released_build;
 use crate::story::Need;
 
@@ -25,6 +25,22 @@ pub static KUBERNETES: Need = Need { missing: Tools::missing, prepare: build };
 /// The Kubernetes binaries and a container runtime.
 pub static CONTAINERS: Need =
     Need { missing: || Tools::missing().or_else(missing_for_containers), prepare: build };
+
+/// The Kubernetes binaries and network namespaces.
+pub static KUBERNETES_IN_NETWORKS: Need =
+    Need { missing: || Tools::missing().or_else(missing), prepare: build };
+
+/// A container runtime whose pods have addresses of their own.
+pub static POD_NETWORKS: Need = Need {
+    missing: || (CONTAINERS.missing)().or_else(missing).or_else(missing_for_pod_networks),
+    prepare: build,
+};
+
+/// The Kubernetes binaries and the agent of the last release.
+pub static KUBERNETES_AND_RELEASED_AGENT: Need = Need {
+    missing: || Tools::missing().or_else(released_build::missing),
+    prepare: || build().and_then(|()| released_build::build()),
+};
 
 /// Prometheus and promtool.
 pub static PROMETHEUS: Need = Need::without_preparation(|| {

@@ -1,5 +1,5 @@
 //! A real Kubernetes node: the distribution's containerd and runc, and a real kubelet, as processes on this
-//! machine. Its pods use the host network, so it needs no CNI plugins.
+//! machine. Its pods use the host network, unless a story gives them one.
 
 use std::fs;
 use std::io;
@@ -10,6 +10,7 @@ use codeco_console::kubernetes::{Cluster, Tools};
 use codeco_console::local::free_address;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::netlab::OwnNetwork;
 use crate::{TestError, until};
 
 /// The only available image: a shell and `sleep`. No registry is contacted.
@@ -17,6 +18,9 @@ pub const IMAGE: &str = "codeco.test/box:1";
 /// Required programs and their packages.
 const PROGRAMS: [(&str, &str); 4] =
     [("containerd", "containerd"), ("runc", "runc"), ("ctr", "containerd"), ("busybox", "busybox-static")];
+
+/// Folder of the CNI plugins in Debian's package.
+const CNI_PLUGINS: &str = "/usr/lib/cni";
 
 /// Shell script that builds an archive of [`IMAGE`]. Its arguments are the folder and the image's name.
 const PACK_SCRIPT: &str = r#"set -e
@@ -75,6 +79,12 @@ pub(crate) fn missing_for_containers() -> Option<String> {
     (!missing.is_empty()).then(|| format!("on Debian: apt-get install {}", missing.join(" ")))
 }
 
+/// Describes a missing prerequisite of [`Containers::add_pod_network`], if any.
+pub(crate) fn missing_for_pod_networks() -> Option<String> {
+    let is_installed = Path::new(CNI_PLUGINS).join("ptp").exists();
+    (!is_installed).then(|| "on Debian: apt-get install containernetworking-plugins".to_owned())
+}
+
 impl Containers {
     /// Starts containerd with all its files in `folder`.
     ///
@@ -95,9 +105,10 @@ impl Containers {
             &format!(
                 "version = 2\nroot = \"{root}/root\"\nstate = \"{root}/run\"\n[grpc]\naddress = \"{root}/cri.sock\"\n\
                  [plugins.\"io.containerd.grpc.v1.cri\"]\nsandbox_image = \"{IMAGE}\"\n\
-                 restrict_oom_score_adj = true\n\
+                 restrict_oom_score_adj = true\nnetns_mounts_under_state_dir = true\n\
                  [plugins.\"io.containerd.grpc.v1.cri\".containerd]\nsnapshotter = \"native\"\n\
-                 [plugins.\"io.containerd.grpc.v1.cri\".cni]\nconf_dir = \"{root}/net\"\n"
+                 [plugins.\"io.containerd.grpc.v1.cri\".cni]\nconf_dir = \"{root}/net\"\n\
+                 bin_dir = \"{CNI_PLUGINS}\"\n"
             ),
         )?;
         let process = spawn(Path::new("containerd"), &[format!("--config={}", config.display())], folder)?;
@@ -105,10 +116,36 @@ impl Containers {
         until("containerd answers", || this.ctr(&["version"]).map(drop))?;
         let pack = ["-c", PACK_SCRIPT, "pack", &folder.display().to_string(), IMAGE];
         run(Command::new("sh").args(pack)).map_err(|stderr| tool_error("pack an image", stderr))?;
-        let archive = folder.join("image.tar").display().to_string();
-        this.ctr(&["images", "import", &archive])
-            .map_err(|stderr| tool_error("ctr images import", stderr))?;
+        this.import(&folder.join("image.tar"))?;
         Ok(this)
+    }
+
+    /// Imports an image from its archive.
+    ///
+    /// # Errors
+    /// [`TestError::Tool`].
+    pub fn import(&self, archive: &Path) -> Result<(), TestError> {
+        let imported = self.ctr(&["images", "import", &archive.display().to_string()]);
+        imported.map(drop).map_err(|stderr| tool_error("ctr images import", stderr))
+    }
+
+    /// Gives pods addresses of their own. The plugins change routes, so the runtime must have been started in
+    /// a story's own network.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn add_pod_network(&mut self, _: &OwnNetwork) -> Result<(), TestError> {
+        let addresses = serde_json::json!({
+            "type": "host-local",
+            "subnet": "10.244.0.0/24",
+            "routes": [{ "dst": "0.0.0.0/0" }],
+            "dataDir": self.folder.join("addresses"),
+        });
+        let network = serde_json::json!({
+            "cniVersion": "0.4.0", "name": "pods", "plugins": [{ "type": "ptp", "ipam": addresses }],
+        });
+        write(&self.folder.join("net"), "none.conflist", &network.to_string())?;
+        self.restart()
     }
 
     /// Path of containerd's socket.

@@ -1,5 +1,5 @@
 //! Hub and agent with the environment of their charts, in a network of IPv6 alone. The agent knows the hub by a
-//! name whose address changes.
+//! name whose address changes, and an imported context finds the agent by itself.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -106,7 +106,7 @@ impl<'a> Network<'a> {
 fn charts_run_on_ipv6_and_agents_follow_the_name_of_their_hub() {
     let folder = codeco_tests::folder("codeco-addresses-").unwrap();
     let network = Network::start(folder.path());
-    let _hub = Running(network.container("hub", "hub", HUB).spawn().unwrap());
+    let hub = Running(network.container("hub", "hub", HUB).spawn().unwrap());
     network.await_ready(HUB, 7301);
     let state = folder.path().join("hub");
     let import = format!(
@@ -118,6 +118,7 @@ fn charts_run_on_ipv6_and_agents_follow_the_name_of_their_hub() {
     let start_agent = || {
         let mut agent = network.container("node-agent", "agent", AGENT);
         agent.args(["--hub", "hub.test:7300", "--runtime", "simulated"]).env("CODECO_JOIN", &token);
+        agent.args(["--api", "0.0.0.0:7402", "--api-advertise", &format!("{AGENT}:7402")]);
         Running(agent.spawn().unwrap())
     };
 
@@ -134,4 +135,24 @@ fn charts_run_on_ipv6_and_agents_follow_the_name_of_their_hub() {
     network.name_hub(HUB);
     network.await_agent_log("connected peer=/hub");
     until("the hub sees the node", || network.shell("$0 get nodes | grep -w Ready"));
+
+    // A context that is new has no list of agents yet, so its first command fetches one.
+    network
+        .shell("$0 token create --api operator --name laptop | $0 context add laptop && $0 get nodes")
+        .unwrap();
+    until("the agent has the token's key", || {
+        std::fs::read(folder.path().join("agent/hub-tokens.scoped.json")).map_err(|error| error.to_string())
+    });
+    drop(hub);
+    let manifest = folder.path().join("app.yaml");
+    std::fs::write(&manifest, codeco_tests::app("web", 0, 1)).unwrap();
+    network.shell(&format!("$0 apply -f {} --wait", manifest.display())).unwrap();
+
+    // The returned hub is not the application's home, so the command turns to the agent.
+    let _hub = Running(network.container("hub", "hub", HUB).spawn().unwrap());
+    network.await_ready(HUB, 7301);
+    until("the hub lists the application", || network.shell("$0 get apps | grep -w web"));
+    network.shell("$0 restart app/web && $0 delete app/web --wait").unwrap();
+    let trail = std::fs::read_to_string(folder.path().join("agent/audit/changes-000001.jsonl")).unwrap();
+    assert_eq!(trail.lines().filter(|line| line.contains("\"name\":\"laptop\"")).count(), 3, "{trail}");
 }

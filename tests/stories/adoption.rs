@@ -132,10 +132,10 @@ fn adopted_application_stays_with_its_new_home_when_the_old_one_returns() {
     for (replica, pid) in &pids_before {
         assert_eq!(pids_after.get(replica), Some(pid), "{replica} was started again");
     }
-    // The hub now refuses changes to `alpha`; its adopter accepts them.
-    let elsewhere = fleet.codeco(&["apply", "-f", &alpha]).unwrap_err().to_string();
+    // The hub now refuses changes to `alpha`; the command then turns to its adopter.
+    let elsewhere = fleet.codeco_at_hub(&["apply", "-f", &alpha]).unwrap_err().to_string();
     assert!(elsewhere.contains("app-elsewhere"), "{elsewhere}");
-    let fewer = fleet.codeco_at(adopter, &["apply", "-f", &alpha]).unwrap();
+    let fewer = fleet.codeco(&["apply", "-f", &alpha]).unwrap();
     assert!(fewer.contains("configured"), "{fewer}");
     let after = until_running(&fleet, 4);
     for (replica, found) in &before {

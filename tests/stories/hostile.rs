@@ -347,7 +347,9 @@ impl AttackedFleet {
             (Some(viewer.trim()), 403, "forbidden", "wrong-role"),
         ] {
             let metric = format!("codeco_api_refusals_total{{reason=\"{reason}\"}}");
-            self.assert_counted("hub", &metric, ("RequestRefused", reason), || {
+            // The refusals of a known token are reported for each route.
+            let text = if status == 403 { "wrong-role as watcher: POST /api/v1/apps" } else { reason };
+            self.assert_counted("hub", &metric, ("RequestRefused", text), || {
                 for (route, body) in routes {
                     let (actual_status, answer) = attacker::ask_api(&self.ca, self.api(), route, token, body);
                     assert_eq!(actual_status, status, "{route} {reason}: {answer}");

@@ -11,6 +11,7 @@ use crate::stage::until;
 
 pub(crate) const STORIES: &[Story] = &[
     story!(drains_and_evictions_empty_nodes_within_the_disruption_budget, members: 8).needs(&KUBERNETES),
+    story!(baseline_forbids_the_same_pods_as_the_api_server, members: 3).needs(&KUBERNETES),
     story!(slips_in_a_pod_spec_are_named_and_repeated_entries_run, members: 8).needs(&KUBERNETES),
 ];
 
@@ -133,4 +134,58 @@ fn slips_in_a_pod_spec_are_named_and_repeated_entries_run() {
         });
     }
     assert_eq!(await_serving(&cluster, 1)[0]["metadata"]["labels"]["app.kubernetes.io/name"], "twice");
+}
+
+fn baseline_forbids_the_same_pods_as_the_api_server() {
+    let (_folder, cluster) = cluster();
+    cluster
+        .kubectl(&["label", "namespace", "default", "pod-security.kubernetes.io/enforce=baseline"], "")
+        .unwrap();
+    let contexts = [
+        json!({ "seLinuxOptions": { "type": "spc_t" } }),
+        json!({ "seLinuxOptions": { "type": "container_t", "level": "s0" } }),
+        json!({ "seLinuxOptions": { "user": "root" } }),
+        json!({ "seccompProfile": { "type": "Unconfined" } }),
+        json!({ "seccompProfile": { "type": "RuntimeDefault" }, "runAsUser": 0 }),
+        json!({ "appArmorProfile": { "type": "Unconfined" } }),
+    ];
+    let of_container = contexts.iter().cloned().chain([
+        json!({ "privileged": false }),
+        json!({ "procMount": "Unmasked" }),
+        json!({ "capabilities": { "add": ["CHOWN", "NET_RAW"] } }),
+        json!({ "capabilities": { "add": ["KILL"], "drop": ["ALL"] } }),
+    ]);
+    let containers = of_container.map(|context| json!({ "securityContext": context })).chain([
+        json!({ "ports": [{ "containerPort": 80, "hostPort": 80 }] }),
+        json!({ "ports": [{ "containerPort": 80, "hostPort": 0 }] }),
+        json!({ "livenessProbe": { "httpGet": { "host": "192.0.2.1", "port": 80 } } }),
+        json!({ "lifecycle": { "preStop": { "httpGet": { "host": "192.0.2.1", "port": 80 } } } }),
+    ]);
+    let sysctl = |name| json!({ "sysctls": [{ "name": name, "value": "1" }] });
+    let of_pod = contexts.iter().cloned().chain(["net.ipv4.tcp_syncookies", "kernel.msgmax"].map(sysctl));
+    let init =
+        json!({ "name": "b", "image": "b", "securityContext": { "capabilities": { "add": ["SYS_ADMIN"] } } });
+    let specs = containers
+        .map(|container| json!({ "containers": [container] }))
+        .chain(of_pod.map(|context| json!({ "securityContext": context })))
+        .chain(["hostNetwork", "hostPID", "hostIPC"].map(|field| json!({ field: true })))
+        .chain(
+            ["hostPath", "nfs"]
+                .map(|kind| json!({ "volumes": [{ "name": "a", kind: { "path": "/", "server": "a" } }] })),
+        )
+        .chain([json!({ "initContainers": [init] }), json!({ "hostPID": false })]);
+    let mut verdicts = Vec::new();
+    for mut spec in specs {
+        if spec["containers"].is_null() {
+            spec["containers"] = json!([{}]);
+        }
+        (spec["containers"][0]["name"], spec["containers"][0]["image"]) = ("a".into(), "a".into());
+        let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "a" }, "spec": spec });
+        let theirs =
+            cluster.kubectl(&["create", "--dry-run=server", "--validate=false", "-f", "-"], &pod.to_string());
+        let ours = codeco_protocol::api::beyond_baseline(&spec);
+        assert_eq!(theirs.is_ok(), ours.is_empty(), "{spec}: {ours:?}, {theirs:?}");
+        verdicts.push(ours.is_empty());
+    }
+    assert!(verdicts.contains(&true) && verdicts.contains(&false));
 }

@@ -46,6 +46,7 @@ mod sites;
 mod stage;
 mod supervision;
 mod traffic;
+mod walls;
 mod waves;
 
 use std::process::ExitCode;
@@ -65,6 +66,9 @@ fn main() -> ExitCode {
             kubernetes_install::STORIES,
             kubernetes_install::life::STORIES,
             kubernetes_install::guide::STORIES,
+            kubernetes_install::images::STORIES,
+            kubernetes_install::outage::STORIES,
+            kubernetes_install::versions::STORIES,
             kubernetes_install::rights::STORIES,
             kubernetes_install::platforms::STORIES,
             kubernetes_volumes::STORIES,
@@ -94,6 +98,7 @@ fn main() -> ExitCode {
             kinds::STORIES,
             rollout::STORIES,
             waves::STORIES,
+            walls::STORIES,
             sites::STORIES,
             looking::STORIES,
             hubless::STORIES,

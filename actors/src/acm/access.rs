@@ -9,7 +9,8 @@ use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::MemberId;
 use futures::FutureExt as _;
 
-use super::api::ApiTokens;
+use super::api::{ApiTokens, EndpointView};
+use crate::fabric::SharedState;
 use crate::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child, periodic_child};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
 
@@ -17,6 +18,40 @@ use crate::supervision::{ChildRef, ChildSpec, Policy};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval between checks on a node whose views do not change.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Maximum number of agents that a client is told of.
+const ENDPOINTS_MAX: usize = 64;
+
+/// Returns agents whose API other machines can reach. Each cluster's first comes before any cluster's second,
+/// and its lead is its first.
+pub(super) fn endpoints(shared_state: &SharedState) -> Vec<EndpointView> {
+    let mut found: Vec<(bool, EndpointView)> = shared_state.with_views(|views| {
+        let reachable = views.iter().filter_map(|view| {
+            let (cluster, api) = (view.identity.cluster()?.clone(), api_address(view)?);
+            let endpoint = EndpointView { cluster, id: view.identity.id, server: format!("https://{api}") };
+            (!api.ip().is_loopback()).then_some((view.cluster().is_none(), endpoint))
+        });
+        reachable.collect()
+    });
+    found.retain(|(_, endpoint)| !shared_state.transport.trust().is_member_revoked(endpoint.id));
+    found.sort_by_key(|(is_follower, _)| *is_follower);
+    let mut seen = std::collections::BTreeMap::new();
+    let mut ranked: Vec<_> = found
+        .into_iter()
+        .map(|(_, endpoint)| {
+            (*seen.entry(endpoint.cluster.clone()).and_modify(|rank| *rank += 1).or_insert(0), endpoint)
+        })
+        .collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().take(ENDPOINTS_MAX).map(|(_, endpoint)| endpoint).collect()
+}
+
+/// Returns the address of a member's API. One that listens on all addresses is at that of the member.
+pub(super) fn api_address(view: &codeco_membership::View) -> Option<SocketAddr> {
+    let api = view.api()?;
+    let ip = if api.ip().is_unspecified() { view.member()?.address?.ip() } else { api.ip() };
+    Some(SocketAddr::new(ip, api.port())).filter(|_| !ip.is_unspecified())
+}
 
 /// Publishes the address of this member's API.
 pub fn publish_api_address(member: &Member, address: SocketAddr) {

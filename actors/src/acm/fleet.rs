@@ -9,10 +9,11 @@ use codeco_protocol::api::{
     RevisionView, RevokedView, ShadowView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, ServiceName};
-use codeco_transport::identity::Invitation;
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{Invitation, TokenId};
 use serde::{Deserialize, Serialize};
 
-use crate::acm::api::{BrakeView, FaultSpec, RebalanceView};
+use crate::acm::api::{BrakeView, EndpointView, FaultSpec, RebalanceView};
 
 /// An error with the HTTP status it is answered with.
 #[derive(Debug, Clone)]
@@ -193,6 +194,12 @@ pub trait Fleet: Send + Sync + 'static {
         ttl_seconds: u64,
         invitation: Invitation,
     ) -> Result<NewToken, ApiError>;
+    /// Lists the id, role and end of each join token that can still be used.
+    async fn join_tokens(&self) -> Vec<(TokenId, Role, WallTime)>;
+    /// Closes a join token. Returns `false` if none with this id is open.
+    async fn revoke_join_token(&self, id: TokenId) -> Result<bool, String>;
+    /// Lists agents whose API other machines can reach, the most useful first.
+    fn endpoints(&self) -> Vec<EndpointView>;
     /// Certificates of all members known.
     async fn certs(&self, filter: Filter) -> Result<List<CertView>, ApiError>;
     /// Revokes a member, named as `CLUSTER/NODE` or by its id, or one certificate, named by its serial

@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::api::{ApiServer, ApiTokens, Limits, RefusalReport, Refusals, tls_config};
+use super::api::{Access, ApiServer, ApiTokens, AuditTrail, Limits, RefusalReport, Refusals, tls_config};
 use super::fleet::Fleet;
 use crate::evidence::NewEvent;
 use crate::process::{Member, Metric, catalog};
@@ -35,8 +35,14 @@ pub fn serve_api(
     tokio::spawn(report_api_refusals(reports, Arc::clone(&refusals), Arc::clone(member)));
     let name =
         member.shared_state.own.cluster().map_or(member.name.clone(), |c| format!("{c}/{}", member.name));
+    let access = Access {
+        tokens,
+        own: member.shared_state.own.id,
+        clock: member.shared_state.transport.clock().clone(),
+        audit: AuditTrail::new(&member.state.join("audit")),
+    };
     let server =
-        ApiServer::new(tls_config(slot)?, fleet, tokens, Arc::clone(&refusals), Limits::default(), name);
+        ApiServer::new(tls_config(slot)?, fleet, access, Arc::clone(&refusals), Limits::default(), name);
     let stopped = async move {
         // A dropped sender also stops the server.
         let _ = stop.wait_for(|stop| *stop).await;

@@ -22,6 +22,12 @@ pub struct RingFile {
     segment_max: u64,
 }
 
+/// Opens a segment that only its owner may read, because events quote what workloads and users write.
+fn open_private(path: &Path) -> Option<File> {
+    use std::os::unix::fs::OpenOptionsExt as _;
+    OpenOptions::new().create(true).append(true).mode(0o600).open(path).ok()
+}
+
 impl RingFile {
     /// Opens the ring at `path` and returns it with its stored items. Each segment has at most `segment_max`
     /// bytes.
@@ -30,7 +36,7 @@ impl RingFile {
         let mut items = Vec::new();
         read_segment(&older_segment(path), &mut items);
         let is_torn = read_segment(path, &mut items);
-        let mut file = OpenOptions::new().create(true).append(true).open(path).ok();
+        let mut file = open_private(path);
         // A line that a crash has torn is ended here, or it would swallow the next item.
         if is_torn && file.as_mut().is_some_and(|file| file.write_all(b"\n").is_err()) {
             file = None;
@@ -57,7 +63,7 @@ impl RingFile {
 
     fn rotate(&mut self) {
         if std::fs::rename(&self.path, older_segment(&self.path)).is_ok() {
-            self.file = File::create(&self.path).ok();
+            self.file = open_private(&self.path);
             self.len = 0;
         }
     }

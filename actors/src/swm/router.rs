@@ -14,7 +14,7 @@ use codeco_placement::election::elector::Elector;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
 use codeco_placement::senders::may_send;
-use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::{Addressee, BATCH_MAX, ControlBatch, ControlMessage};
 use codeco_protocol::wire;
 use codeco_session::Sessions;
@@ -69,6 +69,8 @@ impl std::fmt::Debug for RefusalHandler {
 pub struct ControlRouter {
     own: Identity,
     lead: RwLock<Option<MemberId>>,
+    /// The other clusters whose nodes may give this one work; unset for all.
+    accepted_homes: OnceLock<Vec<ClusterName>>,
     cores: OnceLock<Cores>,
     sessions: OnceLock<Sessions>,
     // Identities of the members that have connected, by id.
@@ -88,6 +90,7 @@ impl ControlRouter {
         Arc::new_cyclic(|myself| Self {
             own,
             lead: RwLock::new(None),
+            accepted_homes: OnceLock::new(),
             cores: OnceLock::new(),
             sessions: OnceLock::new(),
             directory: RwLock::new(BTreeMap::new()),
@@ -103,6 +106,17 @@ impl ControlRouter {
     pub fn set_cores(&self, cores: Cores) {
         let set = self.cores.set(cores);
         debug_assert!(set.is_ok(), "the cores of a process are set once");
+    }
+
+    /// Has this node's lead obey only hubs, its own cluster and the nodes of `clusters`. Only the first call
+    /// counts.
+    pub fn accept_homes_only_in(&self, clusters: Vec<ClusterName>) {
+        let _ = self.accepted_homes.set(clusters);
+    }
+
+    fn is_accepted_home(&self, from: &Identity) -> bool {
+        let other = from.cluster().filter(|cluster| Some(*cluster) != self.own.cluster());
+        other.zip(self.accepted_homes.get()).is_none_or(|(cluster, accepted)| accepted.contains(cluster))
     }
 
     /// The home of applications in this process.
@@ -248,6 +262,10 @@ impl ControlRouter {
                 }
                 continue;
             }
+            if message.addressee() == Addressee::Lead && !self.is_accepted_home(from) {
+                self.refuse(from, "a message of a home whose cluster is not in --accept-homes");
+                continue;
+            }
             if matches!(message, ControlMessage::LeaseGrant { .. }) && self.superseded.load(Ordering::Relaxed)
             {
                 continue;
@@ -315,7 +333,7 @@ mod tests {
     use std::marker::PhantomData;
     use std::sync::Mutex;
 
-    use codeco_protocol::ids::{ClusterName, Role};
+    use codeco_protocol::ids::Role;
     use codeco_protocol::token::Term;
     use ractor::{Actor, ActorProcessingErr, ActorRef};
 

@@ -2,30 +2,33 @@
 //!
 //! A context is a saved set of a hub's address, its credentials, and the addresses of other members.
 
+mod learned;
 pub(crate) mod tls;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use codeco_hub::api::{
-    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest,
-    ForgetResponse, LostView, MaintenanceRequest, NewApiToken, PanicRequest, RebalanceView, RestartRequest,
-    RevokeRequest, TailQuery, TokenRequest, VersionView,
+    ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest,
+    ForgetRequest, ForgetResponse, LostView, MaintenanceRequest, NewApiToken, PanicRequest, RebalanceView,
+    RestartRequest, RevokeRequest, TailQuery, TokenRequest, VersionView,
 };
 use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
 use codeco_protocol::api::{
     CaView, DoctorView, ErrorBody, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
 };
-use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
-use codeco_transport::identity::ExpectedPeer;
+use codeco_protocol::ids::{AppName, ClusterName, Identity, Namespace, NodeName, Role};
+use codeco_transport::identity::{ExpectedPeer, TokenKey};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::Agent;
 use ureq::http::{HeaderValue, Method, Request, Response};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
+
+pub(crate) use learned::LearnedMembers;
 
 use crate::contexts::Context;
 use crate::failure::{ExitClass, Failure};
@@ -34,6 +37,8 @@ use crate::failure::{ExitClass, Failure};
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Timeout of a whole call, slightly longer than the hub's own timeout.
 const CALL_MAX: Duration = Duration::from_secs(40);
+/// Number of learned agents that are tried while the hub is unreachable. Each may cost `CONNECT_MAX`.
+const FALLBACKS_MAX: usize = 8;
 /// Maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
@@ -46,13 +51,17 @@ const PAGED: [&str; 5] = ["apps", "manifests", "replicas", "nodes", "clusters"];
 
 /// API client for the hub of one context. Falls back to the context's other members.
 pub(crate) struct Client {
-    /// The hub, then the other members of the context.
+    /// The hub, then the members that the context lists, then the learned ones.
     endpoints: Vec<ApiEndpoint>,
+    /// Number of endpoints that are tried in turn. The others are asked only as the home of an application.
+    fallbacks: usize,
+    learned: Option<LearnedMembers>,
+    /// True until the learned agents are up to date.
+    should_learn: AtomicBool,
     /// Index of the endpoint that answered last. It is tried first, so that later calls do not wait for the
     /// same unreachable endpoint again.
     last_endpoint: AtomicUsize,
     context: String,
-    authorization: HeaderValue,
 }
 
 /// The API endpoint of one member.
@@ -60,6 +69,9 @@ struct ApiEndpoint {
     // The HTTP client of `ureq`, not a CODECO agent.
     agent: Agent,
     server: String,
+    /// The token or, for a learned agent, a proof that only this agent accepts.
+    authorization: HeaderValue,
+    is_learned: bool,
     /// Counts writes. Incremented before any byte of a request is sent.
     writes: Arc<AtomicUsize>,
 }
@@ -72,6 +84,19 @@ impl Client {
 
     /// Like `new`, with `call_max` as the timeout of a whole call.
     pub(crate) fn with_call_max(context: &Context, call_max: Duration) -> Result<Self, Failure> {
+        Self::build(context, call_max, None)
+    }
+
+    /// Like `new`, but also uses the agents that the hub has named, and keeps their list up to date.
+    pub(crate) fn with_learned(context: &Context, learned: LearnedMembers) -> Result<Self, Failure> {
+        Self::build(context, CALL_MAX, Some(learned))
+    }
+
+    fn build(
+        context: &Context,
+        call_max: Duration,
+        learned: Option<LearnedMembers>,
+    ) -> Result<Self, Failure> {
         let invalid_context = |message: String| {
             Failure::new(ExitClass::Error, codes::CONTEXTS, message)
                 .about(format!("context/{}", context.name))
@@ -81,13 +106,26 @@ impl Client {
             tls::client_config(&context.ca, expected)
                 .map_err(|e| invalid_context(format!("its ca is not usable: {e}")))
         };
-        let (hub_tls, member_tls) = (tls_config(ExpectedPeer::Hub)?, tls_config(ExpectedPeer::Any)?);
-        let mut authorization = HeaderValue::from_str(&format!("Bearer {}", context.token))
-            .map_err(|_| invalid_context("its token contains invalid characters".to_owned()))?;
-        authorization.set_sensitive(true);
+        let mut servers = vec![(&context.server, ExpectedPeer::Hub, context.token.clone())];
+        servers
+            .extend(context.members.iter().map(|server| (server, ExpectedPeer::Any, context.token.clone())));
+        let listed = servers.len();
+        let agents = learned.iter().flat_map(LearnedMembers::endpoints);
+        let agents: Vec<_> = agents.filter(|agent| agent.server.starts_with("https://")).collect();
+        if let Some(key) =
+            Some(&context.token).filter(|_| !agents.is_empty()).and_then(|token| TokenKey::of(token))
+        {
+            servers.extend(agents.into_iter().map(|agent| {
+                let identity = Identity { role: Role::Node(agent.cluster.clone()), id: agent.id };
+                (&agent.server, ExpectedPeer::Id(identity), key.proof_for(agent.id))
+            }));
+        }
         let mut endpoints = Vec::new();
-        let member_servers = context.members.iter().map(|server| (server, &member_tls));
-        for (server, tls) in std::iter::once((&context.server, &hub_tls)).chain(member_servers) {
+        for (server, expected, credential) in servers {
+            let tls = tls_config(expected)?;
+            let mut authorization = HeaderValue::from_str(&format!("Bearer {credential}"))
+                .map_err(|_| invalid_context("its token contains invalid characters".to_owned()))?;
+            authorization.set_sensitive(true);
             if !server.starts_with("https://") {
                 return Err(invalid_context(format!("its server is {server:?}, expected https://HOST:PORT")));
             }
@@ -101,16 +139,18 @@ impl Client {
                 .build();
             let writes = Arc::default();
             // A connector chain starts at `()`. It opens a TCP connection and then wraps it in TLS.
-            let connector =
-                ().chain(TcpConnector::default()).chain(tls::HubTls(tls.clone(), Arc::clone(&writes)));
+            let connector = ().chain(TcpConnector::default()).chain(tls::HubTls(tls, Arc::clone(&writes)));
             let agent = Agent::with_parts(config, connector, DefaultResolver::default());
-            endpoints.push(ApiEndpoint { agent, writes, server: server.trim_end_matches('/').to_owned() });
+            let (server, is_learned) = (server.trim_end_matches('/').to_owned(), endpoints.len() >= listed);
+            endpoints.push(ApiEndpoint { agent, server, authorization, is_learned, writes });
         }
         Ok(Self {
+            fallbacks: endpoints.len().min(listed + FALLBACKS_MAX),
+            should_learn: AtomicBool::new(learned.as_ref().is_some_and(LearnedMembers::is_stale)),
+            learned,
             endpoints,
             last_endpoint: AtomicUsize::new(0),
             context: context.name.clone(),
-            authorization,
         })
     }
 
@@ -151,7 +191,15 @@ impl Client {
 
     /// Applies the manifests in `text`.
     pub(crate) fn apply(&self, file_name: &str, text: &str) -> Result<Vec<Applied>, Failure> {
-        self.call_json(&Method::POST, "apps", text.as_bytes(), Some(file_name))
+        let (body, file) = (text.as_bytes(), Some(file_name));
+        // Only a single application follows its home: further ones would get that member as their home too.
+        let is_single =
+            || codeco_protocol::api::load_manifests(file_name, text).is_ok_and(|apps| apps.len() == 1);
+        let answer = match self.call(&Method::POST, "apps", body, file) {
+            Err(refusal) if is_single() => self.ask_home(refusal, &Method::POST, "apps", body, file),
+            answer => answer,
+        };
+        self.parse("apps", &answer?)
     }
 
     /// Returns the changes that applying `text` would make.
@@ -199,23 +247,32 @@ impl Client {
     /// Requests the deletion of an application.
     pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
         let path = format!("apps/{namespace}/{name}");
-        let Err(refusal) = self.call(&Method::DELETE, &path, &[], None) else { return Ok(()) };
-        // If another member is the application's home, the refusal names its API address. Retry there only if
-        // the context lists that address too, so that the token goes to no unknown server.
-        let is_named_in_refusal =
+        let answer = self.call(&Method::DELETE, &path, &[], None);
+        answer.or_else(|refusal| self.ask_home(refusal, &Method::DELETE, &path, &[], None)).map(drop)
+    }
+
+    /// Repeats a request at the application's home, if `refusal` names its API and the client knows it too. No
+    /// credential goes to an unknown server.
+    fn ask_home(
+        &self,
+        refusal: Failure,
+        method: &Method,
+        path: &str,
+        body: &[u8],
+        file: Option<&str>,
+    ) -> Result<Vec<u8>, Failure> {
+        let is_named =
             |endpoint: &&ApiEndpoint| refusal.body.message.contains(&format!(" {};", endpoint.server));
-        match self
+        let home = self
             .endpoints
             .iter()
-            .find(is_named_in_refusal)
-            .filter(|_| refusal.body.code == codes::APP_ELSEWHERE.as_str())
-        {
-            Some(home) => match self.call_at(home, &Method::DELETE, &path, &[], None) {
-                Err(error) if error.body.code == codes::UNREACHABLE.as_str() => Err(refusal),
-                answer => answer.map(drop),
-            },
-            None => Err(refusal),
-        }
+            .find(is_named)
+            .filter(|_| refusal.body.code == codes::APP_ELSEWHERE.as_str());
+        let Some(home) = home else { return Err(refusal) };
+        let writes_before = home.writes.load(Ordering::Relaxed);
+        self.call_at(home, method, path, body, file).map_err(|error| {
+            if home.writes.load(Ordering::Relaxed) == writes_before { refusal } else { error }
+        })
     }
 
     /// Makes the hub the home of an application.
@@ -261,7 +318,12 @@ impl Client {
         name: &AppName,
         request: &RestartRequest,
     ) -> Result<Applied, Failure> {
-        self.call_json(&Method::POST, &format!("apps/{namespace}/{name}/restart"), &to_json(request), None)
+        let (path, body) = (format!("apps/{namespace}/{name}/restart"), to_json(request));
+        let answer = self.call(&Method::POST, &path, &body, None);
+        self.parse(
+            &path,
+            &answer.or_else(|refusal| self.ask_home(refusal, &Method::POST, &path, &body, None))?,
+        )
     }
 
     /// Removes a cluster permanently.
@@ -277,6 +339,27 @@ impl Client {
     /// Creates an API token.
     pub(crate) fn create_api_token(&self, request: &ApiTokenRequest) -> Result<NewApiToken, Failure> {
         self.call_json(&Method::POST, "api-tokens", &to_json(request), None)
+    }
+
+    /// Revokes an API token by its name, or a join token by its id.
+    pub(crate) fn revoke_token(&self, target: &str) -> Result<(), Failure> {
+        self.call(
+            &Method::POST,
+            "tokens/revoke",
+            &to_json(&RevokeRequest { target: target.to_owned() }),
+            None,
+        )
+        .map(drop)
+    }
+
+    /// Reads the audit trail of the member that answers.
+    pub(crate) fn audit(&self, filter: &AuditQuery) -> Result<List<AuditEntry>, Failure> {
+        self.call_json(&Method::GET, &format!("audit{}", query(filter)), &[], None)
+    }
+
+    /// Returns `true` if the hub gave the last answer.
+    pub(crate) fn is_at_hub(&self) -> bool {
+        self.last_endpoint.load(Ordering::Relaxed) == 0
     }
 
     /// Runs the members' self-checks.
@@ -343,8 +426,11 @@ impl Client {
         body: &[u8],
         file: Option<&str>,
     ) -> Result<T, Failure> {
-        let answer = self.call(method, path, body, file)?;
-        serde_json::from_slice(&answer).map_err(|e| {
+        self.parse(path, &self.call(method, path, body, file)?)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, path: &str, answer: &[u8]) -> Result<T, Failure> {
+        serde_json::from_slice(answer).map_err(|e| {
             self.unexpected_response(
                 self.current_endpoint(),
                 &format!("its answer to {path} is malformed: {e}"),
@@ -363,7 +449,7 @@ impl Client {
     ) -> Result<Vec<u8>, Failure> {
         let first = self.last_endpoint.load(Ordering::Relaxed);
         let mut failure = None;
-        for index in (0..self.endpoints.len()).map(|step| (first + step) % self.endpoints.len()) {
+        for index in (0..self.fallbacks).map(|step| (first + step) % self.fallbacks) {
             let endpoint = &self.endpoints[index];
             let writes_before = endpoint.writes.load(Ordering::Relaxed);
             match self.call_at(endpoint, method, path, body, file) {
@@ -377,7 +463,17 @@ impl Client {
                     }
                     failure.get_or_insert(error);
                 }
+                // A machine that is off answers nothing at all, and another may have taken a learned address.
+                Err(error)
+                    if endpoint.writes.load(Ordering::Relaxed) == writes_before
+                        && (error.class == ExitClass::Timeout || endpoint.is_learned) =>
+                {
+                    failure.get_or_insert(error);
+                }
                 answer => {
+                    if index == 0 && answer.is_ok() {
+                        self.learn_members();
+                    }
                     if self.last_endpoint.swap(index, Ordering::Relaxed) != index {
                         eprintln!(
                             "the hub of context {:?} cannot be reached: {} answers",
@@ -392,6 +488,17 @@ impl Client {
             .unwrap_or_else(|| self.unexpected_response(&self.endpoints[0], "the context lists no server")))
     }
 
+    /// Fetches the agents from the hub, once, if their list is stale. A hub of an earlier version names none.
+    fn learn_members(&self) {
+        if let Some(learned) =
+            self.learned.as_ref().filter(|_| self.should_learn.swap(false, Ordering::Relaxed))
+        {
+            let answer = self.call_at(&self.endpoints[0], &Method::GET, "endpoints", &[], None);
+            let list = answer.and_then(|answer| self.parse::<List<_>>("endpoints", &answer));
+            learned.store(list.map(|list| list.items).unwrap_or_default());
+        }
+    }
+
     /// Sends a request to one endpoint.
     fn call_at(
         &self,
@@ -403,7 +510,7 @@ impl Client {
     ) -> Result<Vec<u8>, Failure> {
         let uri = format!("{}/api/v1/{path}", endpoint.server);
         let mut request = Request::builder().method(method).uri(uri);
-        request = request.header("authorization", self.authorization.clone());
+        request = request.header("authorization", endpoint.authorization.clone());
         if let Some(file) = file.and_then(|name| HeaderValue::from_bytes(name.as_bytes()).ok()) {
             request = request.header(FILE_NAME_HEADER, file);
         }

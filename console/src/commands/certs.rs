@@ -89,10 +89,13 @@ impl CaCommand {
         let (args, ca) = match self {
             Self::Status(args) => (args, session.client()?.ca()?),
             Self::Rotate(args) => {
-                let ca = session.client()?.rotate_ca()?;
+                let client = session.client()?;
+                let ca = client.rotate_ca()?;
                 // Keep this context trusting the hub once the hub presents a certificate from the new
-                // authority.
-                session.trust(&ca.certificates)?;
+                // authority. An agent that answers in its place has no say in that.
+                if client.is_at_hub() {
+                    session.trust(&ca.certificates)?;
+                }
                 (args, ca)
             }
         };

@@ -27,8 +27,10 @@ impl ExecArgs {
         let poll = ExecStep::Session(client.exec(&replica, &ExecStep::Command(self.command))?.session);
         loop {
             let chunk = client.exec(&replica, &poll)?;
-            session.stderr.write_all(&chunk.stderr)?;
-            session.stdout.write_all(&chunk.stdout)?;
+            let (stderr, stdout) =
+                (session.workload_output(&chunk.stderr), session.workload_output(&chunk.stdout));
+            session.stderr.write_all(&stderr)?;
+            session.stdout.write_all(&stdout)?;
             session.stdout.flush()?;
             if let Some(code) = chunk.exit_code {
                 // `ExitClass::Status` passes the command's exit code on, even if it is 0.

@@ -39,7 +39,8 @@ impl LogsArgs {
         if self.follow {
             return follow(&client, &query, session);
         }
-        session.stdout.write_all(&client.logs(&query, None)?)?;
+        let log = session.workload_output(&client.logs(&query, None)?);
+        session.stdout.write_all(&log)?;
         Ok(session.stdout.flush()?)
     }
 }
@@ -55,7 +56,8 @@ fn follow(client: &Client, query: &LogQuery, session: &mut Session<'_>) -> Resul
                 let mut parts = answer.splitn(2, |byte| *byte == b'\n');
                 (cursor, has_warned) =
                     (String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned(), false);
-                session.stdout.write_all(parts.next().unwrap_or_default())?;
+                let log = session.workload_output(parts.next().unwrap_or_default());
+                session.stdout.write_all(&log)?;
                 session.stdout.flush()?;
             }
             // An empty cursor means that no request has succeeded yet, so even a transient failure is final.

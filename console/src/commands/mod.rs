@@ -1,6 +1,7 @@
 //! The client commands, one per file.
 
 mod apply;
+mod audit;
 mod brake;
 mod certs;
 mod cluster;
@@ -26,6 +27,7 @@ mod restart;
 mod rollout;
 mod scale;
 mod simulate;
+mod site;
 mod take_over;
 mod token;
 mod version;
@@ -93,9 +95,14 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     /// Print the log of a replica.
     Logs(logs::LogsArgs),
-    /// Create join tokens for nodes and hubs, and API tokens for users and programs.
+    /// Manage join tokens for nodes and hubs, and API tokens for users and programs.
     #[command(subcommand)]
     Token(token::TokenCommand),
+    /// Show who changed what and who was refused, at the member that answers.
+    Audit(audit::AuditArgs),
+    /// Shut a stolen site out of the fleet.
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Replace the voters of a cluster that has permanently lost its majority.
     #[command(subcommand)]
     Electorate(electorate::ElectorateCommand),
@@ -154,6 +161,8 @@ impl Command {
             Self::Doctor(args) => args.run(session),
             Self::Logs(args) => args.run(session),
             Self::Token(command) => command.run(session),
+            Self::Audit(args) => args.run(session),
+            Self::Site(command) => command.run(session),
             Self::Electorate(command) => command.run(session),
             Self::Certs(args) => args.run(session),
             Self::Cert(command) => command.run(session),

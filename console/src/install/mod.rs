@@ -51,7 +51,7 @@ struct TargetArgs {
     kubeconfig: Option<PathBuf>,
     /// Namespace to install in. It is created if it does not exist.
     #[arg(short = 'n', long, default_value = "codeco")]
-    namespace: String,
+    namespace: codeco_protocol::ids::Namespace,
     /// Kind of the cluster.
     #[arg(long, value_enum)]
     preset: Option<Preset>,
@@ -82,11 +82,14 @@ struct AgentFeatures {
     /// Grant the permissions for scheduling foreign pods.
     #[arg(long)]
     place_pods: bool,
+    /// Serve the API at TCP port 7402 of each node, so that this command works while no hub answers.
+    #[arg(long)]
+    expose_api: bool,
 }
 
 impl AgentFeatures {
     fn chart_values(&self) -> String {
-        format!("guard.enabled={},pods.place={}", self.guard, self.place_pods)
+        format!("guard.enabled={},pods.place={},exposeApi={}", self.guard, self.place_pods, self.expose_api)
     }
 }
 
@@ -177,7 +180,7 @@ impl TargetArgs {
         let kepler = settings.iter().filter(|(name, _)| name == "CODECO_KEPLER_PORT");
         let ports = kepler.filter_map(|(_, port)| port.parse().ok()).collect();
         let values = format!("preset={},{values}", self.preset.map(Preset::name).unwrap_or_default());
-        let (namespace, image) = (self.namespace.clone(), self.image.clone());
+        let (namespace, image) = (self.namespace.to_string(), self.image.clone());
         Ok(InstallSettings { namespace, image, settings, values, ports, token: None })
     }
 
@@ -206,8 +209,8 @@ impl TargetArgs {
         let verb = if self.dry_run { "checking against" } else { "installing on" };
         writeln!(session.stdout, "{verb} {}, namespace {}", cluster.name(), self.namespace)?;
         settings.ports.extend(cluster.api_server_ports());
-        let objects = objects::render(component, &settings)?;
-        for note in preflight::check(&cluster, component, self.preset, &objects)? {
+        let mut objects = objects::render(component, &settings)?;
+        for note in preflight::check(&cluster, component, self.preset, &mut objects)? {
             writeln!(session.stdout, "  note: {note}")?;
         }
         for object in &objects {
@@ -219,7 +222,7 @@ impl TargetArgs {
             return Ok(false);
         }
         let limit = Duration::from_secs(self.timeout);
-        cluster.wait(component, &self.namespace, limit, &mut |progress| {
+        cluster.wait(component, self.namespace.as_str(), limit, &mut |progress| {
             Ok(writeln!(session.stdout, "  {progress}")?)
         })?;
         Ok(true)

@@ -113,6 +113,9 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
     for subject in subjects.into_iter().flatten() {
         subject["namespace"] = settings.namespace.as_str().into();
     }
+    if let Some(Value::String(condition)) = object.pointer_mut("/spec/matchConditions/0/expression") {
+        *condition = condition.replace(":codeco:", &format!(":{}:", settings.namespace));
+    }
     // The second rule of a network policy lists its TCP ports.
     if let Some(allowed) = object.pointer_mut("/spec/egress/1/ports").and_then(Value::as_array_mut) {
         for port in &settings.ports {
@@ -150,7 +153,7 @@ mod tests {
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],
             token: Some("secret".into()),
-            values: "preset=,guard.enabled=false,pods.place=false".into(),
+            values: "preset=,guard.enabled=false,pods.place=false,exposeApi=false".into(),
             ports: Vec::new(),
         };
         let objects = render(InstallComponent::Agent, &settings).unwrap();
@@ -162,6 +165,8 @@ mod tests {
         }
         let binding = objects.iter().find(|object| object["kind"] == "ClusterRoleBinding").unwrap();
         assert_eq!(binding["subjects"][0]["namespace"], "fleet");
+        let policy = objects.iter().find(|object| object["kind"] == "ValidatingAdmissionPolicy").unwrap();
+        assert!(policy.to_string().contains("system:serviceaccount:fleet:codeco-node-agent"), "{policy}");
         let agents = objects.iter().find(|object| object["kind"] == "DaemonSet").unwrap();
         let pod = &agents["spec"]["template"]["spec"];
         assert_eq!(pod["initContainers"][0]["image"], "registry.example/agent:3");

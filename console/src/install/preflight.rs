@@ -49,7 +49,8 @@ fn minor_of(version: &str) -> Option<u32> {
     version.strip_prefix("v1.")?.split('.').next()?.parse().ok()
 }
 
-/// Returns notes about things that may keep the pods from starting.
+/// Returns notes about things that may keep the pods from starting. Drops the objects that the cluster is
+/// too old for, as the chart does.
 ///
 /// # Errors
 /// The cluster cannot be reached, is too old, or refuses objects. All refusals are listed.
@@ -57,13 +58,16 @@ pub(super) fn check(
     cluster: &Cluster,
     component: InstallComponent,
     preset: Option<Preset>,
-    objects: &[Value],
+    objects: &mut Vec<Value>,
 ) -> Result<Vec<String>, Failure> {
     let version = cluster.version()?;
     if minor_of(&version).is_some_and(|minor| minor < MINOR_MIN) {
         let message =
             format!("{} runs Kubernetes {version}, expected 1.{MINOR_MIN} or newer", cluster.name());
         return Err(super::cluster::failed(message).next("upgrade the cluster; nothing was installed"));
+    }
+    if minor_of(&version) == Some(MINOR_MIN) {
+        objects.retain(|object| object["apiVersion"] != "admissionregistration.k8s.io/v1");
     }
     let refused = objects.iter().filter_map(|object| cluster.apply(object, component.manager(), true).err());
     let mut refused: Vec<Failure> = refused.collect();

@@ -124,6 +124,8 @@ pub struct Cluster {
     lease_s: u32,
     /// Path of a configuration for the API server's admission plugins.
     admission: Option<PathBuf>,
+    /// Whether pods get their service account's token. If so, they must wait until the account exists.
+    mounts_tokens: bool,
     running: Vec<(KubernetesComponent, Process)>,
 }
 
@@ -172,6 +174,7 @@ impl Cluster {
             ports,
             lease_s: LEASE_S,
             admission: None,
+            mounts_tokens: false,
             running: Vec::new(),
         };
         let accounts_key = cluster.folder.join("accounts.key");
@@ -243,7 +246,10 @@ impl Cluster {
                 ("service-cluster-ip-range", "10.96.0.0/16".into()),
                 // No client reaches the API server at an in-cluster address.
                 ("endpoint-reconciler-type", "none".into()),
-                ("disable-admission-plugins", "ServiceAccount".into()),
+                (
+                    if self.mounts_tokens { "enable-admission-plugins" } else { "disable-admission-plugins" },
+                    "ServiceAccount".into(),
+                ),
                 // Debian's etcd is too old for WatchList; with it, kwok sees changes up to 30 seconds late.
                 ("feature-gates", "WatchList=false".into()),
                 ("audit-policy-file", path("audit.yaml")),
@@ -313,6 +319,17 @@ impl Cluster {
             let _ = process.child.kill();
             let _ = process.child.wait();
         }
+    }
+
+    /// Restarts the API server so that pods get their service account's token, and returns its port.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn mount_tokens(&mut self) -> Result<u16, KubernetesError> {
+        self.mounts_tokens = true;
+        self.kill(KubernetesComponent::ApiServer);
+        self.start_component(KubernetesComponent::ApiServer)?;
+        self.wait_ready().map(|()| self.ports.api)
     }
 
     /// Sets the node lease duration. A longer lease means fewer heartbeats, so that thousands of fake nodes

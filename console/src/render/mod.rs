@@ -52,6 +52,19 @@ pub(crate) fn clean(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
+/// Like [`clean`], but keeps newlines, tabs and sequences that only set colours.
+pub(crate) fn clean_output(text: &str) -> String {
+    let sets_colours = |rest: &str| {
+        let parameters = rest.strip_prefix("\x1b[");
+        parameters.is_some_and(|rest| {
+            rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').starts_with('m')
+        })
+    };
+    let is_kept =
+        |index: usize, c: char| !c.is_control() || c == '\n' || c == '\t' || sets_colours(&text[index..]);
+    text.char_indices().map(|(index, c)| if is_kept(index, c) { c } else { ' ' }).collect()
+}
+
 /// Like [`clean`], but keeps newlines.
 pub(crate) fn clean_lines(text: &str) -> String {
     text.chars().map(|c| if c.is_control() && c != '\n' { ' ' } else { c }).collect()

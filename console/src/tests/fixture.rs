@@ -46,6 +46,8 @@ pub(super) struct Fixture {
     pub(super) reports: mpsc::Receiver<RefusalReport>,
     pub(super) ca_pem: String,
     pub(super) folder: tempfile::TempDir,
+    // Milliseconds by which the server's clock is ahead.
+    pub(super) ahead_ms: Arc<std::sync::atomic::AtomicU64>,
 }
 
 /// The exit class and output of one invocation.
@@ -79,8 +81,15 @@ impl Fixture {
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
-        let server =
-            ApiServer::new(tls, fleet.clone(), tokens.clone(), refusals.clone(), limits, "hub".into());
+        let ahead_ms = Arc::new(std::sync::atomic::AtomicU64::new(0));
+        let offset = Arc::clone(&ahead_ms);
+        let clock = TrustClock::with_source(move || {
+            let ahead = offset.load(std::sync::atomic::Ordering::Relaxed);
+            codeco_protocol::units::WallTime(TrustClock::system().now().0 + ahead)
+        });
+        let audit = codeco_hub::api::AuditTrail::new(&folder.path().join("audit"));
+        let access = codeco_hub::api::Access { tokens: tokens.clone(), own: identity.id, clock, audit };
+        let server = ApiServer::new(tls, fleet.clone(), access, refusals.clone(), limits, "hub".into());
         let ((stop, stopped), (ended_sender, ended)) = (oneshot::channel::<()>(), oneshot::channel());
         runtime.spawn(async move {
             server.serve(listener, Box::pin(async { drop(stopped.await) })).await;
@@ -88,8 +97,19 @@ impl Fixture {
         });
         let ca_pem = certificate_pem(ca.certificate());
         let (stop, ended, runtime) = (Some(stop), Some(ended), Some(runtime));
-        let fixture =
-            Self { runtime, stop, ended, address, fleet, tokens, refusals, reports, ca_pem, folder };
+        let fixture = Self {
+            runtime,
+            stop,
+            ended,
+            address,
+            fleet,
+            tokens,
+            refusals,
+            reports,
+            ca_pem,
+            folder,
+            ahead_ms,
+        };
         for role in ApiRole::ALL {
             let token = fixture.tokens.create(role.as_str(), role).unwrap();
             fixture.add_context(role.as_str(), &token);
@@ -139,7 +159,15 @@ impl Fixture {
         let (mut stdin, mut stderr) = (stdin.as_bytes(), Vec::new());
         let contexts = self.contexts();
         let (stdin, stderr_writer): (_, &mut dyn Write) = (&mut stdin, &mut stderr);
-        let session = Session { contexts, context: None, stdin, stdout, stderr: stderr_writer, paint: false };
+        let session = Session {
+            contexts,
+            context: None,
+            stdin,
+            stdout,
+            stderr: stderr_writer,
+            paint: false,
+            is_terminal: false,
+        };
         let arguments = ["codeco"].iter().chain(arguments).map(OsString::from);
         let class = run(arguments, session);
         (class, String::from_utf8_lossy(&stderr).into_owned())

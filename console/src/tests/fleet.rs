@@ -520,6 +520,18 @@ impl Fleet for FakeFleet {
         Ok(b"one\ntwo\xff\n".to_vec())
     }
 
+    async fn join_tokens(&self) -> Vec<(codeco_transport::identity::TokenId, Role, WallTime)> {
+        Vec::new()
+    }
+
+    async fn revoke_join_token(&self, _: codeco_transport::identity::TokenId) -> Result<bool, String> {
+        Ok(false)
+    }
+
+    fn endpoints(&self) -> Vec<codeco_hub::api::EndpointView> {
+        Vec::new()
+    }
+
     async fn create_token(
         &self,
         scope: Role,

@@ -26,6 +26,9 @@ const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
     ("POST", "apps", APP, ApiRole::Operator),
     ("DELETE", "apps/default/web", "", ApiRole::Operator),
     ("POST", "tokens", r#"{"scope":{"node":"edge-1"},"ttlSeconds":60}"#, ApiRole::Admin),
+    ("GET", "tokens", "", ApiRole::Admin),
+    ("GET", "audit", "", ApiRole::Admin),
+    ("GET", "endpoints", "", ApiRole::Viewer),
     ("POST", "api-tokens", r#"{"name":"new","role":"viewer"}"#, ApiRole::Admin),
     ("POST", "faults/panic", r#"{"member":"m","actor":"a","times":1}"#, ApiRole::Admin),
 ];
@@ -161,4 +164,102 @@ fn created_api_token_has_its_role_and_a_unique_name() {
     ] {
         assert_eq!(fixture.run(wrong).class, ExitClass::Usage, "{wrong:?}");
     }
+}
+
+#[test]
+fn confined_token_reaches_its_namespaces_and_nothing_else() {
+    let fixture = Fixture::new();
+    let token = fixture.run(&["token", "create", "--api", "operator", "--name", "team", "-n", "shop,bar"]);
+    assert!(token.stderr.contains("as operator, namespace bar,shop, baseline pods;"), "{}", token.stderr);
+    let send = |method, path, body: &str| {
+        fixture.raw(request(method, path, body, Some(token.stdout.trim())).as_bytes())
+    };
+    let own = APP.replace("{name: web}", "{name: web, namespace: shop}");
+    let on_host = own.replace("podspec: {", "podspec: {hostPID: true, ");
+    for (method, path, body) in [
+        ("GET", "apps", ""),
+        ("GET", "apps?namespace=default", ""),
+        ("GET", "apps?namespace=shop&namespace=default", ""),
+        ("GET", "manifests?app=media", ""),
+        ("GET", "replicas", ""),
+        ("GET", "decisions", ""),
+        ("GET", "actors?namespace=shop", ""),
+        ("GET", "logs/default/media/origin/0?namespace=shop", ""),
+        ("GET", "history/default/media", ""),
+        ("DELETE", "apps/default/web", ""),
+        ("POST", "apps/default/web/restart", "{}"),
+        ("POST", "nodes/shop/a/forget", "{}"),
+        ("POST", "clusters/shop/brake/release", ""),
+        ("POST", "plan", APP),
+        ("POST", "apps", &format!("{own}---\n{}", APP.replace("web", "other"))),
+        ("POST", "apps", &on_host),
+    ] {
+        assert_eq!(status(&send(method, path, body)), 403, "{method} {path} {body}");
+    }
+    assert_eq!(fixture.fleet.calls(), Vec::<String>::new());
+    assert!(error(&send("POST", "apps", &on_host)).message.contains("service s of web sets hostPID"));
+    for (method, path, body) in [
+        ("GET", "apps?namespace=bar", ""),
+        ("GET", "nodes", ""),
+        ("POST", "apps", own.as_str()),
+        ("DELETE", "apps/shop/web", ""),
+    ] {
+        assert!(matches!(status(&send(method, path, body)), 200 | 202), "{method} {path}");
+    }
+    let admin = fixture.run(&["token", "create", "--api", "admin", "--name", "boss", "-n", "shop"]);
+    assert!(admin.stderr.contains("cannot be confined"), "{}", admin.stderr);
+}
+
+#[test]
+fn token_ends_or_is_revoked_and_the_trail_names_its_bearer() {
+    let fixture = Fixture::new();
+    for (name, ttl) in [("guest", "1h"), ("leaver", "2d")] {
+        let created = fixture.run(&[
+            "--context",
+            "admin",
+            "token",
+            "create",
+            "--api",
+            "operator",
+            "--name",
+            name,
+            "--ttl",
+            ttl,
+        ]);
+        fixture.add_context(name, created.stdout.trim());
+    }
+    let run = |context: &str, arguments: &[&str]| fixture.run(&[&["--context", context], arguments].concat());
+    assert_eq!(fixture.run_with(&["--context", "guest", "apply", "-f", "-"], APP).class, ExitClass::Done);
+    fixture.ahead_ms.store(3_600_000, std::sync::atomic::Ordering::Relaxed);
+    assert!(run("guest", &["get", "apps"]).stderr.contains("token \"guest\" expired at "));
+    assert_eq!(run("leaver", &["get", "apps"]).class, ExitClass::Done);
+    assert!(run("admin", &["token", "list"]).stdout.contains("leaver"));
+    assert_eq!(run("admin", &["token", "revoke", "leaver"]).stdout, "token/leaver revoked\n");
+    assert_eq!(run("leaver", &["get", "apps"]).class, ExitClass::Refused);
+    assert_eq!(run("admin", &["token", "revoke", "leaver"]).class, ExitClass::NotFound);
+
+    let trail = run("admin", &["audit"]).stdout;
+    // The columns after the time.
+    let mut rows: Vec<String> = trail
+        .lines()
+        .skip(1)
+        .map(|line| line.split_whitespace().skip(1).collect::<Vec<_>>().join(" "))
+        .collect();
+    rows.sort();
+    let expected = [
+        "- 127.0.0.1 refused GET /apps",
+        "admin 127.0.0.1 done POST /api-tokens token/guest as operator",
+        "admin 127.0.0.1 done POST /api-tokens token/leaver as operator",
+        "admin 127.0.0.1 done POST /tokens/revoke token/leaver",
+        "admin 127.0.0.1 failed (404) POST /tokens/revoke token/leaver",
+        "guest 127.0.0.1 done POST /apps app/default/web",
+        "guest 127.0.0.1 refused GET /apps",
+    ];
+    assert_eq!(rows, expected, "{trail}");
+}
+
+#[test]
+fn workload_cannot_steer_a_terminal() {
+    let hostile = "\x1b[1;31mred\x1b[0m\ta\n\x1b]52;c;cm0=\x07\x1b[2J\r\u{9b}1A";
+    assert_eq!(crate::render::clean_output(hostile), "\x1b[1;31mred\x1b[0m\ta\n ]52;c;cm0=  [2J  1A");
 }

@@ -23,6 +23,12 @@ imagePullSecrets: []
 # Whether members of other clusters cannot dial the pods of this one, as is usual: they come through a hub then.
 dialOutOnly: true
 
+# Whether agents serve the API at TCP port 7402 of their nodes, so that `codeco` works while no hub answers.
+exposeApi: false
+
+# Whether an admission policy lets each agent create and delete pods on its own node only. Needs Kubernetes 1.30.
+ownNodeOnly: true
+
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
 settings:
   # For how long an agent may be away, as while it is updated, until what its node runs is started elsewhere.
@@ -36,8 +42,8 @@ pods:
   installDefinition: true
 
 # Applications that may run once only (`partitionPolicy: fence`) need a guard on each node: it ends their pods when the node
-# is cut off, before they are started elsewhere. It does so through the socket of the container runtime; who can write to
-# that can do anything on the node. Without it such applications are refused, with that reason.
+# is cut off, before they are started elsewhere. It gets the socket of the container runtime and `hostPID`, which
+# together allow anything on the node. Without it such applications are refused, with that reason.
 guard:
   enabled: false
   # Of containerd; a preset replaces this default. That of CRI-O is /run/crio/crio.sock.

@@ -73,7 +73,7 @@ pub(super) async fn serve(
     let listener = TcpListener::bind(address)
         .await
         .map_err(|source| AgentError::Api { address, detail: source.to_string() })?;
-    publish_api_address(member, listener.local_addr().unwrap_or(address));
+    publish_api_address(member, config.api_advertise.or(listener.local_addr().ok()).unwrap_or(address));
     // The slot holds the member's current certificate, also after a renewal.
     let slot = member.shared_state.transport.credentials_slot();
     // Only a hub has a registrar, which admits members, and a certificate authority.

@@ -414,6 +414,9 @@ fn build_supervision_tree(
         elector: Some(elector_ref.clone()),
         home: Some(home_ref.clone()),
     };
+    if let Some(clusters) = &config.accept_homes {
+        router.accept_homes_only_in(clusters.clone());
+    }
     router.set_cores(cores);
 
     let (mdm, mdm_ref) = mdm_child(config, member, workloads, &ledger_ref, policy);

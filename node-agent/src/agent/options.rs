@@ -19,7 +19,7 @@ use codeco_placement::rules::lease::LeaseConfig;
 use codeco_protocol::api::{Quantity as _, milli_bandwidth_warning};
 use codeco_protocol::demands::{Level, NodeTraits};
 use codeco_protocol::gossip::HOST_ITEMS_MAX;
-use codeco_protocol::ids::NodeName;
+use codeco_protocol::ids::{ClusterName, NodeName};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, MilliWatts};
 use codeco_transport::identity::JoinToken;
@@ -66,7 +66,7 @@ pub struct AgentOptions {
     /// UDP address for incoming and outgoing connections [default: 0.0.0.0:7400].
     #[arg(long, env = "CODECO_LISTEN", value_parser = parse_listen)]
     pub listen: Option<SocketAddr>,
-    /// Address of this agent's pod. If it is an IPv6 address, `0.0.0.0` in --listen and --http stands for
+    /// Address of this agent's pod. If it is an IPv6 address, `0.0.0.0` in --listen, --http and --api stands for
     /// `[::]` [default: none].
     #[arg(long, env = "CODECO_POD_IP", value_name = "IP")]
     pub pod_ip: Option<IpAddr>,
@@ -76,6 +76,14 @@ pub struct AgentOptions {
     /// TCP address that serves the API over TLS, or `none` to disable the API [default: 127.0.0.1:7402].
     #[arg(long, env = "CODECO_API")]
     pub api: Option<String>,
+    /// Address at which clients reach the API, if it is not that of --api, as with a port of a pod's node
+    /// [default: that of --api].
+    #[arg(long, env = "CODECO_API_ADVERTISE", value_parser = parse_listen, value_name = "ADDRESS")]
+    pub api_advertise: Option<SocketAddr>,
+    /// Other clusters whose nodes may place applications in this one: `all`, `none`, or their names. Hubs and
+    /// this cluster's own nodes always may. Used while this node is the lead [default: all].
+    #[arg(long, env = "CODECO_ACCEPT_HOMES", value_delimiter = ',', value_name = "CLUSTERS")]
+    pub accept_homes: Vec<String>,
     /// UDP addresses of the hubs, as HOST:PORT. A name is looked up again whenever its hub does not answer.
     #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',')]
     #[serde(alias = "hub")]
@@ -239,6 +247,10 @@ pub struct AgentConfig {
     pub http: SocketAddr,
     /// TCP address of the API; `None` disables it.
     pub api: Option<SocketAddr>,
+    /// Address at which clients reach the API, if it is another.
+    pub api_advertise: Option<SocketAddr>,
+    /// The other clusters whose nodes may place applications here; `None` for all.
+    pub accept_homes: Option<Vec<ClusterName>>,
     /// UDP addresses of the hubs.
     pub hubs: Hubs,
     /// UDP addresses of other agents in this cluster.
@@ -364,7 +376,9 @@ impl AgentOptions {
             name,
             listen: in_family_of(self.pod_ip, self.listen.unwrap_or_else(|| ([0, 0, 0, 0], 7400).into())),
             http: in_family_of(self.pod_ip, self.http.unwrap_or_else(|| ([127, 0, 0, 1], 7401).into())),
-            api: api(self.api.as_deref())?,
+            api: api(self.api.as_deref())?.map(|api| in_family_of(self.pod_ip, api)),
+            api_advertise: self.api_advertise,
+            accept_homes: accept_homes(&self.accept_homes)?,
             hubs: Hubs::new(&self.hubs),
             peers: self.peers.clone(),
             relays: relays(&self.relays)?,
@@ -483,6 +497,19 @@ fn api(text: Option<&str>) -> Result<Option<SocketAddr>, ConfigError> {
         None => Ok(Some(SocketAddr::from(([127, 0, 0, 1], 7402)))),
         Some("none") => Ok(None),
         Some(text) => text.parse().map(Some).map_err(|_| invalid_value("api", text, "HOST:PORT, or none")),
+    }
+}
+
+fn accept_homes(texts: &[String]) -> Result<Option<Vec<ClusterName>>, ConfigError> {
+    let names: Vec<&str> = texts.iter().flat_map(|text| text.split(',')).map(str::trim).collect();
+    let cluster = |name: &&str| {
+        let cluster = ClusterName::new(*name).ok().filter(|_| !["all", "none"].contains(name));
+        cluster.ok_or_else(|| invalid_value("accept-homes", name, "all, none, or names of clusters"))
+    };
+    match names[..] {
+        [] | ["all"] => Ok(None),
+        ["none"] => Ok(Some(Vec::new())),
+        _ => names.iter().map(cluster).collect::<Result<_, _>>().map(Some),
     }
 }
 

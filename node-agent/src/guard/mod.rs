@@ -24,6 +24,7 @@
 //! | `init`, `namespace`, `shim` | a container, from the inside |
 //! | `setup`, `probes` | pod spec features that the init implements: variables, volumes, user, probes |
 //! | `lock` | one guard per folder |
+//! | `user` | the change from root to the agent's user |
 //! | `checkpoint_files`, `logs`, `scratch` | files that containers leave behind |
 //!
 //! Without a PID namespace, one gap remains if guard and init are killed together. The program dies with
@@ -66,6 +67,7 @@ pub(crate) mod socket;
 mod sources;
 mod spawn;
 mod timer;
+mod user;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -87,6 +89,12 @@ pub(crate) const READY_LINE: &str = "ready\n";
 /// any other thread or async runtime exists: children are tied to the lifetime of the thread that spawned
 /// them.
 pub fn run(options: GuardOptions) -> ExitCode {
+    if let Some(id) = options.user
+        && let Err(error) = user::change_to(id)
+    {
+        guard_log!("cannot change to user {id}, which needs the capability SETUID: {error}");
+        return ExitCode::FAILURE;
+    }
     if options.cri.is_some() { serve::<pods::Pods>(options) } else { serve::<processes::Processes>(options) }
 }
 

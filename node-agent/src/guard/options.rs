@@ -22,6 +22,8 @@ pub struct GuardOptions {
     pub standby: bool,
     /// Time after which a guard without an agent and without running replicas exits. Default 10 s.
     pub idle_after: Duration,
+    /// User id that a guard started as root changes to: the agent's, because they share socket and files.
+    pub user: Option<u32>,
 }
 
 /// An error in the guard's arguments.
@@ -29,7 +31,7 @@ pub struct GuardOptions {
 pub enum OptionsError {
     /// Not an option of the guard.
     #[error(
-        "{0:?} is not an option of the guard; expected --state, --node, --idle-millis, --cri, --standby or --shim"
+        "{0:?} is not an option of the guard; expected --state, --node, --idle-millis, --cri, --standby, --user or --shim"
     )]
     Unknown(OsString),
     /// The option's value is missing or not usable.
@@ -42,7 +44,7 @@ impl GuardOptions {
     #[must_use]
     pub fn new(state_folder: PathBuf, node: String, shim_command: Vec<OsString>) -> Self {
         let idle_after = Duration::from_secs(10);
-        Self { state_folder, node, shim_command, cri: None, standby: false, idle_after }
+        Self { state_folder, node, shim_command, cri: None, standby: false, idle_after, user: None }
     }
 
     /// Returns the arguments that [`parse`](Self::parse) reads.
@@ -62,20 +64,23 @@ impl GuardOptions {
         if self.standby {
             args.push("--standby".into());
         }
+        if let Some(user) = self.user {
+            args.extend(["--user".into(), user.to_string().into()]);
+        }
         for part in &self.shim_command {
             args.extend(["--shim".into(), part.clone()]);
         }
         args
     }
 
-    /// Reads `--state DIR --node NAME [--idle-millis N] [--standby]`, then `--cri SOCKET` or
+    /// Reads `--state DIR --node NAME [--idle-millis N] [--standby] [--user ID]`, then `--cri SOCKET` or
     /// `--shim PROGRAM [--shim ARG]…`.
     ///
     /// # Errors
     /// [`OptionsError`] names the option.
     pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Self, OptionsError> {
         let (mut state, mut node, mut idle, mut shim) = (None, None, Duration::from_secs(10), Vec::new());
-        let (mut cri, mut standby) = (None, false);
+        let (mut cri, mut standby, mut user) = (None, false, None);
         let mut args = args.into_iter();
         while let Some(option) = args.next() {
             match option.to_str() {
@@ -83,6 +88,11 @@ impl GuardOptions {
                 Some("--node") => node = args.next().and_then(|node| node.into_string().ok()),
                 Some("--cri") => cri = Some(args.next().ok_or(OptionsError::Value("--cri"))?.into()),
                 Some("--standby") => standby = true,
+                Some("--user") => {
+                    // The largest id means «no change» to setresuid(2).
+                    let id = args.next().and_then(|text| text.to_str()?.parse().ok());
+                    user = Some(id.filter(|id| *id != u32::MAX).ok_or(OptionsError::Value("--user"))?);
+                }
                 Some("--shim") => shim.push(args.next().ok_or(OptionsError::Value("--shim"))?),
                 Some("--idle-millis") => {
                     let millis = args.next().and_then(|text| text.to_str()?.parse().ok());
@@ -101,6 +111,7 @@ impl GuardOptions {
             cri,
             standby,
             idle_after: idle,
+            user,
         })
     }
 }
@@ -114,7 +125,8 @@ mod tests {
         let options =
             GuardOptions::new("a b/c".into(), "edge-1".into(), vec!["codeco".into(), "shim".into()]);
         assert_eq!(GuardOptions::parse(options.to_args()).unwrap(), options);
-        let for_pods = GuardOptions { cri: Some("/run/c.sock".into()), standby: true, ..options };
+        let for_pods =
+            GuardOptions { cri: Some("/run/c.sock".into()), standby: true, user: Some(7), ..options };
         assert_eq!(GuardOptions::parse(for_pods.to_args()).unwrap(), for_pods);
     }
 

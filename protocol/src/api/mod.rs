@@ -14,6 +14,7 @@ mod locate;
 mod manifest;
 mod placement;
 mod pod;
+mod pod_security;
 mod probe;
 mod process_support;
 mod quantity;
@@ -49,6 +50,7 @@ pub use pod::{
     CONTAINER_ITEMS_MAX, CONTAINERS_MAX, CPU_REQUEST_DEFAULT, Container, ContainerPort, EnvVar,
     GRACE_SECONDS_DEFAULT, GRACE_SECONDS_MAX, MEMORY_REQUEST_DEFAULT, PodSpec, ResourceDemands,
 };
+pub use pod_security::beyond_baseline;
 pub use probe::{Probe, ProbeAction, ProbeKind};
 pub use process_support::{ignored_by_processes, items, needs_kubernetes};
 pub use quantity::{

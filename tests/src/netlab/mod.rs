@@ -9,6 +9,7 @@
 mod fault;
 mod forwarder;
 mod lab_fleet;
+mod own;
 mod shaper;
 mod tools;
 
@@ -23,6 +24,7 @@ use crate::TestError;
 pub use fault::{ActiveFault, Fault, Process};
 pub use forwarder::Forwarder;
 pub use lab_fleet::{LabFleet, LabPlan, faketime};
+pub use own::OwnNetwork;
 pub use shaper::{DelayQueue, Impairment, PacketStats, Shaper};
 pub use tools::missing;
 use tools::{NamespaceGuard, PREFIX, ip, load_nft, run, script};

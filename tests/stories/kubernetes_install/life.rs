@@ -8,7 +8,7 @@ use codeco_console::kubernetes::KubernetesComponent;
 use codeco_protocol::api::{List, NodeView};
 use codeco_tests::until;
 
-use super::pods::{Program, object};
+use super::pods::{Program, object, write_kubeconfig};
 use super::rights::{compare, granted, used};
 use super::stage::{Stage, deploy};
 use codeco_tests::{KUBERNETES, Story, program, story};
@@ -19,10 +19,10 @@ pub(crate) const STORIES: &[Story] = &[
     story!(cluster_joins_with_one_command_which_can_be_repeated, members: 8).needs(&KUBERNETES),
 ];
 
-const NODES: u32 = 3;
+pub(super) const NODES: u32 = 3;
 /// Three autonomous replicas of one core each. The energy limit is that of published manifests; no node of a
 /// standard installation knows its power.
-const WEB: &str = "
+pub(super) const WEB: &str = "
 apiVersion: codeco.he-codeco.eu/v1alpha1
 kind: CodecoApp
 metadata: {name: web}
@@ -110,7 +110,7 @@ spec:
 ";
 
 /// Uids of the application's pods.
-fn pods(stage: &Stage) -> Vec<String> {
+pub(super) fn pods(stage: &Stage) -> Vec<String> {
     let template = "jsonpath={.items[*].metadata.uid}";
     let listed =
         stage.cluster.kubectl(&["get", "pods", "-l", "app.kubernetes.io/name=web", "-o", template], "");
@@ -119,7 +119,7 @@ fn pods(stage: &Stage) -> Vec<String> {
     uids
 }
 
-fn wait_ready(stage: &Stage) {
+pub(super) fn wait_ready(stage: &Stage) {
     let wait = ["wait", "--for=condition=Ready", "codecoapp/web", "--timeout=90s"];
     if let Err(error) = stage.cluster.kubectl(&wait, "") {
         // Add details that the condition lacks.
@@ -130,7 +130,7 @@ fn wait_ready(stage: &Stage) {
 }
 
 /// Installs or upgrades a chart with Helm and waits for it.
-fn install(stage: &Stage, chart: &str, namespace: &str, values: &[&str]) {
+pub(super) fn install(stage: &Stage, chart: &str, namespace: &str, values: &[&str]) {
     let (name, folder) = (format!("codeco-{chart}"), deploy("helm").join(chart));
     let fixed =
         ["upgrade", "--install", &name, folder.to_str().unwrap(), "-n", namespace, "--wait", "--timeout=90s"];
@@ -143,7 +143,7 @@ fn nodes(stage: &Stage) -> Vec<String> {
     listed.items.into_iter().map(|node| format!("{}/{}", node.cluster, node.name)).collect()
 }
 
-fn start_hub(stage: &Stage) -> Program {
+pub(super) fn start_hub(stage: &Stage) -> Program {
     let pod = object(&stage.cluster, &["-n", "codeco", "pod", "codeco-hub-0"]);
     let mut hub =
         Program::for_pod(&stage.cluster, pod, "hub", stage.addresses.for_pod(0), stage.folder.path());
@@ -154,15 +154,20 @@ fn start_hub(stage: &Stage) -> Program {
     print_access.args(["hub", "--print-access"]).env_clear().envs(hub.environment.iter().cloned());
     let printed = print_access.output().unwrap();
     assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
-    let server = format!("https://{}:7443", hub.address);
-    let mut import = stage.command(&["context", "import", "-", "--server", &server]);
-    let mut import = import.stdin(Stdio::piped()).spawn().unwrap();
-    import.stdin.take().unwrap().write_all(&printed.stdout).unwrap();
-    assert!(import.wait().unwrap().success());
+    import_access(stage, &printed.stdout, &hub.address.to_string());
     hub
 }
 
-fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
+pub(super) fn import_access(stage: &Stage, access: &[u8], host: &str) {
+    let server = format!("https://{host}:7443");
+    let mut import = stage.command(&["context", "import", "-", "--server", &server]);
+    let mut import = import.stdin(Stdio::piped()).spawn().unwrap();
+    import.stdin.take().unwrap().write_all(access).unwrap();
+    assert!(import.wait().unwrap().success());
+}
+
+/// The programs of the agents' pods, not started.
+pub(super) fn agent_programs(stage: &Stage, namespace: &str) -> Vec<Program> {
     let selector = "app.kubernetes.io/name=codeco-node-agent";
     let listed = object(&stage.cluster, &["-n", namespace, "pods", "-l", selector]);
     let all = listed["items"].as_array().unwrap();
@@ -181,11 +186,33 @@ fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
             stage.folder.path(),
         )
     };
-    let mut agents: Vec<Program> = all.iter().map(program).collect();
+    all.iter().map(program).collect()
+}
+
+pub(super) fn start_agents(stage: &Stage, namespace: &str) -> Vec<Program> {
+    let mut agents = agent_programs(stage, namespace);
     // Start all at once with one token, as a DaemonSet does.
     agents.iter_mut().for_each(Program::start);
     agents.iter_mut().for_each(Program::wait);
     agents
+}
+
+/// Installs the hub's chart, starts the hub, and installs the agents' chart with `values` beside it.
+pub(super) fn install_both(stage: &Stage, values: &str) -> Program {
+    stage.add_disk();
+    install(stage, "hub", "codeco", &["--create-namespace"]);
+    let hub = start_hub(stage);
+    store_join_token(stage, "codeco");
+    install(stage, "node-agent", "codeco", &["--set", &format!("hubs={{{}:7300}},{values}", hub.address)]);
+    hub
+}
+
+pub(super) fn store_join_token(stage: &Stage, namespace: &str) {
+    // With `--founds`, the token may found a new cluster.
+    let create = ["token", "create", "--cluster", "edge", "--nodes", &NODES.to_string(), "--founds"];
+    let secret =
+        ["-n", namespace, "create", "secret", "generic", "codeco-join", "--from-file=token=/dev/stdin"];
+    stage.cluster.kubectl(&secret, &stage.codeco(&create).unwrap()).unwrap();
 }
 
 fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
@@ -199,13 +226,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     install(&stage, "hub", "codeco", &[]);
     let mut hub = start_hub(&stage);
 
-    let nodes = NODES.to_string();
-    // With `--founds`, the token may found a new cluster.
-    let token =
-        stage.codeco(&["token", "create", "--cluster", "edge", "--nodes", &nodes, "--founds"]).unwrap();
-    let secret =
-        ["-n", "agents", "create", "secret", "generic", "codeco-join", "--from-file=token=/dev/stdin"];
-    kubectl(&secret, &token);
+    store_join_token(&stage, "agents");
     let hubs = format!("hubs={{{}:7300}}", hub.address);
     install(&stage, "node-agent", "agents", &["--set", &hubs]);
     let mut agents = start_agents(&stage, "agents");
@@ -230,6 +251,8 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     assert_eq!(running.len(), 3);
     let explanation = stage.plugin(&["explain", "app/web"]).unwrap();
     assert!(explanation.contains("node-1.edge.internal"), "{explanation}");
+
+    agent_is_confined_to_its_node(&stage);
 
     // An upgrade: the new pods reuse the state that the old ones left on their nodes, and need no join token.
     kubectl(&["-n", "agents", "delete", "secret", "codeco-join"], "");
@@ -297,6 +320,28 @@ fn cluster_joins_with_one_command_which_can_be_repeated() {
     // Join again, as for future nodes. The cluster already has its electorate.
     stage.codeco(&join).unwrap();
     drop(agents);
+}
+
+/// Uses the token of an agent's pod as a thief would.
+fn agent_is_confined_to_its_node(stage: &Stage) {
+    let agents = object(&stage.cluster, &["-n", "agents", "pods"]);
+    let (own, other) = (&agents["items"][0], &agents["items"][1]);
+    let kubeconfig = write_kubeconfig(&stage.cluster, own, stage.folder.path());
+    let kubectl = |arguments: &[&str]| {
+        let mut command = std::process::Command::new(stage.cluster.kubectl_path());
+        let output =
+            command.arg("--kubeconfig").arg(&kubeconfig).args(arguments).arg("--dry-run=server").output();
+        String::from_utf8_lossy(&output.unwrap().stderr).into_owned()
+    };
+    let create_on = |node: &serde_json::Value| {
+        let overrides = serde_json::json!({ "spec": { "nodeName": node } }).to_string();
+        kubectl(&["run", "x", "--image=x", "--overrides", &overrides])
+    };
+    assert_eq!(create_on(&own["spec"]["nodeName"]), "");
+    let delete = kubectl(&["delete", "pod", other["metadata"]["name"].as_str().unwrap()]);
+    for refusal in [create_on(&other["spec"]["nodeName"]), create_on(&serde_json::Value::Null), delete] {
+        assert!(refusal.contains("on its own node only"), "{refusal}");
+    }
 }
 
 /// Runs the everyday commands on an application.

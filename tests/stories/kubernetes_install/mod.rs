@@ -2,7 +2,7 @@
 //! reject, the objects that they create, that their permissions are exactly those that hub and agents need,
 //! and that upgrading or uninstalling disturbs no user pod.
 //!
-//! kwok simulates the kubelets, so no pod really runs. If a pod's program is needed, the test starts it as
+//! kwok simulates the kubelets, except in `images`. If a pod's program is needed, the test starts it as
 //! the pod specifies (`pods.rs`), with the token of its service account.
 //!
 //! | file | concept |
@@ -12,14 +12,20 @@
 //! | `pods` | runs a pod's program as the pod specifies |
 //! | `rights` | a service account's granted and used permissions |
 //! | `life` | the life cycle of an installation |
+//! | `images` | the charts' pods on a real kubelet |
+//! | `outage` | the command while the hub is stopped |
+//! | `versions` | from the released agent to today's, and back |
 //! | `platforms` | presets, and the rules of the platforms |
 //! | `guide` | the commands of `docs/install.md` |
 pub(crate) mod guide;
+pub(crate) mod images;
 pub(crate) mod life;
+pub(crate) mod outage;
 pub(crate) mod platforms;
 mod pods;
 pub(crate) mod rights;
 mod stage;
+pub(crate) mod versions;
 
 use codeco_tests::{KUBERNETES, Story, story};
 use serde::Deserialize as _;
@@ -144,8 +150,11 @@ fn variants_of(chart: &str) -> Vec<String> {
     let others = if chart == "hub" {
         ["ClusterIP", "NodePort", "LoadBalancer"].map(|kind| format!("service.type={kind}")).to_vec()
     } else {
-        let features = [(false, false), (false, true), (true, false), (true, true)];
-        features.map(|(guard, place)| format!("guard.enabled={guard},pods.place={place}")).to_vec()
+        // Each bit of a number is one feature.
+        let features = (0..8).map(|bits| [4, 2, 1].map(|bit| bits & bit != 0));
+        features
+            .map(|[guard, place, api]| format!("guard.enabled={guard},pods.place={place},exposeApi={api}"))
+            .collect()
     };
     let presets = ["", "k3s", "microk8s", "gke", "eks", "openshift"].into_iter();
     presets.flat_map(|preset| others.iter().map(move |other| format!("preset={preset},{other}"))).collect()

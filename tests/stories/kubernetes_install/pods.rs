@@ -28,10 +28,15 @@ pub(crate) fn object(cluster: &Cluster, arguments: &[&str]) -> Value {
     serde_json::from_str(&text).unwrap()
 }
 
-/// Writes a kubeconfig that authenticates as a pod's service account.
-fn write_kubeconfig(cluster: &Cluster, namespace: &str, account: &str, folder: &Path) -> PathBuf {
+/// Writes a kubeconfig that authenticates as a pod: with its service account, and its node in the token.
+pub(crate) fn write_kubeconfig(cluster: &Cluster, pod: &Value, folder: &Path) -> PathBuf {
+    let [name, namespace, account] = ["/metadata/name", "/metadata/namespace", "/spec/serviceAccountName"]
+        .map(|pointer| pod.pointer(pointer).and_then(Value::as_str).unwrap());
     let path = folder.join(format!("{account}.kubeconfig"));
-    let token = cluster.kubectl(&["-n", namespace, "create", "token", account, "--duration=2h"], "").unwrap();
+    let create = ["-n", namespace, "create", "token", account, "--duration=2h", "--bound-object-kind=Pod"];
+    // A pod that was deleted just now gets no token, and its program is about to be stopped.
+    let token =
+        cluster.kubectl(&[&create[..], &["--bound-object-name", name]].concat(), "").unwrap_or_default();
     let mut config: Value = serde_json::from_slice(&std::fs::read(cluster.kubeconfig()).unwrap()).unwrap();
     config["users"][0]["user"] = json!({ "token": token.trim() });
     config["contexts"][0]["context"]["namespace"] = namespace.into();
@@ -63,14 +68,14 @@ impl Program {
         let folder =
             folder.join(subcommand).join(claim.map_or_else(|| text("/spec/nodeName"), str::to_owned));
         std::fs::create_dir_all(&folder).unwrap();
-        let account = write_kubeconfig(cluster, &namespace, &text("/spec/serviceAccountName"), &folder);
+        let account = write_kubeconfig(cluster, &pod, &folder);
         let mut environment: Vec<(String, String)> = Vec::new();
         // Resolve the variables as the kubelet does: from a field of the pod, a secret, or a literal.
         for variable in pod["spec"]["containers"][0]["env"].as_array().unwrap() {
             let source = &variable["valueFrom"];
             let value = if let Some(field) = source["fieldRef"]["fieldPath"].as_str() {
                 match field {
-                    "status.podIP" => address.to_string(),
+                    "status.podIP" | "status.hostIP" => address.to_string(),
                     // A field path such as `spec.nodeName` becomes the JSON pointer `/spec/nodeName`.
                     field => text(&format!("/{}", field.replace('.', "/"))),
                 }
@@ -110,12 +115,15 @@ impl Program {
 
     /// Starts the program without waiting for it.
     pub(crate) fn start(&mut self) {
-        let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let mut command = Command::new(program());
-        command
-            .arg(self.subcommand)
-            .env_clear()
-            .envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command.arg(self.subcommand);
+        self.start_with(command);
+    }
+
+    /// Starts another program in the pod's place, as a pod with another image would.
+    pub(crate) fn start_with(&mut self, mut command: Command) {
+        let log = File::options().create(true).append(true).open(&self.log).unwrap();
+        command.env_clear().envs(self.environment.iter().map(|(name, value)| (name, value)));
         let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn();
         self.child = Some(child.unwrap());
     }

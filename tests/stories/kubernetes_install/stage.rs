@@ -27,9 +27,9 @@ pub(crate) struct Stage {
     pub(crate) addresses: Addresses,
 }
 
-/// Gives each pod of each test its own loopback address, so that all can use the same ports. The field is the
-/// test's number in this process.
-pub(crate) struct Addresses(u8);
+/// Gives each pod of each test its own address, by default on loopback, so that all can use the same ports.
+/// The field is the address before the first pod's.
+pub(crate) struct Addresses(pub(crate) Ipv4Addr);
 
 /// Maximum running pods per test.
 const PODS_MAX: u8 = 8;
@@ -37,16 +37,17 @@ const PODS_MAX: u8 = 8;
 impl Default for Addresses {
     fn default() -> Self {
         static TESTS: AtomicU8 = AtomicU8::new(0);
-        Self(TESTS.fetch_add(1, Ordering::Relaxed))
+        // The middle bytes come from the process id, so that parallel stories get different addresses.
+        let pid_bytes = std::process::id().to_be_bytes();
+        let test = TESTS.fetch_add(1, Ordering::Relaxed);
+        Self(Ipv4Addr::new(127, 64 | (pid_bytes[2] & 63), pid_bytes[3], test * PODS_MAX))
     }
 }
 
 impl Addresses {
     pub(crate) fn for_pod(&self, pod: u8) -> Ipv4Addr {
         assert!(pod < PODS_MAX);
-        // The middle bytes come from the process id, so that parallel stories get different addresses.
-        let pid_bytes = std::process::id().to_be_bytes();
-        Ipv4Addr::new(127, 64 | (pid_bytes[2] & 63), pid_bytes[3], self.0 * PODS_MAX + pod + 1)
+        Ipv4Addr::from_bits(self.0.to_bits() + u32::from(pod) + 1)
     }
 }
 

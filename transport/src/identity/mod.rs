@@ -17,6 +17,7 @@
 //! | `chain` | scope checks for intermediate issuers |
 //! | `credentials` | a member's key, certificate and authority |
 //! | `join_token`, `token_book` | invitations, and the issuer's record of them |
+//! | `token_key` | proof of an API token for one member |
 //! | `registrar` | the issuer's side of joining |
 //! | `renewal` | fresh certificates for members, from a hub or from their cluster's issuer |
 //! | `serial` | serial numbers |
@@ -39,6 +40,7 @@ mod serial;
 mod spiffe;
 mod tls;
 mod token_book;
+mod token_key;
 mod trust;
 
 pub use ca::{
@@ -66,6 +68,7 @@ pub use tls::{
 pub use token_book::{
     Invitation, MEMBERS_PER_TOKEN_MAX, RedeemError, TokenBook, TokenBookError, TokenBookLimits,
 };
+pub use token_key::TokenKey;
 pub use trust::{
     REVOCATIONS_MAX, Revocation, RevocationTarget, SignedTrust, Trust, TrustError, TrustList, TrustStoreError,
 };

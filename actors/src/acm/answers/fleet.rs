@@ -16,7 +16,8 @@ use codeco_protocol::api::{
 use codeco_protocol::ids::{
     AppName, ClusterName, Identity, MemberId, Namespace, NodeName, Role, ServiceName,
 };
-use codeco_transport::identity::{Invitation, Registrar};
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{Invitation, Registrar, TokenId};
 
 use super::certs::CertAuthority;
 use super::listing::page_by_key;
@@ -423,6 +424,23 @@ impl Fleet for MemberFleet {
 
     async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError> {
         self.forget_all_of(cluster).await
+    }
+
+    async fn join_tokens(&self) -> Vec<(TokenId, Role, WallTime)> {
+        let Some(registrar) = &self.registrar else { return Vec::new() };
+        let now = self.member.shared_state.transport.clock().now();
+        registrar.with_book(|book| book.live(now).map(|(id, role, end)| (id, role.clone(), end)).collect())
+    }
+
+    async fn revoke_join_token(&self, id: TokenId) -> Result<bool, String> {
+        let Some(registrar) = self.registrar.clone() else { return Ok(false) };
+        let now = self.member.shared_state.transport.clock().now();
+        let revoked = tokio::task::spawn_blocking(move || registrar.with_book(|book| book.revoke(id, now)));
+        revoked.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+
+    fn endpoints(&self) -> Vec<crate::acm::api::EndpointView> {
+        crate::acm::access::endpoints(&self.member.shared_state)
     }
 
     async fn create_token(

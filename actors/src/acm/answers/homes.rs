@@ -124,7 +124,7 @@ impl MemberFleet {
         let view = self.member.shared_state.view(home);
         let home_name = view.as_ref().map_or_else(|| format!("{home}, which is not heard"), display_name);
         let api = view
-            .and_then(|view| view.api())
+            .and_then(|view| crate::acm::access::api_address(&view))
             .map_or_else(String::new, |api| format!(", whose API is at https://{api}"));
         let message =
             format!("app {namespace}/{name} has its home at {home_name}{api}; nothing was changed here");

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -14,11 +14,13 @@ use codeco_protocol::api::codes;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::audit::AuditEntry;
+use super::caller::{Audited, Caller};
 use super::refusals::{RefusalReason, RefusalReport};
 use super::requests::MEMBER_HEADER;
 use super::server::Shared;
 use super::tokens::Bearer;
-use crate::acm::fleet::ApiError;
+use crate::acm::fleet::{ApiError, Filter};
 
 /// The role of an API token. Each role includes the rights of the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -26,10 +28,10 @@ use crate::acm::fleet::ApiError;
 pub enum ApiRole {
     /// Reads everything except manifests, including logs. No role can read tokens.
     Viewer,
-    /// Also reads manifests, applies and deletes applications, removes nodes that are gone, and releases
+    /// Also reads manifests, plans, applies and deletes applications, removes nodes that are gone, and releases
     /// brakes.
     Operator,
-    /// Also creates join tokens and injects faults.
+    /// Also manages tokens, reads the audit trail and injects faults.
     Admin,
 }
 
@@ -69,9 +71,12 @@ pub fn needed_role(method: &Method, path: &str) -> ApiRole {
     if path == "/api/v1/manifests" || path.starts_with("/api/v1/history/") {
         // Manifests contain environment variables, which may be passwords.
         ApiRole::Operator
+    } else if path == "/api/v1/tokens" || path == "/api/v1/audit" {
+        ApiRole::Admin
     } else if matches!(*method, Method::GET | Method::HEAD) {
         ApiRole::Viewer
     } else if path == "/api/v1/apps"
+        || path == "/api/v1/plan"
         || path.starts_with("/api/v1/apps/")
         || (path.starts_with("/api/v1/nodes/") && path.ends_with("/forget"))
         || (path.starts_with("/api/v1/clusters/")
@@ -87,18 +92,27 @@ pub fn needed_role(method: &Method, path: &str) -> ApiRole {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Peer(pub(super) IpAddr);
 
-/// Middleware that checks the request's token and role, and enforces the request timeout.
-pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
+/// Middleware that checks the request's token, role and scope, and enforces the request timeout.
+pub(super) async fn guard(State(shared): State<Arc<Shared>>, mut request: Request, next: Next) -> Response {
     let route = format!("{} {}", request.method(), truncate_path(request.uri().path()));
-    match admit(&shared, &request, &route) {
-        Ok(bearer) => tracing::debug!(%route, name = bearer.name, role = %bearer.role, "request"),
-        Err(error) => {
-            // Close the connection of a refused client.
-            let mut response = error.into_response();
-            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-            return response;
-        }
+    let bearer = match authenticate(&shared, &request, &route) {
+        Ok(bearer) => bearer,
+        Err(error) => return refusal(error),
+    };
+    tracing::debug!(%route, name = bearer.name, role = %bearer.role, "request");
+    let caller = Arc::new(Caller::new(
+        Arc::clone(&shared),
+        bearer,
+        peer_of(&request),
+        route.clone(),
+        audited(&request),
+    ));
+    if let Err(error) = authorise(&shared, &caller, &request) {
+        let response = refusal(error);
+        caller.set_status(response.status());
+        return response;
     }
+    request.extensions_mut().insert(Arc::clone(&caller));
     let answer = timeout(shared.limits.request, next.run(request)).await;
     let mut response = answer.unwrap_or_else(|_| {
         let message = format!("the fleet did not answer within {:?}", shared.limits.request);
@@ -107,47 +121,97 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, request: Request, n
             .next("try again; `codeco get nodes` shows which node is not heard")
             .into_response()
     });
+    caller.set_status(response.status());
     if let Ok(member) = HeaderValue::from_str(&shared.member) {
         response.headers_mut().insert(MEMBER_HEADER, member);
     }
     response
 }
 
-/// Checks the token and role of a request, and records a refusal if it fails. Returns the bearer: the name
-/// and role of the token.
-fn admit(shared: &Shared, request: &Request, route: &str) -> Result<Bearer, ApiError> {
-    let record_refusal = |reason, bearer: Option<&Bearer>| {
-        shared.refusals.record(RefusalReport {
-            peer: peer_of(request),
-            reason,
-            role: bearer.map(|bearer| bearer.role),
-            name: bearer.map(|bearer| bearer.name.clone()),
-            route: route.to_owned(),
-            unreported: 0,
-        });
-    };
-    let unauthenticated = |message: &str| {
-        ApiError::new(StatusCode::UNAUTHORIZED, codes::UNAUTHENTICATED, message)
-            .about(route)
-            .next("use a context with a token of this hub: `codeco context list`")
-    };
-    let Some(token) = bearer_token(request.headers()) else {
-        record_refusal(RefusalReason::NoToken, None);
-        return Err(unauthenticated("the request carries no bearer token"));
-    };
-    let Some(bearer) = shared.tokens.check(token) else {
-        record_refusal(RefusalReason::BadToken, None);
-        return Err(unauthenticated("this hub did not issue the token, or it was revoked"));
-    };
-    let needed = needed_role(request.method(), request.uri().path());
-    if bearer.role < needed {
-        record_refusal(RefusalReason::WrongRole, Some(&bearer));
-        let message = format!("token {:?} is of role {}, this needs {needed}", bearer.name, bearer.role);
-        return Err(ApiError::new(StatusCode::FORBIDDEN, codes::FORBIDDEN, message)
-            .about(route)
-            .next(format!("use a context whose token is of role {needed}")));
+/// Answers a refused client, and closes its connection.
+fn refusal(error: ApiError) -> Response {
+    let mut response = error.into_response();
+    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
+fn is_read(request: &Request) -> bool {
+    matches!(*request.method(), Method::GET | Method::HEAD)
+}
+
+fn path_below_version(request: &Request) -> &str {
+    request.uri().path().strip_prefix("/api/v1/").unwrap_or_default()
+}
+
+fn audited(request: &Request) -> Audited {
+    match path_below_version(request).split('/').next() {
+        Some("manifests" | "history" | "logs" | "plan" | "audit") => Audited::Access,
+        _ if is_read(request) => Audited::No,
+        _ => Audited::Change,
     }
-    Ok(bearer)
+}
+
+/// Returns the bearer of the request's token or proof, or records the refusal.
+fn authenticate(shared: &Shared, request: &Request, route: &str) -> Result<Bearer, ApiError> {
+    let (access, token) = (&shared.access, bearer_token(request.headers()));
+    let check = |text| access.tokens.check(text).or_else(|| access.tokens.check_proof(text, access.own));
+    if let Some(bearer) = token.and_then(check) {
+        return Ok(bearer);
+    }
+    let (reason, message) = match token {
+        None => (RefusalReason::NoToken, "the request carries no bearer token"),
+        Some(_) => (RefusalReason::BadToken, "this hub did not issue the token, or it was revoked"),
+    };
+    let (peer, route) = (peer_of(request), route.to_owned());
+    // Strangers reach the trail only as often as they are reported, so that they cannot fill it.
+    if shared.refusals.record(RefusalReport {
+        peer,
+        reason,
+        role: None,
+        name: None,
+        route: route.clone(),
+        unreported: 0,
+    }) {
+        let entry = AuditEntry {
+            at: access.clock.now(),
+            member: shared.member.clone(),
+            name: None,
+            role: None,
+            from: peer,
+            request: route.clone(),
+            objects: Vec::new(),
+            allowed: false,
+            status: Some(StatusCode::UNAUTHORIZED.as_u16()),
+        };
+        access.audit.record(&entry, false);
+    }
+    Err(ApiError::new(StatusCode::UNAUTHORIZED, codes::UNAUTHENTICATED, message)
+        .about(route)
+        .next("use a context with a token of this hub: `codeco context list`"))
+}
+
+/// Checks the end, role and scope of the caller's token.
+fn authorise(shared: &Shared, caller: &Caller, request: &Request) -> Result<(), ApiError> {
+    let Bearer { role, scope, .. } = &caller.bearer;
+    if let Some(end) = scope.expires_at.filter(|_| scope.is_expired(shared.access.clock.now())) {
+        let problem = format!("expired at {}", codeco_protocol::api::rfc3339(end));
+        return Err(caller.refuse(RefusalReason::BadToken, &problem, "ask an admin for a new token"));
+    }
+    let needed = needed_role(request.method(), request.uri().path());
+    if *role < needed {
+        let (problem, next) = (
+            format!("is of role {role}, this needs {needed}"),
+            format!("use a context whose token is of role {needed}"),
+        );
+        return Err(caller.refuse(RefusalReason::WrongRole, &problem, &next));
+    }
+    // The query is read as the handlers read it.
+    let queried =
+        Query::<Filter>::try_from_uri(request.uri()).ok().and_then(|Query(filter)| filter.namespace);
+    let queried = queried.as_ref().map(codeco_protocol::ids::Namespace::as_str);
+    scope
+        .check_route(is_read(request), path_below_version(request), queried)
+        .map_err(|problem| caller.refuse_scope(&problem))
 }
 
 /// The address a request came from.
@@ -156,7 +220,7 @@ pub(super) fn peer_of(request: &Request) -> IpAddr {
 }
 
 /// Returns the bearer token, or `None` unless there is exactly one `authorization` header.
-fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let mut all = headers.get_all(header::AUTHORIZATION).iter();
     let (Some(only), None) = (all.next(), all.next()) else { return None };
     let (scheme, token) = only.to_str().ok()?.split_once(' ')?;
@@ -164,7 +228,7 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 }
 
 fn truncate_path(path: &str) -> String {
-    path.chars().take(120).collect()
+    path.chars().take(240).collect()
 }
 
 #[cfg(test)]
@@ -195,6 +259,9 @@ mod tests {
             (Method::POST, "/api/v1/homes/default/a", Admin),
             (Method::POST, "/api/v1/faults", Admin),
             (Method::POST, "/api/v1/tokens", Admin),
+            (Method::GET, "/api/v1/tokens", Admin),
+            (Method::GET, "/api/v1/audit", Admin),
+            (Method::POST, "/api/v1/plan", Operator),
             (Method::POST, "/api/v1/faults/panic", Admin),
             (Method::PUT, "/api/v1/new", Admin),
             (Method::POST, "/api/v1/appsx", Admin),

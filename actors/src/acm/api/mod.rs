@@ -13,29 +13,40 @@
 //! | `peers` | connection counts per address |
 //! | `routes` | routes and their calls to the [`Fleet`](crate::acm::fleet::Fleet) |
 //! | `guard` | roles and authorisation |
-//! | `tokens` | API tokens, of which the hub stores only hashes |
+//! | `token_routes` | routes for tokens and the audit trail |
+//! | `scope` | the end, namespaces and pod security level of a token |
+//! | `tokens`, `token_files` | API tokens, of which the hub stores only hashes |
+//! | `caller`, `audit` | the client of a request, and the trail of requests |
 //! | `refusals` | refusal counters and rate-limited reports |
 //! | `reply` | error responses with stable codes |
 
+mod audit;
+mod caller;
 mod guard;
 mod limits;
-mod peers;
+pub(crate) mod peers;
 mod refusals;
 mod reply;
 mod requests;
 mod routes;
+mod scope;
 mod server;
+mod token_files;
+mod token_routes;
 mod tokens;
 
+pub use audit::{AuditEntry, AuditQuery, AuditTrail};
 pub use guard::{ApiRole, needed_role};
 pub use limits::Limits;
 pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
 pub use requests::{
-    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultPeers, FaultRequest, FaultSpec,
-    ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX, MaintenanceMode,
-    MaintenanceRequest, MoveView, NewApiToken, PanicRequest, RebalanceQuery, RebalanceView, RestartRequest,
-    RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest,
-    VersionView,
+    ApiTokenRequest, BrakeView, ElectorateRequest, EndpointView, FILE_NAME_HEADER, FaultPeers, FaultRequest,
+    FaultSpec, ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX,
+    MaintenanceMode, MaintenanceRequest, MoveView, NewApiToken, PanicRequest, PodSecurity, RebalanceQuery,
+    RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery,
+    TermView, TokenRequest, TokenView, VersionView,
 };
-pub use server::{ApiServer, tls_config};
-pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX, api_tokens};
+pub use scope::{NAMESPACES_MAX, TokenScope};
+pub use server::{Access, ApiServer, tls_config};
+pub use token_files::api_tokens;
+pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX};

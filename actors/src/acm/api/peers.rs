@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// Open connections by address.
 #[derive(Debug, Default)]
-pub(super) struct Peers {
+pub(crate) struct Peers {
     open: Mutex<HashMap<IpAddr, usize>>,
 }
 
 /// A permit for one connection; dropping it releases the permit.
 #[derive(Debug)]
-pub(super) struct ConnectionPermit {
+pub(crate) struct ConnectionPermit {
     peers: Arc<Peers>,
     peer: IpAddr,
 }
@@ -20,7 +20,7 @@ pub(super) struct ConnectionPermit {
 impl Peers {
     /// Returns a permit for another connection from `peer`, or `None` if its limit or the total limit is
     /// reached.
-    pub(super) fn try_acquire(
+    pub(crate) fn try_acquire(
         self: &Arc<Self>,
         peer: IpAddr,
         per_peer_max: usize,

@@ -1,4 +1,5 @@
-//! Counts refused requests, and reports at most one per minute for each reason and address.
+//! Counts refused requests, and reports at most one per minute for each reason and address. Refusals of a known
+//! token are also told apart by its name and the route, so that nobody is blamed for another's request.
 //!
 //! A client that is refused a thousand times a second must not flood the log or push out other events.
 
@@ -18,6 +19,12 @@ pub const REFUSED_QUEUE_MAX: usize = 256;
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 /// Maximum number of tracked pairs of address and reason. Further refusals are counted but not reported.
 const REMEMBERED_MAX: usize = 4_096;
+
+/// Maximum number of tracked refusals of one token.
+const REMEMBERED_PER_TOKEN_MAX: usize = 64;
+
+/// Address, reason and, for a known token, its name and the route.
+type Key = (IpAddr, RefusalReason, Option<(String, String)>);
 
 // Defines `RefusalReason` with its list of variants and their stable names.
 macro_rules! reasons {
@@ -46,10 +53,12 @@ macro_rules! reasons {
 reasons! {
     /// No token.
     NoToken = "no-token",
-    /// A token that this hub did not issue.
+    /// A token that this hub did not issue, or that has ended.
     BadToken = "bad-token",
     /// A token whose role may not do this.
     WrongRole = "wrong-role",
+    /// A token whose namespaces or pod security level do not allow this.
+    OutOfScope = "out-of-scope",
     /// A body that is too large.
     BodyTooLarge = "body-too-large",
     /// A body that did not arrive in time.
@@ -86,7 +95,7 @@ pub struct RefusalReport {
 pub struct Refusals {
     // One counter for each reason, in the order of `RefusalReason::ALL`.
     counts: Vec<AtomicU64>,
-    reported: Mutex<HashMap<(IpAddr, RefusalReason), LastReport>>,
+    reported: Mutex<HashMap<Key, LastReport>>,
     queue: mpsc::Sender<RefusalReport>,
 }
 
@@ -114,29 +123,36 @@ impl Refusals {
         RefusalReason::ALL.iter().copied().zip(loaded).collect()
     }
 
-    /// Counts `refused`, and reports it unless the same was reported within a minute.
-    pub(super) fn record(&self, refused: RefusalReport) {
-        self.record_at(refused, Instant::now());
+    /// Counts `refused`, and reports it unless the same was reported within a minute. Returns `true` if it
+    /// is reported.
+    pub(super) fn record(&self, refused: RefusalReport) -> bool {
+        self.record_at(refused, Instant::now())
     }
 
-    fn record_at(&self, mut refused: RefusalReport, now: Instant) {
+    fn record_at(&self, mut refused: RefusalReport, now: Instant) -> bool {
         if let Some(count) = self.counts.get(refused.reason as usize) {
             count.fetch_add(1, Ordering::Relaxed);
         }
-        let key = (refused.peer, refused.reason);
+        let key =
+            (refused.peer, refused.reason, refused.name.clone().map(|name| (name, refused.route.clone())));
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(last) = reported.get_mut(&key)
             && now.saturating_duration_since(last.at) < REPORT_EVERY
         {
             last.repeats += 1;
-            return;
+            return false;
         }
         refused.unreported = reported.get(&key).map_or(0, |last| last.repeats);
         // The table is full: drop expired entries, and skip the report if that frees no room.
-        if reported.len() >= REMEMBERED_MAX && !reported.contains_key(&key) {
+        let is_full = |reported: &HashMap<Key, LastReport>| {
+            let of_token = || reported.values().filter(|last| last.report.name == refused.name).count();
+            reported.len() >= REMEMBERED_MAX
+                || (refused.name.is_some() && of_token() >= REMEMBERED_PER_TOKEN_MAX)
+        };
+        if is_full(&reported) && !reported.contains_key(&key) {
             reported.retain(|_, last| now.saturating_duration_since(last.at) < REPORT_EVERY);
-            if reported.len() >= REMEMBERED_MAX {
-                return;
+            if is_full(&reported) {
+                return false;
             }
         }
         let unreported = refused.unreported;
@@ -144,6 +160,7 @@ impl Refusals {
         // If the queue is full, this refusal and the earlier unreported ones carry over to the next report.
         let carried_over = if self.queue.try_send(refused).is_ok() { 0 } else { unreported + 1 };
         reported.insert(key, LastReport { report: stored, at: now, repeats: carried_over });
+        true
     }
 
     /// Takes the refusals that were counted but not yet reported. Each is a copy of the last report for its
@@ -194,6 +211,20 @@ mod tests {
         // 50 from each of two peers, and the last two.
         assert!(counts.contains(&(RefusalReason::NoToken, 102)), "{counts:?}");
         assert!(counts.contains(&(RefusalReason::BadToken, 50)), "{counts:?}");
+    }
+
+    #[test]
+    fn refusals_of_two_tokens_or_routes_behind_one_address_stay_apart() {
+        let (refusals, mut reports) = Refusals::new();
+        let refuse = |name: &str, route: &str| {
+            let (name, route) = (Some(name.to_owned()), route.to_owned());
+            refusals.record(RefusalReport { name, route, ..refused(1, RefusalReason::WrongRole) })
+        };
+        assert!(refuse("alice", "POST /a") && refuse("bob", "POST /a") && refuse("bob", "POST /b"));
+        assert!(!refuse("bob", "POST /b"));
+        assert_eq!(std::iter::from_fn(|| reports.try_recv().ok()).count(), 3);
+        let reported = (0..1_000).filter(|number| refuse("mallory", &format!("POST /{number}"))).count();
+        assert_eq!(reported, REMEMBERED_PER_TOKEN_MAX);
     }
 
     #[test]

@@ -45,6 +45,51 @@ pub struct ApiTokenRequest {
     pub name: String,
     /// Role of the token.
     pub role: ApiRole,
+    /// Lifetime; without one the token does not end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_seconds: Option<u64>,
+    /// Namespaces to which the token is confined; none for the whole fleet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<codeco_protocol::ids::Namespace>,
+    /// Level of its applications: by default `baseline` with namespaces, else `privileged`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_security: Option<PodSecurity>,
+}
+
+/// A level of Kubernetes' pod security standards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum PodSecurity {
+    /// Nothing that gives access to the node.
+    Baseline,
+    /// Everything.
+    Privileged,
+}
+
+/// An API token or an open join token, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TokenView {
+    /// Name of an API token, or id of a join token.
+    pub name: String,
+    /// `api` or `join`.
+    pub kind: String,
+    /// The role of an API token. For a join token `hub`, or `cluster/NAME`.
+    pub role: String,
+    /// Its limits.
+    pub scope: super::TokenScope,
+}
+
+/// An agent whose API can be reached from other machines.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EndpointView {
+    /// Its cluster.
+    pub cluster: codeco_protocol::ids::ClusterName,
+    /// Its id.
+    pub id: codeco_protocol::ids::MemberId,
+    /// `https://ADDRESS:PORT`.
+    pub server: String,
 }
 
 /// A new API token. The hub stores only a hash, so the token is shown only this once.
@@ -55,6 +100,9 @@ pub struct NewApiToken {
     pub name: String,
     /// Role of the token.
     pub role: ApiRole,
+    /// Its limits.
+    #[serde(default)]
+    pub scope: super::TokenScope,
     /// The bearer token.
     pub token: String,
 }

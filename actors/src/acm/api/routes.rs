@@ -7,29 +7,28 @@ use axum::extract::{DefaultBodyLimit, FromRequest, Path, Query, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{delete, get, post};
-use axum::{Json, Router, middleware};
+use axum::{Extension, Json, Router, middleware};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    CaView, CodecoApp, DoctorView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
-    load_manifests,
+    CaView, CodecoApp, DoctorView, EventView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView,
+    codes, load_manifests,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use codeco_protocol::text;
-use codeco_transport::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
+use super::caller::{Audited, Caller};
 use super::guard::{guard, peer_of};
 use super::refusals::{RefusalReason, RefusalReport};
 use super::requests::{
-    ApiTokenRequest, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest,
-    ForgetResponse, LostView, MOVES_DEFAULT, MOVES_MAX, MaintenanceMode, MaintenanceRequest, NewApiToken,
-    PanicRequest, RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX,
-    TTL_SECONDS_MIN, TailQuery, TokenRequest, VersionView,
+    BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest, ForgetResponse, LostView,
+    MOVES_DEFAULT, MOVES_MAX, MaintenanceMode, MaintenanceRequest, PanicRequest, RebalanceQuery,
+    RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TailQuery, VersionView,
 };
 use super::server::Shared;
-use super::tokens::ApiTokensError;
-use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, NewToken, ReplicaName};
+use super::token_routes;
+use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 
 /// Default number of log bytes in a response.
 const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
@@ -46,7 +45,9 @@ const FILE_NAME_MAX: usize = 200;
 /// themselves.
 type FilterQuery = Result<Query<Filter>, axum::extract::rejection::QueryRejection>;
 type PathParams<T> = Result<Path<T>, axum::extract::rejection::PathRejection>;
-type Reply<T> = Result<Json<T>, ApiError>;
+/// The client of the request, which `guard` has admitted.
+pub(super) type Client = Extension<Arc<Caller>>;
+pub(super) type Reply<T> = Result<Json<T>, ApiError>;
 
 // Adds a `GET` route for each path, which passes the query's filter to the given method of the fleet.
 macro_rules! lists {
@@ -67,7 +68,6 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         "/api/v1/replicas" => replicas,
         "/api/v1/nodes" => nodes,
         "/api/v1/clusters" => clusters,
-        "/api/v1/events" => events,
         "/api/v1/decisions" => decisions,
         "/api/v1/actors" => actors,
         "/api/v1/links" => links,
@@ -94,8 +94,12 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/clusters/{cluster}/forget", post(forget_cluster))
         .route("/api/v1/homes/{namespace}/{name}", post(take_over))
         .route("/api/v1/logs/{namespace}/{app}/{service}/{index}", get(logs))
-        .route("/api/v1/tokens", post(join_token))
-        .route("/api/v1/api-tokens", post(api_token))
+        .route("/api/v1/events", get(events))
+        .route("/api/v1/tokens", get(token_routes::list).post(token_routes::join_token))
+        .route("/api/v1/tokens/revoke", post(token_routes::revoke))
+        .route("/api/v1/api-tokens", post(token_routes::api_token))
+        .route("/api/v1/endpoints", get(token_routes::endpoints))
+        .route("/api/v1/audit", get(token_routes::audit))
         .route("/api/v1/faults/panic", post(panic))
         .route("/api/v1/faults", post(fault))
         .route("/api/v1/doctor", get(doctor))
@@ -124,24 +128,66 @@ async fn version() -> Json<VersionView> {
     Json(VersionView { version: env!("CARGO_PKG_VERSION").to_owned(), api: "v1".to_owned() })
 }
 
-async fn apply(State(shared): State<Arc<Shared>>, request: Request) -> Reply<Vec<Applied>> {
+async fn apply(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<Vec<Applied>> {
     let apps = read_manifests(&shared, request).await?;
+    admit_apps(&caller, &apps)?;
     Ok(Json(shared.fleet.apply(apps).await?))
 }
 
 /// Parses the request like `apply`, but changes nothing.
-async fn plan(State(shared): State<Arc<Shared>>, request: Request) -> Reply<Vec<PlanView>> {
+async fn plan(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<Vec<PlanView>> {
     let apps = read_manifests(&shared, request).await?;
+    admit_apps(&caller, &apps)?;
     Ok(Json(shared.fleet.plan(apps).await?))
+}
+
+/// Refuses all applications if one exceeds the caller's scope.
+fn admit_apps(caller: &Caller, apps: &[CodecoApp]) -> Result<(), ApiError> {
+    for app in apps {
+        caller.concerns(&format!("app/{}/{}", app.metadata.namespace, app.metadata.name));
+    }
+    apps.iter()
+        .try_for_each(|app| caller.bearer.scope.check_app(app))
+        .map_err(|problem| caller.refuse_scope(&problem))
+}
+
+/// Lists events. A token that is confined to namespaces gets those about the names of its applications.
+async fn events(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    query: FilterQuery,
+) -> Reply<List<EventView>> {
+    let mut events = shared.fleet.events(filter(query)?).await?;
+    let namespaces = &caller.bearer.scope.namespaces;
+    let mut names = std::collections::BTreeSet::new();
+    for namespace in namespaces {
+        let apps =
+            shared.fleet.apps(Filter { namespace: Some(namespace.clone()), ..Filter::default() }).await?;
+        names.extend(apps.items.into_iter().map(|app| app.name.to_string()));
+    }
+    // An object is `app/NAME` or `replica/NAME/SERVICE-INDEX`.
+    let is_own = |object: &str| matches!(object.split('/').collect::<Vec<_>>()[..], ["app" | "replica", name, ..] if names.contains(name));
+    events.items.retain(|event| namespaces.is_empty() || is_own(&event.object.to_string()));
+    Ok(Json(events))
 }
 
 async fn node_maintenance(
     State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
     path: PathParams<(ClusterName, NodeName)>,
     request: Request,
 ) -> Reply<serde_json::Value> {
     let (cluster, node) = path_params(path)?;
     let body: MaintenanceRequest = read_json(&shared, request).await?;
+    caller.concerns(&format!("{:?}", body.upkeep).to_lowercase());
     // `upkeep` is the API's word for the maintenance mode.
     let maintenance = match body.upkeep {
         MaintenanceMode::Open => Maintenance::Open,
@@ -173,11 +219,13 @@ async fn leave(
 
 async fn cluster_maintenance(
     State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
     path: PathParams<ClusterName>,
     request: Request,
 ) -> Reply<serde_json::Value> {
     let cluster = path_params(path)?;
     let body: MaintenanceRequest = read_json(&shared, request).await?;
+    caller.concerns(&format!("{:?}", body.upkeep).to_lowercase());
     let drained = match body.upkeep {
         MaintenanceMode::Open => false,
         MaintenanceMode::Draining => true,
@@ -304,6 +352,7 @@ async fn history(
 
 async fn exec(
     State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
     path: PathParams<ReplicaName>,
     request: Request,
 ) -> Reply<ExecView> {
@@ -317,7 +366,10 @@ async fn exec(
                 "the command has {len} bytes, expected 1 to {COMMAND_BYTES_MAX}"
             )));
         }
-        tracing::info!(?replica, program = words.first(), "a command is run in a replica");
+        // The arguments are left out, because they may hold a password.
+        caller.concerns(&format!("program {}", words.first().map_or("", String::as_str)));
+    } else {
+        caller.set_audited(Audited::No);
     }
     Ok(Json(shared.fleet.exec(replica, step).await?))
 }
@@ -340,6 +392,7 @@ async fn take_over(
 
 async fn logs(
     State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
     path: PathParams<ReplicaName>,
     tail: Result<Query<TailQuery>, axum::extract::rejection::QueryRejection>,
 ) -> Result<impl IntoResponse, ApiError> {
@@ -357,54 +410,22 @@ async fn logs(
             let after = (!mark.is_empty()).then(|| mark.parse()).transpose();
             let after = after
                 .map_err(|_| ApiError::invalid("after is not a mark from an earlier response".to_owned()))?;
+            if after.is_some() {
+                caller.set_audited(Audited::No);
+            }
             shared.fleet.follow_logs(query, after).await?
         }
     };
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes))
 }
 
-async fn join_token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewToken> {
-    let body: TokenRequest = read_json(&shared, request).await?;
-    if !(TTL_SECONDS_MIN..=TTL_SECONDS_MAX).contains(&body.ttl_seconds) {
-        let message = format!(
-            "ttlSeconds is {}, expected {TTL_SECONDS_MIN} to {TTL_SECONDS_MAX} (30 days)",
-            body.ttl_seconds
-        );
-        return Err(ApiError::invalid(message));
-    }
-    let members = body.members.unwrap_or(1);
-    if !(1..=MEMBERS_PER_TOKEN_MAX).contains(&members) {
-        let message = format!("members is {members}, expected 1 to {MEMBERS_PER_TOKEN_MAX}");
-        return Err(ApiError::invalid(message));
-    }
-    let invitation = Invitation { members, founds: body.founds };
-    Ok(Json(shared.fleet.create_token(body.scope, body.ttl_seconds, invitation).await?))
-}
-
-/// Creates an API token. The API server manages these itself, without the fleet.
-async fn api_token(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewApiToken> {
-    let ApiTokenRequest { name, role } = read_json(&shared, request).await?;
-    let (tokens, token_name) = (shared.tokens.clone(), name.clone());
-    // Blocks, because the token is written to disk before it is returned.
-    let created = tokio::task::spawn_blocking(move || tokens.create(&token_name, role)).await;
-    let internal = |e: String| {
-        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, e).next("no token was made")
-    };
-    let created = created.map_err(|e| internal(format!("creating the token failed: {e}")))?;
-    let token = created.map_err(|error| match error {
-        ApiTokensError::Exists { .. } | ApiTokensError::TooMany | ApiTokensError::NotHere => {
-            ApiError::new(StatusCode::CONFLICT, codes::API_TOKEN_NOT_MADE, error.to_string())
-                .next("no token was made")
-        }
-        ApiTokensError::BadName { .. } => ApiError::invalid(error.to_string()).next("no token was made"),
-        other => internal(other.to_string()),
-    })?;
-    tracing::info!(%name, %role, "API token made");
-    Ok(Json(NewApiToken { name, role, token }))
-}
-
-async fn panic(State(shared): State<Arc<Shared>>, request: Request) -> Reply<serde_json::Value> {
+async fn panic(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<serde_json::Value> {
     let body: PanicRequest = read_json(&shared, request).await?;
+    caller.concerns(&format!("member/{}", body.member));
     if !(1..=TIMES_MAX).contains(&body.times) {
         return Err(ApiError::invalid(format!("times is {}, expected 1 to {TIMES_MAX}", body.times)));
     }
@@ -412,8 +433,13 @@ async fn panic(State(shared): State<Arc<Shared>>, request: Request) -> Reply<ser
     Ok(Json(serde_json::json!({})))
 }
 
-async fn fault(State(shared): State<Arc<Shared>>, request: Request) -> Reply<serde_json::Value> {
+async fn fault(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<serde_json::Value> {
     let FaultRequest { member, fault } = read_json(&shared, request).await?;
+    caller.concerns(&format!("member/{member}"));
     shared.fleet.fault(member, fault).await?;
     Ok(Json(serde_json::json!({})))
 }
@@ -422,8 +448,13 @@ async fn doctor(State(shared): State<Arc<Shared>>, query: FilterQuery) -> Reply<
     Ok(Json(shared.fleet.doctor(filter(query)?).await?))
 }
 
-async fn revoke(State(shared): State<Arc<Shared>>, request: Request) -> Reply<RevokedView> {
+async fn revoke(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<RevokedView> {
     let body: RevokeRequest = read_json(&shared, request).await?;
+    caller.concerns(&body.target);
     Ok(Json(shared.fleet.revoke(body.target).await?))
 }
 
@@ -446,7 +477,7 @@ async fn no_method(request: Request) -> ApiError {
     ApiError::new(StatusCode::METHOD_NOT_ALLOWED, codes::METHOD_NOT_ALLOWED, message)
 }
 
-async fn read_json<T: DeserializeOwned>(shared: &Shared, request: Request) -> Result<T, ApiError> {
+pub(super) async fn read_json<T: DeserializeOwned>(shared: &Shared, request: Request) -> Result<T, ApiError> {
     let body = read_body(shared, request).await?;
     serde_json::from_slice(&body).map_err(|e| ApiError::invalid(format!("the body is wrong: {e}")))
 }

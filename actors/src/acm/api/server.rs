@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Extension, Router};
-use codeco_transport::identity::{CredentialsSlot, provider};
+use codeco_protocol::ids::MemberId;
+use codeco_transport::identity::{CredentialsSlot, TrustClock, provider};
 use futures::future::BoxFuture;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -19,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use super::audit::AuditTrail;
 use super::guard::Peer;
 use super::limits::Limits;
 use super::peers::{ConnectionPermit, Peers};
@@ -48,10 +50,22 @@ pub fn tls_config(slot: Arc<CredentialsSlot>) -> Result<Arc<ServerConfig>, rustl
     Ok(Arc::new(config))
 }
 
+/// All that decides and records who may use a member's API.
+pub struct Access {
+    /// The tokens that are admitted.
+    pub tokens: Arc<ApiTokens>,
+    /// The member, for which proofs of tokens must be made.
+    pub own: MemberId,
+    /// The clock by which tokens end.
+    pub clock: TrustClock,
+    /// The audit trail.
+    pub audit: AuditTrail,
+}
+
 /// State shared by all request handlers.
 pub(super) struct Shared {
     pub(super) fleet: Arc<dyn Fleet>,
-    pub(super) tokens: Arc<ApiTokens>,
+    pub(super) access: Access,
     pub(super) refusals: Arc<Refusals>,
     pub(super) limits: Limits,
     /// Name of the member that answers.
@@ -65,18 +79,18 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Creates a server for `fleet` that admits the bearers of `tokens` and records refused clients in
+    /// Creates a server for `fleet` that admits clients by `access` and records refused clients in
     /// `refusals`. Responses name `member` as their sender.
     #[must_use]
     pub fn new(
         tls: Arc<ServerConfig>,
         fleet: Arc<dyn Fleet>,
-        tokens: Arc<ApiTokens>,
+        access: Access,
         refusals: Arc<Refusals>,
         limits: Limits,
         member: String,
     ) -> Self {
-        let shared = Arc::new(Shared { fleet, tokens, refusals, limits, member });
+        let shared = Arc::new(Shared { fleet, access, refusals, limits, member });
         Self { tls: TlsAcceptor::from(tls), shared }
     }
 

@@ -10,26 +10,25 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use codeco_protocol::gossip::ApiTokenFact;
 use codeco_protocol::ids::MemberId;
-use codeco_transport::identity::{FileError, read_private, write_private};
-use serde::{Deserialize, Serialize};
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{FileError, TokenKey};
 use sha2::{Digest, Sha256};
 use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 
 use super::guard::ApiRole;
+use super::scope::TokenScope;
+use super::token_files::{self, FORMAT};
 
 /// Maximum number of tokens of one hub.
 pub const TOKENS_MAX: usize = 256;
 /// Maximum number of hubs whose tokens a node stores.
-const HUBS_MAX: usize = 16;
-/// Version of the file format. A newer version is refused, so that an older program never drops unknown
-/// fields.
-const FORMAT: u32 = 1;
-/// Largest file read, in bytes: far more than [`TOKENS_MAX`] tokens take.
-const FILE_LEN_MAX: u64 = 4 << 20;
+pub(super) const HUBS_MAX: usize = 16;
+/// The role of a fact that holds the public key of the token with the same name. Earlier versions skip it.
+const KEY_ROLE: &str = "key";
 /// Maximum length of a token's name.
 const NAME_LEN_MAX: usize = 63;
-/// Maximum length of a presented token; every real token is shorter.
-const TEXT_LEN_MAX: usize = 128;
+/// Maximum length of a presented token; every real token or proof is shorter.
+const TEXT_LEN_MAX: usize = 160;
 
 /// Failure to create a token or to read the token file. No token was issued.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +66,7 @@ pub enum ApiTokensError {
     #[error("API tokens are made and revoked at hubs; a node only admits those that it has heard of")]
     NotHere,
     /// The limit on the number of tokens is reached.
-    #[error("there are {TOKENS_MAX} API tokens already: use one of them")]
+    #[error("there are {TOKENS_MAX} API tokens already: revoke one")]
     TooMany,
     /// The system has no randomness.
     #[error("cannot make an API token: {detail}")]
@@ -77,35 +76,26 @@ pub enum ApiTokensError {
     },
 }
 
-/// The name and role of a token.
+/// The name, role and limits of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bearer {
     /// Name of the token.
     pub name: String,
     /// Role of the token.
     pub role: ApiRole,
+    /// Limits of the token.
+    pub scope: TokenScope,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Entry {
-    name: String,
-    role: ApiRole,
-    /// Hash of the whole text, base64url.
-    sha256: String,
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) bearer: Bearer,
+    /// Hash of the whole text.
+    pub(super) hash: [u8; 32],
+    /// The public [`TokenKey`], once a client has asked for the members that accept proofs.
+    pub(super) key: Option<[u8; 32]>,
     /// The hub that issued the token. Set only on members that issue none themselves.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    hub: Option<MemberId>,
-    // The same hash as bytes; `parse` fills it in.
-    #[serde(skip)]
-    hash: [u8; 32],
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Content {
-    format: u32,
-    tokens: Vec<Entry>,
+    pub(super) hub: Option<MemberId>,
 }
 
 /// The API tokens that a member admits: a hub's own, or on a node those of all hubs.
@@ -115,7 +105,7 @@ pub struct ApiTokens {
     /// True if this member issues tokens; false if it receives their hashes from hubs.
     is_issuer: bool,
     entries: RwLock<Vec<Entry>>,
-    /// Held while the file is written, so that checks never wait for the disk.
+    /// Held while the files are written, so that checks never wait for the disk.
     writing: Mutex<()>,
 }
 
@@ -125,18 +115,8 @@ impl ApiTokens {
     /// # Errors
     /// [`ApiTokensError::File`], also if other users may read the file; [`ApiTokensError::NotTokens`].
     pub fn open(path: &Path) -> Result<Self, ApiTokensError> {
-        let entries = match read_private(path, FILE_LEN_MAX) {
-            Ok(content) => parse(&content)
-                .map_err(|detail| ApiTokensError::NotTokens { path: path.to_owned(), detail })?,
-            Err(error) if error.is_not_found() => Vec::new(),
-            Err(error) => return Err(error.into()),
-        };
-        Ok(Self {
-            path: path.to_owned(),
-            is_issuer: true,
-            entries: RwLock::new(entries),
-            writing: Mutex::new(()),
-        })
+        let entries = RwLock::new(token_files::read(path)?);
+        Ok(Self { path: path.to_owned(), is_issuer: true, entries, writing: Mutex::new(()) })
     }
 
     /// Reads the file of a member that issues no tokens but admits those of hubs. The member stores their
@@ -148,15 +128,17 @@ impl ApiTokens {
         Ok(Self { is_issuer: false, ..Self::open(path)? })
     }
 
-    /// Returns the facts to publish about the tokens issued here.
+    /// Returns the facts to publish about the tokens issued here. Keys come last, because earlier versions
+    /// read only the first [`TOKENS_MAX`] facts.
     #[must_use]
     pub fn facts(&self) -> Vec<ApiTokenFact> {
-        let fact = |entry: Entry| ApiTokenFact {
-            name: entry.name,
-            role: entry.role.as_str().to_owned(),
-            sha256: entry.hash,
-        };
-        self.entries().into_iter().filter(|entry| entry.hub.is_none()).map(fact).collect()
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let own = || entries.iter().filter(|entry| entry.hub.is_none());
+        let fact =
+            |entry: &Entry, role, sha256| ApiTokenFact { name: entry.bearer.name.clone(), role, sha256 };
+        let hashes =
+            own().map(|entry| fact(entry, entry.bearer.scope.to_fact(entry.bearer.role), entry.hash));
+        hashes.chain(own().filter_map(|entry| Some(fact(entry, KEY_ROLE.to_owned(), entry.key?)))).collect()
     }
 
     /// Replaces the stored tokens of `hub` with `facts` and persists them. Tokens missing from the list stop
@@ -166,37 +148,37 @@ impl ApiTokens {
     /// # Errors
     /// [`ApiTokensError::File`]; nothing has changed then.
     pub fn set_hub_tokens(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = self.entries();
-        let (replaced, mut entries): (Vec<Entry>, Vec<Entry>) =
-            before.iter().cloned().partition(|entry| entry.hub == Some(hub));
-        // From here on, `entries` holds the tokens of the other hubs; those from `facts` are then added.
-        let hubs: std::collections::BTreeSet<_> = entries.iter().map(|entry| entry.hub).collect();
-        if replaced.is_empty() && hubs.len() >= HUBS_MAX {
-            return Ok(());
-        }
-        entries.extend(facts.iter().take(TOKENS_MAX).filter_map(|fact| {
-            let role = fact.role.parse().ok()?;
-            let sha256 = URL_SAFE_NO_PAD.encode(fact.sha256);
-            let (name, hash) = (fact.name.clone(), fact.sha256);
-            is_valid_name(&name).then_some(Entry { name, role, sha256, hub: Some(hub), hash })
-        }));
-        // Skip the write if nothing has changed.
-        let same =
-            |a: &Entry, b: &Entry| (&a.name, a.role, a.hash, a.hub) == (&b.name, b.role, b.hash, b.hub);
-        let was_stored = |entry: &Entry| before.iter().any(|old| same(old, entry));
-        if entries.len() == before.len() && entries.iter().all(was_stored) {
-            return Ok(());
-        }
-        self.save(entries)
+        let facts = &facts[..facts.len().min(2 * TOKENS_MAX)];
+        let entry = |fact: &ApiTokenFact| {
+            let (role, scope) = TokenScope::from_fact(&fact.role).filter(|_| is_valid_name(&fact.name))?;
+            let key = facts.iter().find(|other| other.role == KEY_ROLE && other.name == fact.name);
+            let bearer = Bearer { name: fact.name.clone(), role, scope };
+            Some(Entry { bearer, hash: fact.sha256, key: key.map(|key| key.sha256), hub: Some(hub) })
+        };
+        self.change(|entries| {
+            let hubs: std::collections::BTreeSet<_> = entries.iter().map(|entry| entry.hub).collect();
+            if hubs.contains(&Some(hub)) || hubs.len() < HUBS_MAX {
+                entries.retain(|entry| entry.hub != Some(hub));
+                entries.extend(facts.iter().filter_map(entry).take(TOKENS_MAX));
+            }
+            Ok(())
+        })
     }
 
-    /// Creates and persists a token, and returns its text. The text cannot be retrieved again.
+    /// Creates and persists a token without limits, and returns its text. The text cannot be retrieved again.
     ///
     /// # Errors
     /// [`ApiTokensError`]; no token was made.
     pub fn create(&self, name: &str, role: ApiRole) -> Result<String, ApiTokensError> {
-        self.add(name, role, false)
+        self.add(Bearer { name: name.to_owned(), role, scope: TokenScope::default() }, |_| false)
+    }
+
+    /// Like [`ApiTokens::create`], with limits. Tokens that have expired by `now` are dropped.
+    ///
+    /// # Errors
+    /// [`ApiTokensError`]; no token was made.
+    pub fn create_for(&self, bearer: Bearer, now: WallTime) -> Result<String, ApiTokensError> {
+        self.add(bearer, |other| other.scope.is_expired(now))
     }
 
     /// Like [`ApiTokens::create`], but replaces an existing token of this name.
@@ -204,31 +186,58 @@ impl ApiTokens {
     /// # Errors
     /// [`ApiTokensError`]; no token was made, and the old one still works.
     pub fn replace(&self, name: &str, role: ApiRole) -> Result<String, ApiTokensError> {
-        self.add(name, role, true)
+        self.add(Bearer { name: name.to_owned(), role, scope: TokenScope::default() }, |other| {
+            other.name == name
+        })
     }
 
     /// Revokes a token.
     ///
     /// # Errors
-    /// [`ApiTokensError::Unknown`]; [`ApiTokensError::File`], and then the token still works.
+    /// [`ApiTokensError::Unknown`]; [`ApiTokensError::NotHere`] or [`ApiTokensError::File`], and then the
+    /// token still works.
     pub fn revoke(&self, name: &str) -> Result<(), ApiTokensError> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut entries = self.entries();
-        let before = entries.len();
-        entries.retain(|entry| entry.name != name);
-        if entries.len() == before {
-            return Err(ApiTokensError::Unknown { name: name.chars().take(80).collect() });
+        if !self.is_issuer {
+            return Err(ApiTokensError::NotHere);
         }
-        self.save(entries)
+        self.change(|entries| {
+            let index = entries.iter().position(|entry| entry.bearer.name == name);
+            entries.remove(
+                index.ok_or_else(|| ApiTokensError::Unknown { name: name.chars().take(80).collect() })?,
+            );
+            Ok(())
+        })
     }
 
-    /// Lists the names and roles of all tokens.
+    /// Records the key of the token `text`, so that nodes accept its proofs. Does nothing on a node.
+    ///
+    /// # Errors
+    /// [`ApiTokensError::File`].
+    pub fn publish_key(&self, text: &str) -> Result<(), ApiTokensError> {
+        let hash = hash(text);
+        self.change(|entries| {
+            if let Some(entry) = entries.iter_mut().find(|entry| entry.hub.is_none() && entry.hash == hash) {
+                entry.key = entry.key.or_else(|| TokenKey::of(text)?.public());
+            }
+            Ok(())
+        })
+    }
+
+    /// Lists all tokens, expired ones included.
     #[must_use]
     pub fn list(&self) -> Vec<Bearer> {
-        self.entries().into_iter().map(|entry| Bearer { name: entry.name, role: entry.role }).collect()
+        self.entries().into_iter().map(|entry| entry.bearer).collect()
     }
 
-    /// Returns the bearer of the token `text`. Takes constant time, whichever token matches or if none does.
+    /// Returns the bearer of a proof that was made for the member `own`.
+    #[must_use]
+    pub fn check_proof(&self, text: &str, own: MemberId) -> Option<Bearer> {
+        let key = TokenKey::verify(Some(text).filter(|text| text.len() <= TEXT_LEN_MAX)?, own)?;
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        entries.iter().find(|entry| entry.key == Some(key)).map(|entry| entry.bearer.clone())
+    }
+
+    /// Returns the bearer of the token `text`, also if it has expired. Takes constant time, whichever token matches or if none does.
     #[must_use]
     pub fn check(&self, text: &str) -> Option<Bearer> {
         if text.len() > TEXT_LEN_MAX {
@@ -243,39 +252,31 @@ impl ApiTokens {
             found_index.conditional_assign(&index, same);
         }
         let entry = entries.get(usize::try_from(found_index).ok()?)?;
-        Some(Bearer { name: entry.name.clone(), role: entry.role })
+        Some(entry.bearer.clone())
     }
 
-    fn add(&self, name: &str, role: ApiRole, replace: bool) -> Result<String, ApiTokensError> {
+    /// Adds a token, and drops those that are `obsolete`.
+    fn add(&self, bearer: Bearer, obsolete: impl Fn(&Bearer) -> bool) -> Result<String, ApiTokensError> {
         if !self.is_issuer {
             return Err(ApiTokensError::NotHere);
         }
-        if !is_valid_name(name) {
-            return Err(ApiTokensError::BadName { name: name.chars().take(80).collect() });
-        }
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut entries = self.entries();
-        if replace {
-            entries.retain(|entry| entry.name != name);
-        }
-        if entries.iter().any(|entry| entry.name == name) {
-            return Err(ApiTokensError::Exists { name: name.to_owned() });
-        }
-        if entries.len() >= TOKENS_MAX {
-            return Err(ApiTokensError::TooMany);
+        if !is_valid_name(&bearer.name) {
+            return Err(ApiTokensError::BadName { name: bearer.name.chars().take(80).collect() });
         }
         let mut secret = [0; 32];
         getrandom::fill(&mut secret).map_err(|e| ApiTokensError::Random { detail: e.to_string() })?;
-        let text = format!("codeco-api.{role}.{}", URL_SAFE_NO_PAD.encode(secret));
-        let hash = hash(&text);
-        entries.push(Entry {
-            name: name.to_owned(),
-            role,
-            sha256: URL_SAFE_NO_PAD.encode(hash),
-            hub: None,
-            hash,
-        });
-        self.save(entries)?;
+        let text = format!("codeco-api.{}.{}", bearer.role, URL_SAFE_NO_PAD.encode(secret));
+        self.change(|entries| {
+            entries.retain(|entry| !obsolete(&entry.bearer));
+            if entries.iter().any(|entry| entry.bearer.name == bearer.name) {
+                return Err(ApiTokensError::Exists { name: bearer.name });
+            }
+            if entries.len() >= TOKENS_MAX {
+                return Err(ApiTokensError::TooMany);
+            }
+            entries.push(Entry { bearer, hash: hash(&text), key: None, hub: None });
+            Ok(())
+        })?;
         Ok(text)
     }
 
@@ -285,12 +286,18 @@ impl ApiTokens {
 
     /// Writes to disk before updating memory, so that a token reported as revoked cannot work again after a
     /// crash.
-    fn save(&self, tokens: Vec<Entry>) -> Result<(), ApiTokensError> {
-        let content = Content { format: FORMAT, tokens };
-        let text = serde_json::to_vec_pretty(&content)
-            .map_err(|e| ApiTokensError::NotTokens { path: self.path.clone(), detail: e.to_string() })?;
-        write_private(&self.path, &text)?;
-        *self.entries.write().unwrap_or_else(PoisonError::into_inner) = content.tokens;
+    fn change(
+        &self,
+        edit: impl FnOnce(&mut Vec<Entry>) -> Result<(), ApiTokensError>,
+    ) -> Result<(), ApiTokensError> {
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = self.entries();
+        let mut entries = before.clone();
+        edit(&mut entries)?;
+        // A stable order spares the write when a hub repeats its tokens.
+        entries.sort_by_key(|entry| entry.hub);
+        token_files::write(&self.path, &before, &entries)?;
+        *self.entries.write().unwrap_or_else(PoisonError::into_inner) = entries;
         Ok(())
     }
 }
@@ -303,35 +310,11 @@ fn hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.as_bytes()).into()
 }
 
-/// Parses a token file and returns the number of its tokens. It exposes the private parser to tests with
-/// malformed input; see [`crate::hostile`].
-///
-/// # Errors
-/// A description of the parse error.
-#[doc(hidden)]
-pub fn api_tokens(content: &[u8]) -> Result<usize, String> {
-    parse(content).map(|tokens| tokens.len())
-}
-
-fn parse(content: &[u8]) -> Result<Vec<Entry>, String> {
-    let mut content: Content = serde_json::from_slice(content).map_err(|e| e.to_string())?;
-    if content.format != FORMAT {
-        return Err(format!("its format is {}", content.format));
-    }
-    if content.tokens.len() > TOKENS_MAX * HUBS_MAX {
-        let max = TOKENS_MAX * HUBS_MAX;
-        return Err(format!("it holds {} tokens, at most {max} are expected", content.tokens.len()));
-    }
-    for entry in &mut content.tokens {
-        let bytes = URL_SAFE_NO_PAD.decode(&entry.sha256).ok().and_then(|bytes| bytes.try_into().ok());
-        entry.hash = bytes.ok_or_else(|| format!("the hash of token {:?} is damaged", entry.name))?;
-    }
-    Ok(content.tokens)
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
+
+    use codeco_transport::identity::write_private;
 
     use super::*;
 
@@ -350,7 +333,7 @@ mod tests {
         let reopened = ApiTokens::open(&path).unwrap();
         assert_eq!(
             reopened.check(&viewer).unwrap(),
-            Bearer { name: "grafana".into(), role: ApiRole::Viewer }
+            Bearer { name: "grafana".into(), role: ApiRole::Viewer, scope: TokenScope::default() }
         );
         assert_eq!(reopened.check(&admin).unwrap().role, ApiRole::Admin);
     }
@@ -394,7 +377,10 @@ mod tests {
         assert_eq!(node.check(&admin), None, "the hub has not published it yet");
         node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
         let node = ApiTokens::open_cache(&path).unwrap();
-        assert_eq!(node.check(&admin).unwrap(), Bearer { name: "alice".into(), role: ApiRole::Admin });
+        assert_eq!(
+            node.check(&admin).unwrap(),
+            Bearer { name: "alice".into(), role: ApiRole::Admin, scope: TokenScope::default() }
+        );
         assert!(matches!(node.create("eve", ApiRole::Admin), Err(ApiTokensError::NotHere)));
         let forged_role = viewer.replace("viewer", "admin");
         assert!(node.check(&viewer).is_some() && node.check(&forged_role).is_none());
@@ -407,6 +393,44 @@ mod tests {
         node.set_hub_tokens(MemberId(3), &[unknown_role]).unwrap();
         // Only Alice's token is left: the one with an unknown role was skipped.
         assert_eq!(node.list().len(), 1);
+    }
+
+    #[test]
+    fn limits_and_keys_stay_out_of_the_file_that_earlier_versions_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("api-tokens.json");
+        let hub = ApiTokens::open(&path).unwrap();
+        let plain = hub.create("alice", ApiRole::Admin).unwrap();
+        let before = std::fs::read(&path).unwrap();
+        let scope = TokenScope { expires_at: Some(WallTime(100)), ..TokenScope::default() };
+        let bearer = Bearer { name: "guest".into(), role: ApiRole::Viewer, scope };
+        let limited = hub.create_for(bearer.clone(), WallTime(0)).unwrap();
+        hub.publish_key(&plain).unwrap();
+        assert_eq!(std::fs::read(&path).unwrap(), before);
+        let hub = ApiTokens::open(&path).unwrap();
+        assert_eq!(hub.check(&limited), Some(bearer.clone()));
+        assert_eq!(hub.facts().len(), 3, "two tokens and one key");
+        assert!(matches!(hub.create_for(bearer.clone(), WallTime(99)), Err(ApiTokensError::Exists { .. })));
+        hub.create_for(bearer, WallTime(100)).expect("the name of an expired token is free");
+    }
+
+    #[test]
+    fn proof_works_at_its_member_alone_and_ends_with_its_token() {
+        let folder = tempfile::tempdir().unwrap();
+        let hub = ApiTokens::open(&folder.path().join("hub")).unwrap();
+        let token = hub.create("alice", ApiRole::Admin).unwrap();
+        let proof = TokenKey::of(&token).unwrap().proof_for(MemberId(7));
+        let node = || {
+            let path = folder.path().join("node");
+            ApiTokens::open_cache(&path).unwrap().set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
+            ApiTokens::open_cache(&path).unwrap()
+        };
+        assert_eq!(node().check_proof(&proof, MemberId(7)), None, "its key is not published");
+        hub.publish_key(&token).unwrap();
+        assert_eq!(node().check_proof(&proof, MemberId(7)).unwrap().name, "alice");
+        assert_eq!((node().check_proof(&proof, MemberId(8)), hub.check(&proof)), (None, None));
+        hub.replace("alice", ApiRole::Admin).unwrap();
+        assert_eq!(node().check_proof(&proof, MemberId(7)), None);
     }
 
     #[test]

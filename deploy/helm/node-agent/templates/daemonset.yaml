@@ -33,6 +33,10 @@ spec:
       serviceAccountName: {{ .Chart.Name }}
       automountServiceAccountToken: true
       enableServiceLinks: false
+      {{- if .Values.guard.enabled }}
+      # The guard kills a pod's processes itself when the container runtime hangs.
+      hostPID: true
+      {{- end }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -74,12 +78,12 @@ spec:
             - name: state
               mountPath: /var/lib/codeco/agent
         {{- if .Values.guard.enabled }}
-        # Takes over when the agent's container dies, and with it the guard that the agent has started.
+        # The guard has a container of its own, so that it outlives the agent's. It changes from root to the agent's user.
         - name: guard
           image: {{ include "codeco.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           restartPolicy: Always
-          args: [guard, --standby, --state, /var/lib/codeco/agent/guard, --node, $(CODECO_NODE_NAME), --cri, {{ $criSocket }}]
+          args: [guard, --standby, --user, "65532", --state, /var/lib/codeco/agent/guard, --node, $(CODECO_NODE_NAME), --cri, {{ $criSocket }}]
           env:
             - name: CODECO_NODE_NAME
               valueFrom:
@@ -88,7 +92,13 @@ spec:
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           securityContext:
-            {{- include "codeco.confined" . | nindent 12 }}
+            runAsNonRoot: false
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+              add: [SETUID, KILL, SYS_PTRACE, DAC_READ_SEARCH]
           volumeMounts:
             - name: state
               mountPath: /var/lib/codeco/agent
@@ -133,11 +143,19 @@ spec:
             - name: CODECO_CRI_SOCKET
               value: {{ $criSocket }}
             {{- end }}
-            {{- if .Values.kepler.enabled }}
+            {{- if or .Values.kepler.enabled .Values.exposeApi }}
             - name: CODECO_HOST_IP
               valueFrom:
                 fieldRef:
                   fieldPath: status.hostIP
+            {{- end }}
+            {{- if .Values.exposeApi }}
+            - name: CODECO_API
+              value: 0.0.0.0:7402
+            - name: CODECO_API_ADVERTISE
+              value: $(CODECO_HOST_IP):7402
+            {{- end }}
+            {{- if .Values.kepler.enabled }}
             - name: CODECO_KEPLER_PORT
               value: {{ .Values.kepler.port | quote }}
             {{- end }}
@@ -155,6 +173,12 @@ spec:
             - name: http
               containerPort: 7401
               protocol: TCP
+            {{- if .Values.exposeApi }}
+            - name: api
+              containerPort: 7402
+              hostPort: 7402
+              protocol: TCP
+            {{- end }}
           # It answers once it has joined, for which it takes half a minute at most before it begins anew.
           startupProbe:
             httpGet:

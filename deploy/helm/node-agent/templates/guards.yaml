@@ -48,6 +48,10 @@ spec:
     - ports:
         - port: quic
           protocol: UDP
+        {{- if .Values.exposeApi }}
+        - port: api
+          protocol: TCP
+        {{- end }}
     # Metrics are for this cluster.
     - from:
         - namespaceSelector: {}

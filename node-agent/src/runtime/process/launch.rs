@@ -184,6 +184,7 @@ async fn start(options: &ProcessOptions) -> Result<(), ConnectError> {
     let log = open_log(&options.state_folder, &log_file)
         .map_err(|source| ConnectError::Folder { folder: options.state_folder.clone(), source })?;
     let arguments = GuardOptions {
+        user: None,
         state_folder: options.state_folder.clone(),
         node: options.node.to_string(),
         shim_command: options.shim_command.clone(),

@@ -1,0 +1,42 @@
+{{- /* A release that is upgraded with --reuse-values has no such value. */ -}}
+{{- if and (ne (toString .Values.ownNodeOnly) "false") (not (hasPrefix "29" .Capabilities.KubeVersion.Minor)) }}
+# Roles cannot name a node. The token of a pod does, and so a stolen one reaches no other node.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ .Chart.Name }}
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+spec:
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        {{- /* The lead preempts pods of others on every node. */}}
+        operations: [CREATE, UPDATE{{ if not .Values.pods.place }}, DELETE{{ end }}]
+  matchConditions:
+    - name: agent
+      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:{{ .Chart.Name }}'
+    - name: token-of-a-pod
+      expression: has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
+  variables:
+    - name: pod
+      expression: "request.operation == 'CREATE' ? object : oldObject"
+  validations:
+    - expression: >-
+        has(variables.pod.spec.nodeName) &&
+        variables.pod.spec.nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name']
+      message: an agent may change pods on its own node only
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ .Chart.Name }}
+  labels:
+    {{- include "codeco.labels" . | nindent 4 }}
+spec:
+  policyName: {{ .Chart.Name }}
+  validationActions: [Deny]
+{{- end }}

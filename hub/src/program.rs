@@ -1,0 +1,58 @@
+//! Entry point of the standalone hub, for images that contain nothing else.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use codeco_actors::process::{DaemonOptions, run_daemon};
+
+use crate::process::{HubOptions, read_access, run};
+
+/// Run a CODECO hub.
+#[derive(Debug, Parser)]
+#[command(name = "codeco-hub", version)]
+struct Program {
+    #[command(flatten)]
+    options: HubOptions,
+    #[command(flatten)]
+    daemon: DaemonOptions,
+}
+
+/// Runs the hub with the arguments of this process.
+#[must_use]
+pub fn main() -> ExitCode {
+    let Program { options, daemon } = Program::parse();
+    // `layered` holds the options merged from flags, environment and file; resolving them gives the
+    // configuration.
+    let loaded = options.layered().and_then(|layered| Ok((layered.resolve()?, layered)));
+    let result = match loaded {
+        Ok((_, layered)) if options.print_config => match toml::to_string_pretty(&layered) {
+            Ok(text) => {
+                print!("{text}");
+                Ok(())
+            }
+            Err(error) => Err(error.to_string()),
+        },
+        // Print the first administrator's API credentials.
+        Ok((config, _)) if options.print_access => match read_access(&config) {
+            Ok(text) => {
+                println!("{text}");
+                Ok(())
+            }
+            Err(error) => Err(error.to_string()),
+        },
+        Ok((config, layered)) => {
+            // Logging options from flags and environment take precedence over those of the file.
+            run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {
+                run(config, stop).await.map_err(|e| e.to_string())
+            })
+        }
+        Err(error) => Err(error.to_string()),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("codeco-hub: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
