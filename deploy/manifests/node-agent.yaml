@@ -619,10 +619,14 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 spec:
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
         resources: [pods]
+        scope: "*"
         operations: [CREATE, UPDATE, DELETE]
   matchConditions:
     - name: agent

@@ -141,7 +141,14 @@ fn charts_run_on_ipv6_and_agents_follow_the_name_of_their_hub() {
         .shell("$0 token create --api operator --name laptop | $0 context add laptop && $0 get nodes")
         .unwrap();
     until("the agent has the token's key", || {
-        std::fs::read(folder.path().join("agent/hub-tokens.scoped.json")).map_err(|error| error.to_string())
+        let read = |name: &str| -> serde_json::Value {
+            let bytes = std::fs::read(folder.path().join("agent").join(name)).unwrap_or_default();
+            serde_json::from_slice(&bytes).unwrap_or_default()
+        };
+        let (plain, scoped) = (read("hub-tokens.json"), read("hub-tokens.scoped.json"));
+        let laptop = plain["tokens"].as_array().into_iter().flatten().find(|token| token["name"] == "laptop");
+        let key = laptop.and_then(|token| scoped["keys"].get(token["sha256"].as_str()?));
+        key.map(drop).ok_or_else(|| format!("{plain} {scoped}"))
     });
     drop(hub);
     let manifest = folder.path().join("app.yaml");

@@ -8,11 +8,16 @@ metadata:
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
 spec:
+  {{- /* An apply replaces this field whole, so a default that is left out would count as a change each time. */}}
   matchConstraints:
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector: {}
     resourceRules:
       - apiGroups: [""]
         apiVersions: [v1]
         resources: [pods]
+        scope: "*"
         {{- /* The lead preempts pods of others on every node. */}}
         operations: [CREATE, UPDATE{{ if not .Values.pods.place }}, DELETE{{ end }}]
   matchConditions:
