@@ -328,6 +328,16 @@ async fn serve_one(
         let outcome = match manifest(object) {
             Ok(app) => match fleet.apply(vec![app]).await {
                 Ok(_) => Ok(()),
+                // The hub applied this spec before it restarted, and another member has adopted the application.
+                Err(error)
+                    if error.body.code == codeco_protocol::api::codes::APP_ELSEWHERE.as_str()
+                        && tracked
+                            .written_status
+                            .as_ref()
+                            .is_some_and(|status| status.accepts(generation)) =>
+                {
+                    Ok(())
+                }
                 // The spec was refused. Only a conflict is temporary and worth a retry.
                 Err(error) if (400..500).contains(&error.status) => {
                     tracked.retry_at = (error.status == CONFLICT).then(|| boot_now() + CONFLICT_RETRY);

@@ -113,6 +113,15 @@ impl AppStatus {
         }
     }
 
+    /// Returns `true` if this status says that the fleet has taken the spec of `generation`.
+    pub(super) fn accepts(&self, generation: i64) -> bool {
+        self.observed_generation == generation
+            && self
+                .conditions
+                .iter()
+                .any(|condition| condition.kind == "Accepted" && condition.status == "True")
+    }
+
     /// Returns the status of an application whose spec was rejected.
     pub(super) fn refused(generation: i64, message: &str, now: &str) -> Self {
         Self {
