@@ -124,7 +124,7 @@ pub struct Cluster {
     lease_s: u32,
     /// Path of a configuration for the API server's admission plugins.
     admission: Option<PathBuf>,
-    /// Whether pods get their service account's token. If so, they must wait until the account exists.
+    /// True if pods get their service account's token, and so must wait until the account exists.
     mounts_tokens: bool,
     running: Vec<(KubernetesComponent, Process)>,
 }
