@@ -17,5 +17,6 @@ pub mod mdm;
 pub mod netma;
 pub mod pdlc;
 pub mod process;
+pub mod rules;
 pub mod supervision;
 pub mod swm;

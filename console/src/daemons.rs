@@ -67,8 +67,9 @@ impl HubCommand {
         if self.options.print_config {
             return print_config(&layered, session);
         }
-        if self.options.print_access {
-            let text = codeco_hub::process::read_access(&config);
+        if self.options.print_access || self.options.print_authority {
+            use codeco_hub::process::{read_access, read_authority};
+            let text = if self.options.print_access { read_access(&config) } else { read_authority(&config) };
             let text = text.map_err(|e| failed(codes::HUB_FAILED, e.to_string(), "start the hub first"))?;
             return Ok(writeln!(session.stdout, "{text}")?);
         }

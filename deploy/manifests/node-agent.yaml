@@ -556,6 +556,8 @@ spec:
                   key: token
                   optional: true
             - name: CODECO_LEASE_MS
+              value: "5000"
+            - name: CODECO_RESTART_GRACE_MS
               value: "30000"
           ports:
             - name: quic

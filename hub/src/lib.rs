@@ -5,5 +5,6 @@ pub use codeco_actors::acm::{api, fleet};
 
 pub mod kubernetes;
 pub mod learner;
+pub mod oidc;
 pub mod process;
 pub mod program;

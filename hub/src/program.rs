@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use codeco_actors::process::{DaemonOptions, run_daemon};
 
-use crate::process::{HubOptions, read_access, run};
+use crate::process::{HubOptions, read_access, read_authority, run};
 
 /// Run a CODECO hub.
 #[derive(Debug, Parser)]
@@ -32,14 +32,10 @@ pub fn main() -> ExitCode {
             }
             Err(error) => Err(error.to_string()),
         },
-        // Print the first administrator's API credentials.
-        Ok((config, _)) if options.print_access => match read_access(&config) {
-            Ok(text) => {
-                println!("{text}");
-                Ok(())
-            }
-            Err(error) => Err(error.to_string()),
-        },
+        Ok((config, _)) if options.print_access || options.print_authority => {
+            let secret = if options.print_access { read_access(&config) } else { read_authority(&config) };
+            secret.map(|text| println!("{text}")).map_err(|error| error.to_string())
+        }
         Ok((config, layered)) => {
             // Logging options from flags and environment take precedence over those of the file.
             run_daemon(&daemon.or(layered.log.as_deref(), layered.log_format), |stop| async move {

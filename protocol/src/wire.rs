@@ -48,6 +48,8 @@ pub mod kinds {
     pub const SIGNED_TRUST: u16 = 9;
     /// The start time of a member's life; follows [`HELLO`] and [`WELCOME`].
     pub const LIFE: u16 = 10;
+    /// The fleet's rules, with the authority's signature.
+    pub const SIGNED_RULES: u16 = 11;
 }
 
 /// Bytes that are forwarded without being decoded, such as another member's records. They may contain an

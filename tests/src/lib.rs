@@ -39,7 +39,7 @@ pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use needs::{
     CONTAINERS, FAKETIME, KUBERNETES, KUBERNETES_AND_RELEASED_AGENT, KUBERNETES_IN_NETWORKS, NETWORKS,
-    POD_NETWORKS, PROMETHEUS, RELEASED_AGENT,
+    POD_NETWORKS, PROMETHEUS, RELEASED_AGENT, ROOT,
 };
 pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};

@@ -19,6 +19,10 @@ pub static FAKETIME: Need = Need::without_preparation(|| {
     missing().or_else(missing_faketime)
 });
 
+/// The right to run processes as other users.
+pub static ROOT: Need =
+    Need::without_preparation(|| (!rustix::process::geteuid().is_root()).then(|| "the user root".to_owned()));
+
 /// The Kubernetes binaries.
 pub static KUBERNETES: Need = Need { missing: Tools::missing, prepare: build };
 

@@ -45,16 +45,24 @@ struct SecondHub {
 }
 
 impl SecondHub {
-    fn start(folder: &Path, authority: &Path, udp: SocketAddr, kubeconfig: &str) -> Self {
-        let ca = folder.join("ca");
-        std::fs::create_dir_all(&ca).unwrap();
-        for file in std::fs::read_dir(authority).unwrap().flatten() {
-            std::fs::copy(file.path(), ca.join(file.file_name())).unwrap();
-        }
+    fn start(folder: &Path, first: &Path, udp: SocketAddr, kubeconfig: &str) -> Self {
+        // The authority arrives as in the chart: printed by the first hub, in a file that others may read.
+        let authority = folder.join("authority");
+        std::fs::create_dir_all(folder).unwrap();
+        let mut print = Command::new(program());
+        print
+            .args(["hub", "--print-authority", "--state"])
+            .arg(first)
+            .stdout(File::create(&authority).unwrap());
+        assert!(print.status().unwrap().success());
         let (api, http) = (free_address().unwrap(), free_address().unwrap());
         let log = File::create(folder.join("log")).unwrap();
         let mut command = Command::new(program());
-        command.args(["hub", "--name", "hub-2", kubeconfig, "--ca"]).arg(&ca).arg("--state").arg(folder);
+        command
+            .args(["hub", "--name", "hub-2", kubeconfig, "--ca-from"])
+            .arg(&authority)
+            .arg("--state")
+            .arg(folder);
         for (flag, address) in [("--listen", udp), ("--api", api), ("--http", http)] {
             command.args([flag, &address.to_string()]);
         }
@@ -110,7 +118,7 @@ fn second_hub_takes_over_new_applications_without_duplicates() {
     .unwrap();
     let state = folder.path().join("hub-2");
     std::fs::create_dir_all(&state).unwrap();
-    let second = SecondHub::start(&state, &fleet.local.hub_state().join("ca"), udp, &kubeconfig);
+    let second = SecondHub::start(&state, &fleet.local.hub_state(), udp, &kubeconfig);
     cluster.kubectl(&["apply", "-f", "-"], &app("web", 3)).unwrap();
     wait_ready(&cluster, "web");
     let before = tokens(&fleet, "web");

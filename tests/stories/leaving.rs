@@ -7,8 +7,10 @@ use codeco_tests::{Fleet, FleetShape, Lease, Watch, app, never, until};
 use codeco_tests::{Story, story};
 use rustix::process::{Pid, Signal, kill_process};
 
-pub(crate) const STORIES: &[Story] =
-    &[story!(restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once, members: 4)];
+pub(crate) const STORIES: &[Story] = &[
+    story!(restarted_node_stays_a_member_and_a_leaving_one_is_removed_at_once, members: 4),
+    story!(update_of_every_agent_moves_nothing_under_a_short_lease, members: 4),
+];
 
 /// Index of the agent that stops and leaves: node-3.
 const LAST: usize = 2;
@@ -96,4 +98,39 @@ fn wait_for_last_agent_exit(fleet: &mut Fleet) {
         }
     })
     .unwrap();
+}
+
+fn update_of_every_agent_moves_nothing_under_a_short_lease() {
+    let mut fleet =
+        Fleet::start_placed(FleetShape { clusters: 1, nodes: 3, lease: Lease::Short }, false, |local| {
+            (0..3).for_each(|agent| local.add_agent_args(agent, ["--restart-grace-ms", "600000"]));
+        })
+        .unwrap();
+    fleet.codeco(&["apply", "-f", &fleet.write_manifest("alpha", &app("alpha", 0, 6)).unwrap()]).unwrap();
+    let wanted = [("alpha".to_owned(), 6)];
+    fleet.settle(&wanted).unwrap();
+    let places =
+        |fleet: &Fleet| fleet.replicas().unwrap().into_iter().map(|replica| replica.node).collect::<Vec<_>>();
+    let before = places(&fleet);
+    // The lead and a follower each stay away for twice the lease.
+    let lead = fleet.nodes().unwrap().iter().position(|node| node.lead).unwrap();
+    for agent in [(lead + 1) % 3, lead] {
+        let pid = fleet.local.agents()[agent].pid().unwrap();
+        kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::TERM).unwrap();
+        until("the agent has ended", || fleet.local.reap().pop().ok_or_else(String::new)).unwrap();
+        until("it has been away that long", || {
+            let age = fleet.nodes().map_err(|error| error.to_string())?[agent].age_ms;
+            if u128::from(age) > fleet.lease().as_millis() * 2 { Ok(()) } else { Err(format!("{age} ms")) }
+        })
+        .unwrap();
+        let events: Vec<EventView> = fleet.get("events").unwrap();
+        never("a node is lost", events.iter().filter(|event| event.reason == "NodeLost"));
+        fleet.local.start_agent(agent).unwrap();
+        fleet.local.wait_agent(agent).unwrap();
+        fleet.settle(&wanted).unwrap();
+    }
+    assert_eq!(places(&fleet), before);
+    // A crash gets no grace.
+    fleet.local.kill_agent(LAST);
+    until("the node is lost", || event_messages(&fleet, "NodeLost").pop().ok_or_else(String::new)).unwrap();
 }

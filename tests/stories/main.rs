@@ -42,6 +42,8 @@ mod relay;
 mod released;
 mod restart;
 mod rollout;
+mod rules;
+mod sign_in;
 mod sites;
 mod stage;
 mod supervision;
@@ -99,6 +101,8 @@ fn main() -> ExitCode {
             rollout::STORIES,
             waves::STORIES,
             walls::STORIES,
+            rules::STORIES,
+            sign_in::STORIES,
             sites::STORIES,
             looking::STORIES,
             hubless::STORIES,

@@ -3,7 +3,7 @@
 use bincode::{Decode, Encode};
 use codeco_placement::home::{App, AppRecords, Home, HomeRecord, ReportedCopy};
 use codeco_protocol::gossip::AppFact;
-use codeco_protocol::ids::{AppUid, MemberId};
+use codeco_protocol::ids::{AppUid, MemberId, Namespace};
 use codeco_protocol::wire::{self, WireMessage};
 
 use super::fleet::Filter;
@@ -57,9 +57,9 @@ impl WireMessage for AppPages {
 }
 
 /// Returns the applications and backups of `home` whose uid follows `after`, as many as fit into one
-/// response.
+/// response. With `namespaces`, only those in them.
 #[must_use]
-pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
+pub fn page(home: &Home, after: Option<AppUid>, namespaces: &[Namespace]) -> AppPages {
     let mut pages = AppPages::default();
     let mut size = 0;
     for uid in home.uids_after(after) {
@@ -75,6 +75,11 @@ pub fn page(home: &Home, after: Option<AppUid>) -> AppPages {
             Some(PagedApp { uid, records, reports: Vec::new(), keepers: Vec::new() })
         };
         let Some(app) = owned.or_else(from_backup) else { continue };
+        if !namespaces.is_empty()
+            && !app.app().is_some_and(|app| namespaces.contains(&app.spec.context.namespace))
+        {
+            continue;
+        }
         // Encoding the application alone measures its size.
         let single = AppPages { apps: vec![app], more: false };
         // An application that alone exceeds the size of a response is skipped.
@@ -104,6 +109,7 @@ impl PagedApp {
 /// # Errors
 /// A message for the user if the member could not be queried.
 pub async fn ask_apps(
+    shared_state: &crate::fabric::SharedState,
     link: &codeco_transport::PeerConnection,
     window: Window,
     is_wanted: impl Fn(&App) -> bool,
@@ -111,7 +117,9 @@ pub async fn ask_apps(
     let mut found = Vec::new();
     let mut after = window.after;
     for _ in 0..PAGES_MAX {
-        let answer = inspect(link, &InspectRequest::Apps(after)).await.map_err(|e| e.to_string())?;
+        let request =
+            super::orders::with_person(shared_state, link.identity().id, InspectRequest::Apps(after));
+        let answer = inspect(link, &request).await.map_err(|e| e.to_string())?;
         let pages: AppPages = wire::decode(&answer).map_err(|e| format!("its answer cannot be read: {e}"))?;
         let last = pages.apps.last().map(|page| page.uid);
         let wanted = pages.apps.iter().filter_map(|page| Some((page.uid, page.app().filter(&is_wanted)?)));
@@ -136,7 +144,7 @@ pub fn owned_by<'a>(
 
 #[cfg(test)]
 mod tests {
-    use codeco_protocol::ids::{AppName, Namespace};
+    use codeco_protocol::ids::AppName;
     use codeco_protocol::token::Epoch;
 
     use super::*;

@@ -85,6 +85,7 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
         let (own, forgotten) = (&shared_state.own, shared_state.forgotten());
         let peers =
             shared_state.with_views(|views| peer_changes_of(home, own, views, forgotten, &*shared_state));
+        home.set_fleet_rules(shared_state.router.rules.get());
         let inputs = inputs.into_iter().chain([HomeInput::PeerChanges(peers)]).chain(nodes);
         home.handle_all(now, inputs.collect(), out);
         Box::new(|| {})
@@ -111,7 +112,11 @@ pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
 #[must_use]
 pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
     let own_view = own_node_view(shared_state, now);
-    shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now))
+    let mut clusters = shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now));
+    if let Some(rules) = shared_state.router.rules.get() {
+        clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));
+    }
+    clusters
 }
 
 /// Returns the members that could store backups now. Members outside this member's cluster come first.

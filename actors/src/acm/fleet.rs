@@ -200,6 +200,20 @@ pub trait Fleet: Send + Sync + 'static {
     async fn revoke_join_token(&self, id: TokenId) -> Result<bool, String>;
     /// Lists agents whose API other machines can reach, the most useful first.
     fn endpoints(&self) -> Vec<EndpointView>;
+    /// Returns the fleet's rules.
+    fn rules(&self) -> super::api::RulesView;
+    /// Signs and spreads new rules, or their removal.
+    async fn replace_rules(
+        &self,
+        rules: Option<codeco_protocol::api::FleetRules>,
+        dry_run: bool,
+    ) -> Result<super::api::RulesView, ApiError>;
+    /// Reads the audit trail of a node.
+    async fn audit_of(
+        &self,
+        node: String,
+        query: super::api::AuditQuery,
+    ) -> Result<Vec<super::api::AuditEntry>, ApiError>;
     /// Certificates of all members known.
     async fn certs(&self, filter: Filter) -> Result<List<CertView>, ApiError>;
     /// Revokes a member, named as `CLUSTER/NODE` or by its id, or one certificate, named by its serial

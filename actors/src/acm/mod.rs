@@ -12,6 +12,7 @@
 //! | [`answers`] | a member's answers to API requests |
 //! | [`home`] | the home actor: recovery and effects |
 //! | [`serve`] | the API server of a member |
+//! | [`orders`] | the orders that members give each other |
 //! | [`apps`] | transfer of a home's applications to other members |
 //! | [`clusters`] | clusters as their leads describe them |
 //! | [`metrics`] | clusters and applications for Prometheus |
@@ -30,4 +31,5 @@ pub mod duplicates;
 pub mod fleet;
 pub mod home;
 pub mod metrics;
+pub mod orders;
 pub mod serve;

@@ -9,7 +9,9 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::api::{Access, ApiServer, ApiTokens, AuditTrail, Limits, RefusalReport, Refusals, tls_config};
+use super::api::{
+    Access, ApiServer, ApiTokens, IdentityProvider, Limits, RefusalReport, Refusals, tls_config,
+};
 use super::fleet::Fleet;
 use crate::evidence::NewEvent;
 use crate::process::{Member, Metric, catalog};
@@ -28,21 +30,27 @@ pub fn serve_api(
     slot: Arc<CredentialsSlot>,
     fleet: Arc<dyn Fleet>,
     tokens: Arc<ApiTokens>,
+    provider: Option<Arc<dyn IdentityProvider>>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(JoinHandle<()>, Arc<Refusals>), rustls::Error> {
     let (refusals, reports) = Refusals::new();
     let refusals = Arc::new(refusals);
     tokio::spawn(report_api_refusals(reports, Arc::clone(&refusals), Arc::clone(member)));
-    let name =
-        member.shared_state.own.cluster().map_or(member.name.clone(), |c| format!("{c}/{}", member.name));
     let access = Access {
         tokens,
         own: member.shared_state.own.id,
         clock: member.shared_state.transport.clock().clone(),
-        audit: AuditTrail::new(&member.state.join("audit")),
+        audit: Arc::clone(&member.audit),
+        provider,
     };
-    let server =
-        ApiServer::new(tls_config(slot)?, fleet, access, Arc::clone(&refusals), Limits::default(), name);
+    let server = ApiServer::new(
+        tls_config(slot)?,
+        fleet,
+        access,
+        Arc::clone(&refusals),
+        Limits::default(),
+        member.full_name(),
+    );
     let stopped = async move {
         // A dropped sender also stops the server.
         let _ = stop.wait_for(|stop| *stop).await;

@@ -107,6 +107,19 @@ pub enum InspectRequest {
     /// Starts a command in a replica, or fetches more of its output; answered with an
     /// [`ExecView`](codeco_protocol::api::ExecView) in JSON.
     Exec(ReplicaId, ExecStep),
+    /// Returns the fleet's rules as the authority signed them. Any member may ask.
+    Rules,
+    /// A request that a person made through the sender's API.
+    ForPerson {
+        /// The proof of the person's token, made for the sender.
+        proof: String,
+        /// The request, encoded. Bytes keep a sender from nesting it without bound.
+        request: Vec<u8>,
+    },
+    /// Reads the member's audit trail with a query in JSON, as JSON.
+    Audit(String),
+    /// A hub's order to a home to delete one of its applications.
+    Delete(Namespace, AppName),
 }
 
 impl WireMessage for InspectRequest {

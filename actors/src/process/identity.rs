@@ -56,6 +56,7 @@ impl TrustUpdater {
         for peer in self.peers_to_ask(member) {
             self.fetch(member, &peer).await;
         }
+        crate::rules::fetch_later(member).await;
         let persisted = self.enforce(member).map_err(|e| e.to_string());
         publish(member, state);
         persisted

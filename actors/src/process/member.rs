@@ -22,11 +22,13 @@ use tokio::sync::mpsc;
 
 use super::metrics::Metric;
 use super::readiness::Readiness;
+use crate::acm::api::{AuditEntry, AuditTrail};
 use crate::evidence::{DecisionLog, EventLog, NewEvent};
 use crate::fabric::SharedState;
 use crate::mailbox::{ActorState, Introspection};
 use crate::netma::NetworkMonitor;
 use crate::process::catalog;
+use crate::rules::RulesStore;
 use crate::supervision::{Event, EventKind};
 use crate::swm::router::ControlRouter;
 
@@ -89,6 +91,8 @@ pub struct Member {
     pub events: EventLog,
     /// The log of placement decisions.
     pub decisions: DecisionLog,
+    /// The audit trail.
+    pub audit: Arc<AuditTrail>,
     /// Replicas that this member has seen running twice.
     pub duplicates: crate::acm::duplicates::DuplicateReplicas,
     /// Its actors.
@@ -148,10 +152,20 @@ impl Member {
         transport_config.life = config.began.0;
         let transport = Transport::bind(transport_config, credentials)?;
         let own = transport.identity();
-        let router = ControlRouter::new(own.clone());
+        let rules = RulesStore::open(&config.state).map_err(|why| MemberError::State {
+            path: config.state.clone(),
+            source: std::io::Error::other(why),
+        })?;
+        let router = ControlRouter::with_rules(own.clone(), rules);
+        let audit = Arc::new(AuditTrail::new(&config.state.join("audit")));
         {
-            let events = events.clone();
-            router.on_refusal(move |from, description| events.record(message_refused(from, description)));
+            let (events, audit, clock) = (events.clone(), Arc::clone(&audit), clock.clone());
+            let name =
+                own.cluster().map_or(config.name.clone(), |cluster| format!("{cluster}/{}", config.name));
+            router.on_refusal(move |from, description| {
+                events.record(message_refused(from, description));
+                audit.record_refusal(&AuditEntry::of_member(clock.now(), name.clone(), from, description));
+            });
         }
         let handler = Arc::clone(&router);
         let limits = codeco_session::Limits {
@@ -193,6 +207,7 @@ impl Member {
             shared_state,
             events,
             decisions,
+            audit,
             duplicates: Default::default(),
             actors,
             readiness,
@@ -205,9 +220,25 @@ impl Member {
             member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
         member.shared_state.publish_fact(&FactKey::Frugal, Fact::Dialable(true));
+        crate::rules::publish_version(&member);
         // An empty change publishes the initial fact.
         member.update(|_| {});
         Ok(Arc::new(member))
+    }
+
+    /// Returns the fleet's rules, as this member has them.
+    #[must_use]
+    pub fn rules(&self) -> &RulesStore {
+        &self.shared_state.router.rules
+    }
+
+    /// Returns the name by which the fleet knows this member: `CLUSTER/NODE`, or that of a hub.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        self.shared_state
+            .own
+            .cluster()
+            .map_or(self.name.clone(), |cluster| format!("{cluster}/{}", self.name))
     }
 
     /// Remembers an application's name, so that events about its replicas can name it.

@@ -20,6 +20,7 @@ use codeco_protocol::wire;
 use codeco_session::Sessions;
 
 use super::actor::CoreMessage;
+use crate::rules::RulesStore;
 use crate::supervision::ChildRef;
 
 /// Timeout of a remote call.
@@ -71,6 +72,8 @@ pub struct ControlRouter {
     lead: RwLock<Option<MemberId>>,
     /// The other clusters whose nodes may give this one work; unset for all.
     accepted_homes: OnceLock<Vec<ClusterName>>,
+    /// The fleet's rules.
+    pub rules: RulesStore,
     cores: OnceLock<Cores>,
     sessions: OnceLock<Sessions>,
     // Identities of the members that have connected, by id.
@@ -87,10 +90,17 @@ impl ControlRouter {
     /// Creates a router without sessions or cores; both are set once they have started.
     #[must_use]
     pub fn new(own: Identity) -> Arc<Self> {
+        Self::with_rules(own, RulesStore::default())
+    }
+
+    /// Like `new`, with the rules that the member has stored.
+    #[must_use]
+    pub fn with_rules(own: Identity, rules: RulesStore) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
             own,
             lead: RwLock::new(None),
             accepted_homes: OnceLock::new(),
+            rules,
             cores: OnceLock::new(),
             sessions: OnceLock::new(),
             directory: RwLock::new(BTreeMap::new()),
@@ -114,9 +124,19 @@ impl ControlRouter {
         let _ = self.accepted_homes.set(clusters);
     }
 
-    fn is_accepted_home(&self, from: &Identity) -> bool {
-        let other = from.cluster().filter(|cluster| Some(*cluster) != self.own.cluster());
-        other.zip(self.accepted_homes.get()).is_none_or(|(cluster, accepted)| accepted.contains(cluster))
+    /// Returns the refusal of a message for the lead from a home that this cluster does not obey. Its signs of
+    /// life pass, or the work that it has here would stop after `lostAfter`.
+    fn refusal_of_home(&self, from: &Identity, message: &ControlMessage) -> Option<&'static str> {
+        let (own, other) = self.own.cluster().zip(from.cluster()).filter(|(own, other)| own != other)?;
+        if message.addressee() != Addressee::Lead || matches!(message, ControlMessage::Watched { .. }) {
+            None
+        } else if self.accepted_homes.get().is_some_and(|accepted| !accepted.contains(other)) {
+            Some("a message of a home whose cluster is not in --accept-homes")
+        } else {
+            let is_refused = self.rules.get().is_some_and(|rules| !rules.accepts_home(own, other));
+            is_refused
+                .then_some("a message of a home whose cluster is not in acceptHomes of the fleet's rules")
+        }
     }
 
     /// The home of applications in this process.
@@ -262,8 +282,8 @@ impl ControlRouter {
                 }
                 continue;
             }
-            if message.addressee() == Addressee::Lead && !self.is_accepted_home(from) {
-                self.refuse(from, "a message of a home whose cluster is not in --accept-homes");
+            if let Some(refusal) = self.refusal_of_home(from, &message) {
+                self.refuse(from, refusal);
                 continue;
             }
             if matches!(message, ControlMessage::LeaseGrant { .. }) && self.superseded.load(Ordering::Relaxed)

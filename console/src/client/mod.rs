@@ -13,7 +13,7 @@ use std::time::Duration;
 use codeco_hub::api::{
     ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest,
     ForgetRequest, ForgetResponse, LostView, MaintenanceRequest, NewApiToken, PanicRequest, RebalanceView,
-    RestartRequest, RevokeRequest, TailQuery, TokenRequest, VersionView,
+    RestartRequest, RevokeRequest, RulesRequest, RulesView, SignInView, TailQuery, TokenRequest, VersionView,
 };
 use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
 use codeco_protocol::api::{
@@ -355,6 +355,23 @@ impl Client {
     /// Reads the audit trail of the member that answers.
     pub(crate) fn audit(&self, filter: &AuditQuery) -> Result<List<AuditEntry>, Failure> {
         self.call_json(&Method::GET, &format!("audit{}", query(filter)), &[], None)
+    }
+
+    pub(crate) fn rules(&self) -> Result<RulesView, Failure> {
+        self.call_json(&Method::GET, "rules", &[], None)
+    }
+
+    pub(crate) fn replace_rules(&self, request: &RulesRequest) -> Result<RulesView, Failure> {
+        self.call_json(&Method::POST, "rules", &to_json(request), None)
+    }
+
+    pub(crate) fn sign_in_settings(&self) -> Result<SignInView, Failure> {
+        self.call_json(&Method::GET, "sign-in", &[], None)
+    }
+
+    /// Exchanges the context's token, an ID token, for an API token.
+    pub(crate) fn sign_in(&self) -> Result<NewApiToken, Failure> {
+        self.call_json(&Method::POST, "sign-in", &[], None)
     }
 
     /// Returns `true` if the hub gave the last answer.

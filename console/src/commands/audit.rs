@@ -23,6 +23,9 @@ pub(crate) struct AuditArgs {
     /// Show only the requests of the token with this name.
     #[arg(long)]
     name: Option<String>,
+    /// Show the trail of this node, instead of that of the member that answers.
+    #[arg(long, value_name = "CLUSTER/NODE")]
+    node: Option<String>,
     /// Show only requests newer than this, such as 30m or 2d.
     #[arg(long, value_parser = seconds, value_name = "DURATION")]
     since: Option<u64>,
@@ -45,7 +48,7 @@ fn row(entry: &AuditEntry) -> Vec<Cell> {
     vec![
         Cell::new(rfc3339(entry.at)),
         Cell::maybe(entry.name.as_ref()),
-        Cell::new(entry.from),
+        Cell::maybe(entry.via.clone().or(entry.from.map(|address| address.to_string())).as_ref()),
         Cell::new(result),
         Cell::new(request.trim_end()),
     ]
@@ -54,8 +57,12 @@ fn row(entry: &AuditEntry) -> Vec<Cell> {
 impl AuditArgs {
     pub(super) fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         let since = self.since.map(|seconds| super::now().0.saturating_sub(seconds.saturating_mul(1_000)));
-        let trail =
-            session.client()?.audit(&AuditQuery { name: self.name, since, limit: Some(self.limit) })?;
+        let trail = session.client()?.audit(&AuditQuery {
+            name: self.name,
+            since,
+            limit: Some(self.limit),
+            node: self.node,
+        })?;
         if let Some(as_yaml) = self.output.yaml() {
             return session.write_value(&trail, as_yaml);
         }

@@ -16,6 +16,7 @@ mod explain;
 mod fault;
 mod get;
 mod history;
+mod login;
 mod logs;
 mod manifests;
 mod node;
@@ -25,6 +26,7 @@ mod replica;
 mod report;
 mod restart;
 mod rollout;
+mod rules;
 mod scale;
 mod simulate;
 mod site;
@@ -98,7 +100,12 @@ pub(crate) enum Command {
     /// Manage join tokens for nodes and hubs, and API tokens for users and programs.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Show who changed what and who was refused, at the member that answers.
+    /// Sign in at the fleet's identity provider.
+    Login(login::LoginArgs),
+    /// Show or set who may run what where.
+    #[command(subcommand)]
+    Rules(rules::RulesCommand),
+    /// Show who changed what and who was refused.
     Audit(audit::AuditArgs),
     /// Shut a stolen site out of the fleet.
     #[command(subcommand)]
@@ -161,6 +168,8 @@ impl Command {
             Self::Doctor(args) => args.run(session),
             Self::Logs(args) => args.run(session),
             Self::Token(command) => command.run(session),
+            Self::Login(args) => args.run(session),
+            Self::Rules(command) => command.run(session),
             Self::Audit(args) => args.run(session),
             Self::Site(command) => command.run(session),
             Self::Electorate(command) => command.run(session),

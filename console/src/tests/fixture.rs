@@ -87,8 +87,14 @@ impl Fixture {
             let ahead = offset.load(std::sync::atomic::Ordering::Relaxed);
             codeco_protocol::units::WallTime(TrustClock::system().now().0 + ahead)
         });
-        let audit = codeco_hub::api::AuditTrail::new(&folder.path().join("audit"));
-        let access = codeco_hub::api::Access { tokens: tokens.clone(), own: identity.id, clock, audit };
+        let audit = Arc::new(codeco_hub::api::AuditTrail::new(&folder.path().join("audit")));
+        let access = codeco_hub::api::Access {
+            tokens: tokens.clone(),
+            own: identity.id,
+            clock,
+            audit,
+            provider: None,
+        };
         let server = ApiServer::new(tls, fleet.clone(), access, refusals.clone(), limits, "hub".into());
         let ((stop, stopped), (ended_sender, ended)) = (oneshot::channel::<()>(), oneshot::channel());
         runtime.spawn(async move {

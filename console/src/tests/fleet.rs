@@ -279,6 +279,26 @@ fn planned() -> Vec<PlannedReplica> {
 
 #[async_trait]
 impl Fleet for FakeFleet {
+    fn rules(&self) -> codeco_hub::api::RulesView {
+        codeco_hub::api::RulesView::default()
+    }
+
+    async fn replace_rules(
+        &self,
+        rules: Option<codeco_protocol::api::FleetRules>,
+        _: bool,
+    ) -> Result<codeco_hub::api::RulesView, ApiError> {
+        Ok(codeco_hub::api::RulesView { rules, ..self.rules() })
+    }
+
+    async fn audit_of(
+        &self,
+        _: String,
+        _: codeco_hub::api::AuditQuery,
+    ) -> Result<Vec<codeco_hub::api::AuditEntry>, ApiError> {
+        Ok(Vec::new())
+    }
+
     async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError> {
         let requested = filter.app.as_ref().map_or("", |app| app.as_str());
         // Two names are special: `never` gets no answer, and `held` waits for `release`.

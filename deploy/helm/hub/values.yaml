@@ -3,6 +3,10 @@
 # The kind of cluster: k3s, microk8s, gke, eks or openshift. docs/install.md says what each changes.
 preset: ""
 
+# For a second hub (docs/install.md): a name of its own, and the Secret whose key `authority` holds the first one's.
+nameOverride: ""
+authoritySecret: ""
+
 image:
   # Built from deploy/images/Containerfile, target hub; where your cluster pulls it from.
   repository: codeco-hub

@@ -30,9 +30,8 @@ exposeApi: false
 ownNodeOnly: true
 
 # Further settings of the agents, by the names that `codeco agent --help` lists, such as CODECO_CLUSTER_LABELS: tier=edge.
-settings:
-  # For how long an agent may be away, as while it is updated, until what its node runs is started elsewhere.
-  CODECO_LEASE_MS: "30000"
+# The chart has its own defaults for CODECO_LEASE_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
+settings: {}
 
 # Pods that are not replicas of applications (docs/scheduler.md).
 pods:

@@ -19,6 +19,7 @@ use codeco_protocol::api::{AppPhase, AppView, ReplicaView, rfc3339};
 use codeco_protocol::ids::{AppName, MemberId, Namespace};
 use codeco_protocol::units::{BootTime, Micros};
 use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use kube::api::{Api, DynamicObject};
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
@@ -37,6 +38,8 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 const WATCH_BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// Delay before the controller restarts after a failure.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of objects that are reconciled at once.
+const CONCURRENT_OBJECTS_MAX: usize = 8;
 /// Maximum number of objects served.
 const OBJECTS_MAX: usize = 16_384;
 /// Delay before retrying an apply that was refused temporarily: an application of that name was still being
@@ -197,7 +200,7 @@ impl Controller {
                 self.upsert(object);
             }
             Event::InitDone => {
-                let listed = self.relisted.take().unwrap_or_default();
+                let listed = BTreeSet::from_iter(self.relisted.take().unwrap_or_default());
                 self.objects.retain(|key, _| listed.contains(key));
             }
             Event::Apply(object) => self.upsert(object),
@@ -249,47 +252,59 @@ impl Controller {
         };
         // A warning means that a home is unreachable, so an application that is not listed may still exist.
         let is_list_complete = apps.warnings.is_empty();
-        let (apps, replicas) = (apps.items, replicas.items);
-        let (hub_id, alive) = (self.server.hub_id, (self.server.alive_members)());
+        let mut by_name: BTreeMap<(&str, &str), (&AppView, Vec<ReplicaView>)> = apps
+            .items
+            .iter()
+            .map(|app| ((app.namespace.as_str(), app.name.as_str()), (app, Vec::new())))
+            .collect();
+        for replica in &replicas.items {
+            if let Some((_, own)) = by_name.get_mut(&(replica.namespace.as_str(), replica.app.as_str())) {
+                own.push(replica.clone());
+            }
+        }
+        let (server, recorder, alive) = (&self.server, &self.recorder, (self.server.alive_members)());
+        let mut steps = FuturesUnordered::new();
         for ((namespace, name), tracked) in &mut self.objects {
+            if steps.len() == CONCURRENT_OBJECTS_MAX {
+                steps.next().await;
+            }
             // Check the Lease for each object, because reconciling one may take a while.
             let holds_lease = self.lease_expiry.borrow().is_some_and(|until| boot_now() < until);
-            let context = ClaimContext { hub_id, holds_lease, alive: &alive };
-            let app =
-                apps.iter().find(|app| app.namespace.as_str() == namespace && app.name.as_str() == name);
-            let has_finalizer = tracked.object.finalizers().iter().any(|name| name == FINALIZER);
-            let is_deleted = tracked.object.metadata.deletion_timestamp.is_some();
-            let was_applied = matches!(tracked.applied, Some((_, Ok(()))));
+            let context = ClaimContext { hub_id: server.hub_id, holds_lease, alive: &alive };
+            let listed = by_name.get(&(namespace.as_str(), name.as_str()));
+            let (app, replicas) =
+                (listed.map(|(app, _)| *app), listed.map_or(&[][..], |(_, replicas)| replicas));
             let action = context.action(&tracked.object, app);
-            // For an unlisted application, `serve_one` would remove the finalizer or apply the spec again.
-            // Neither is right while the application may exist at an unreachable home.
-            let may_exist_unlisted = action == ClaimAction::Serve
-                && app.is_none()
-                && !is_list_complete
-                && (is_deleted || was_applied)
-                && may_have_unlisted(fleet.as_ref(), namespace, name).await;
-            let step = async {
-                match action {
+            steps.push(async move {
+                let has_finalizer = tracked.object.finalizers().iter().any(|name| name == FINALIZER);
+                let is_deleted = tracked.object.metadata.deletion_timestamp.is_some();
+                let was_applied = matches!(tracked.applied, Some((_, Ok(()))));
+                // For an unlisted application, `serve_one` would remove the finalizer or apply the spec again.
+                // Neither is right while the application may exist at an unreachable home.
+                let may_exist_unlisted = action == ClaimAction::Serve
+                    && app.is_none()
+                    && !is_list_complete
+                    && (is_deleted || was_applied)
+                    && may_have_unlisted(server.fleet.as_ref(), namespace, name).await;
+                let step = match action {
                     ClaimAction::Ignore => Ok(()),
                     // Only other finalizers hold the object, and it was never applied to the fleet.
                     _ if is_deleted && !has_finalizer => Ok(()),
                     // Add the finalizer before applying, or a deletion in between would leave the replicas
                     // running.
-                    ClaimAction::Claim => claim_object(&self.server.client, &tracked.object, hub_id).await,
+                    ClaimAction::Claim => claim_object(&server.client, &tracked.object, server.hub_id).await,
                     ClaimAction::Serve if may_exist_unlisted => Ok(()),
-                    ClaimAction::Serve => {
-                        serve_one(&self.server, &self.recorder, tracked, app, &replicas).await
-                    }
+                    ClaimAction::Serve => serve_one(server, recorder, tracked, app, replicas).await,
                     ClaimAction::WriteStatus => {
-                        write_status_for_absent_hub(&self.server, &self.recorder, tracked, app, &replicas)
-                            .await
+                        write_status_for_absent_hub(server, recorder, tracked, app, replicas).await
                     }
+                };
+                if let Err(error) = step {
+                    tracing::debug!(namespace, name, error, "reconciliation failed; will retry");
                 }
-            };
-            if let Err(error) = step.await {
-                tracing::debug!(namespace, name, error, "reconciliation failed; will retry");
-            }
+            });
         }
+        while steps.next().await.is_some() {}
     }
 }
 
@@ -338,9 +353,11 @@ async fn serve_one(
                 {
                     Ok(())
                 }
-                // The spec was refused. Only a conflict is temporary and worth a retry.
+                // The spec was refused. A conflict ends, and the fleet's rules may change.
                 Err(error) if (400..500).contains(&error.status) => {
-                    tracked.retry_at = (error.status == CONFLICT).then(|| boot_now() + CONFLICT_RETRY);
+                    let may_pass = error.status == CONFLICT
+                        || error.body.code == codeco_protocol::api::codes::RULES_REFUSED.as_str();
+                    tracked.retry_at = may_pass.then(|| boot_now() + CONFLICT_RETRY);
                     Err(error.body.message)
                 }
                 // The fleet failed: restore the state, so that the apply is still due.
@@ -356,17 +373,16 @@ async fn serve_one(
         return Ok(());
     }
     let now = rfc3339(wall_now());
-    let app_replicas = replicas_of(app, replicas);
     let status = match (&tracked.applied, app) {
         (Some((_, Err(message))), _) => AppStatus::refused(generation, message, &now),
-        (_, Some(app)) => AppStatus::of(generation, app, &app_replicas, &now),
+        (_, Some(app)) => AppStatus::of(generation, app, replicas, &now),
         // The application was deleted by other means, but the object still exists, so apply it again.
         (_, None) => {
             tracked.applied = None;
             return Ok(());
         }
     };
-    write(server, recorder, tracked, status, &app_replicas).await
+    write(server, recorder, tracked, status, replicas).await
 }
 
 /// Writes the status of an object whose hub is unreachable. Changes to its spec wait, because only that hub
@@ -380,11 +396,10 @@ async fn write_status_for_absent_hub(
 ) -> Result<(), String> {
     let generation = tracked.object.metadata.generation.unwrap_or_default();
     let now = rfc3339(wall_now());
-    let app_replicas = replicas_of(app, replicas);
     let status = match (app, &tracked.written_status) {
         // The spec has not changed since the last status, so the fleet's view is up to date.
         (Some(app), Some(written)) if written.observed_generation == generation => {
-            AppStatus::of(generation, app, &app_replicas, &now)
+            AppStatus::of(generation, app, replicas, &now)
         }
         (_, written) => {
             let hub = claimed_by(&tracked.object).unwrap_or_default();
@@ -393,14 +408,7 @@ async fn write_status_for_absent_hub(
             AppStatus::waiting(written.as_ref(), generation, &message, &now)
         }
     };
-    write(server, recorder, tracked, status, &app_replicas).await
-}
-
-fn replicas_of(app: Option<&AppView>, replicas: &[ReplicaView]) -> Vec<ReplicaView> {
-    let belongs_to_app = |replica: &&ReplicaView| {
-        app.is_some_and(|app| replica.namespace == app.namespace && replica.app == app.name)
-    };
-    replicas.iter().filter(belongs_to_app).cloned().collect()
+    write(server, recorder, tracked, status, replicas).await
 }
 
 /// Writes the status if it has changed, and records events for the changes.

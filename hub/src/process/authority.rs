@@ -21,8 +21,9 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{
     Ca, ChainSummary, JoinGrant, JoinHandler, JoinRefusal, JoinRequest, KeyHash, REVOCATIONS_MAX, Registrar,
-    RenewGrant, RenewHandler, RenewRequest, RenewRequester, Revocation, RevocationTarget, SignedTrust,
-    SpiffeId, TokenId, Trust, TrustClock, TrustList, Validity, certificate_pem, read_private, write_private,
+    RenewGrant, RenewHandler, RenewRequest, RenewRequester, Revocation, RevocationTarget, SignedRules,
+    SignedTrust, SpiffeId, TokenId, Trust, TrustClock, TrustList, Validity, certificate_pem, read_private,
+    write_private,
 };
 
 use super::HubError;
@@ -302,6 +303,10 @@ impl CertAuthority for Authority {
         let root = inner.next.as_ref().map(|next| next.certificate().to_vec());
         self.publish_list(&inner, |list| list.roots.extend(root))?;
         Ok(true)
+    }
+
+    fn sign_rules(&self, version: u64, text: String) -> Result<SignedRules, String> {
+        SignedRules::sign(version, text, &self.ca()).map_err(|e| e.to_string())
     }
 
     fn handover(&self) -> Handover {

@@ -31,16 +31,38 @@ pub struct AdminAccess {
 /// File name of [`AdminAccess`] within the hub's state.
 pub const ADMIN_FILE: &str = "admin.json";
 
+fn read_from_earlier_run(path: PathBuf) -> Result<String, HubError> {
+    std::fs::read_to_string(&path).map_err(|error| {
+        let detail = format!("{error}; the hub writes it when it first runs");
+        HubError::State { path, detail }
+    })
+}
+
 /// Reads the text of [`AdminAccess`] from the state folder of a hub that has run before.
 ///
 /// # Errors
 /// [`HubError::State`].
 pub fn read_access(config: &HubConfig) -> Result<String, HubError> {
-    let path = config.state.join(ADMIN_FILE);
-    std::fs::read_to_string(&path).map_err(|error| {
-        let detail = format!("{error}; the hub writes it when it first runs");
-        HubError::State { path, detail }
-    })
+    read_from_earlier_run(config.state.join(ADMIN_FILE))
+}
+
+/// Reads the authority of a hub that has run before, with its key.
+///
+/// # Errors
+/// [`HubError::State`].
+pub fn read_authority(config: &HubConfig) -> Result<String, HubError> {
+    read_from_earlier_run(config.ca.join("ca.pem"))
+}
+
+/// Reads another hub's authority. It goes through a private copy, because a mounted Secret is open to the group.
+fn import_authority(from: &Path, folder: &Path) -> Result<Ca, HubError> {
+    let failed = |detail: String| HubError::State { path: from.to_owned(), detail };
+    let copy = folder.join("imported.pem");
+    let text = codeco_protocol::text::read_file(from, 64 << 10).map_err(|e| failed(e.to_string()))?;
+    codeco_transport::identity::write_private(&copy, text.as_bytes()).map_err(|e| failed(e.to_string()))?;
+    let ca = Ca::load(&copy);
+    std::fs::remove_file(&copy).map_err(|e| failed(e.to_string()))?;
+    ca.map_err(|e| failed(format!("expected the output of --print-authority: {e}")))
 }
 
 pub(super) struct HubIdentity {
@@ -59,7 +81,10 @@ pub(super) fn establish(config: &HubConfig, clock: &TrustClock) -> Result<HubIde
     let ca = if ca_path.exists() {
         Ca::load(&ca_path)?
     } else {
-        let ca = Ca::create(&config.trust_domain, clock.now())?;
+        let ca = match &config.ca_from {
+            Some(from) => import_authority(from, &config.ca)?,
+            None => Ca::create(&config.trust_domain, clock.now())?,
+        };
         ca.save(&ca_path)?;
         ca
     };

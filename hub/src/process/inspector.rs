@@ -1,14 +1,11 @@
 //! The hub's answers to inspection requests, which members send to each other directly: renewing a
-//! certificate, listing applications, and forgetting a member.
+//! certificate and forgetting a member.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use codeco_actors::acm::apps::page;
-use codeco_actors::acm::home::HomeRef;
 use codeco_actors::fabric::{InspectRequest, Inspector, LinksMessage};
 use codeco_actors::supervision::ChildRef;
-use codeco_actors::swm::actor::ask;
 use codeco_protocol::ids::Identity;
 use codeco_transport::identity::{Registrar, TrustClock, Validity};
 
@@ -16,7 +13,6 @@ pub(super) struct HubInspector {
     pub(super) registrar: Registrar,
     pub(super) clock: TrustClock,
     pub(super) certificate_life: Duration,
-    pub(super) home: HomeRef,
     pub(super) identity: Identity,
     pub(super) links: ChildRef<LinksMessage>,
 }
@@ -31,12 +27,6 @@ impl Inspector for HubInspector {
                 let ca = self.registrar.ca();
                 let issued = ca.issue(&signing_request, from, validity).map_err(|e| e.to_string())?;
                 Ok(issued.der)
-            }
-            // One page of the list; `after` marks the end of the previous page.
-            InspectRequest::Apps(after) => {
-                let reply = ask(&self.home, move |home, _, _| page(home, after)).await;
-                let pages = reply.map_err(|e| e.to_string())?;
-                codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
             // Forgetting removes a member permanently, so only this hub itself may ask for it.
             InspectRequest::Forget(member) if *from == self.identity => self

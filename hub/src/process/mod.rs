@@ -18,6 +18,7 @@ use codeco_actors::acm::api::{ApiTokens, ApiTokensError, Refusals};
 use codeco_actors::acm::clusters::update_home;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
+use codeco_actors::acm::orders::OrderGate;
 use codeco_actors::acm::serve::{refusals_metric, serve_api};
 use codeco_actors::evidence::NewEvent;
 use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
@@ -42,7 +43,7 @@ use tokio::sync::mpsc;
 
 use crate::learner::{LearnerConfig, LearnerMessage, TrainingConfig, learner_child};
 use authority::Authority;
-pub use identity::{ADMIN_FILE, AdminAccess, read_access};
+pub use identity::{ADMIN_FILE, AdminAccess, read_access, read_authority};
 pub use options::{HubConfig, HubOptions};
 
 /// Failure to start the hub.
@@ -180,9 +181,11 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
             crate::kubernetes::Server { client, fleet, hub_id: member.shared_state.own.id, alive_members };
         tokio::spawn(server.keep_serving(stopped.clone()))
     });
+    let provider = Arc::new(crate::oidc::Verifier::new(Arc::clone(&member)));
     // `refusals` counts the API's refusals, for the metrics.
-    let (api_server, refusals) = serve_api(&member, api, slot, fleet, tokens, stopped.clone())
-        .map_err(|e| HubError::Tls(e.to_string()))?;
+    let (api_server, refusals) =
+        serve_api(&member, api, slot, fleet, tokens, Some(provider), stopped.clone())
+            .map_err(|e| HubError::Tls(e.to_string()))?;
     let samples = samples(Arc::clone(&member), home, refusals);
     let health =
         tokio::spawn(serve_health(http, member.readiness.clone(), samples, wait_for_stop(stopped).boxed()));
@@ -314,12 +317,12 @@ fn build_supervision_tree(
         registrar: registrar.clone(),
         clock: keys.clock.clone(),
         certificate_life: config.certificate_life,
-        home: home_ref.clone(),
         identity: member.shared_state.own.clone(),
         links: links_ref,
     };
+    let gate = OrderGate { member: Arc::clone(member), tokens: Arc::clone(tokens), inner: inspector };
     // Cannot fail: this process builds only one tree.
-    let _ = member.shared_state.inspector.set(Arc::new(inspector));
+    let _ = member.shared_state.inspector.set(Arc::new(gate));
     let (tokens, _) = tokens_child(member, tokens, policy);
     let acm = supervisor("acm", vec![home, clusters, tokens]);
     let mut children = vec![links, identity, netma, acm.into_child(policy)];
@@ -356,6 +359,13 @@ impl Keys {
                 object: member.name.clone(),
                 message: description.to_owned(),
             });
+        }
+        // A member that joins after a hand-over trusts only the new authority, so that one signs the rules too.
+        let ca = self.authority.ca();
+        if ca.key_hash() == self.authority.trust().active()
+            && let Some(rules) = member.rules().signed().filter(|rules| !rules.is_signed_by(ca.certificate()))
+        {
+            codeco_actors::rules::adopt(member, self.authority.sign_rules(rules.version + 1, rules.text)?)?;
         }
         let current = self.slot.get();
         let is_from_active_ca = current.ca_key_hash() == self.authority.trust().active();

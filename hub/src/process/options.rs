@@ -32,6 +32,10 @@ pub struct HubOptions {
     #[arg(long)]
     #[serde(skip)]
     pub print_access: bool,
+    /// Print the certificate authority with its private key and exit, for --ca-from of a second hub.
+    #[arg(long)]
+    #[serde(skip)]
+    pub print_authority: bool,
     /// Folder for the hub's persistent state [default: /var/lib/codeco/hub].
     #[arg(long, env = "CODECO_STATE")]
     pub state: Option<PathBuf>,
@@ -39,6 +43,10 @@ pub struct HubOptions {
     /// STATE/ca].
     #[arg(long, env = "CODECO_CA")]
     pub ca: Option<PathBuf>,
+    /// File with the output of another hub's --print-authority. Read at the first start, instead of founding a fleet
+    /// [default: none].
+    #[arg(long, env = "CODECO_CA_FROM", value_name = "FILE")]
+    pub ca_from: Option<PathBuf>,
     /// Name of this hub [default: the host's name].
     #[arg(long, env = "CODECO_HUB_NAME")]
     pub name: Option<String>,
@@ -101,6 +109,8 @@ pub struct HubConfig {
     pub state: PathBuf,
     /// Folder of the authority.
     pub ca: PathBuf,
+    /// File with the authority of another hub, for the first start.
+    pub ca_from: Option<PathBuf>,
     /// Name of this hub.
     pub name: HubName,
     /// UDP address on which members reach the hub.
@@ -173,6 +183,7 @@ impl HubOptions {
         let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/hub".into());
         Ok(HubConfig {
             ca: self.ca.clone().unwrap_or_else(|| state.join("ca")),
+            ca_from: self.ca_from.clone(),
             state,
             name,
             listen: in_family_of(

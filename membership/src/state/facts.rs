@@ -134,6 +134,12 @@ impl View {
         }
     }
 
+    /// Returns the version of the fleet's rules that the member enforces; zero without any.
+    #[must_use]
+    pub fn rules_version(&self) -> u64 {
+        self.fact(&FactKey::Rules).and_then(Fact::as_number).unwrap_or(0)
+    }
+
     /// Returns the address of the member's HTTP API.
     #[must_use]
     pub fn api(&self) -> Option<std::net::SocketAddr> {

@@ -79,7 +79,7 @@ pub(super) async fn serve(
     // Only a hub has a registrar, which admits members, and a certificate authority.
     let fleet =
         Arc::new(MemberFleet { member: Arc::clone(member), home, registrar: None, faults, authority: None });
-    serve_api(member, listener, slot, fleet, tokens, stop)
+    serve_api(member, listener, slot, fleet, tokens, None, stop)
         .map(Some)
         .map_err(|e| AgentError::Api { address, detail: e.to_string() })
 }

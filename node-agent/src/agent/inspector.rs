@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use codeco_actors::acm::apps::page;
 use codeco_actors::evidence::NewEvent;
 use codeco_actors::fabric::{InspectRequest, Inspector, LinksMessage};
 use codeco_actors::process::{Faults, Member, check_up};
@@ -44,13 +43,8 @@ impl Inspector for AgentInspector {
     async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String> {
         let is_same_cluster = from.cluster() == Some(&self.cluster);
         // Read-only views are open to members of any cluster, which fetch them on behalf of their API users.
-        let is_view = matches!(
-            request,
-            InspectRequest::Events
-                | InspectRequest::Decisions(_)
-                | InspectRequest::Actors
-                | InspectRequest::Apps(_)
-        );
+        let is_view =
+            matches!(request, InspectRequest::Events | InspectRequest::Decisions(_) | InspectRequest::Actors);
         if !from.is_hub() && !is_same_cluster && !is_view {
             return Err("only hubs and members of the same cluster are answered".into());
         }
@@ -79,12 +73,6 @@ impl Inspector for AgentInspector {
             }
             InspectRequest::Panic { actor, times } if from.is_hub() => {
                 self.faults.panic(&actor, times).map(|()| Vec::new())
-            }
-            InspectRequest::Apps(after) => {
-                let home = self.member.shared_state.router.home().ok_or("this member has no home yet")?;
-                let pages =
-                    ask(&home, move |home, _, _| page(home, after)).await.map_err(|e| e.to_string())?;
-                codeco_protocol::wire::encode(&pages).map_err(|e| e.to_string())
             }
             // `Unenrol` asks the lead to remove a node, and `Forget` makes this member drop its links to one.
             // An operator's request arrives through a hub or this member's own API. The lead also forwards
@@ -133,6 +121,12 @@ impl Inspector for AgentInspector {
             InspectRequest::Renew { .. } | InspectRequest::Trust | InspectRequest::Life => {
                 Err("certificates are renewed over separate connections".into())
             }
+            // The gate in front of this inspector answers these, unless a proof is nested in another.
+            InspectRequest::Apps(_)
+            | InspectRequest::Rules
+            | InspectRequest::Audit(_)
+            | InspectRequest::Delete(..)
+            | InspectRequest::ForPerson { .. } => Err("a request names one person".into()),
         }
     }
 }

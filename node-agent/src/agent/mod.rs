@@ -16,6 +16,7 @@ mod swm;
 mod watch;
 mod workloads;
 
+use codeco_actors::acm::orders::OrderGate;
 use codeco_actors::process::catalog;
 use codeco_protocol::gossip::FactKey;
 use std::ffi::OsString;
@@ -444,8 +445,9 @@ fn build_supervision_tree(
         rebalancer,
         leave_requested: Arc::clone(&leave_requested),
     };
+    let gate = OrderGate { member: Arc::clone(member), tokens: Arc::clone(tokens), inner: inspector };
     // Set once, as above.
-    let _ = member.shared_state.inspector.set(Arc::new(inspector));
+    let _ = member.shared_state.inspector.set(Arc::new(gate));
 
     let swm = supervisor("swm", Strategy::OneForOne, swm_children);
     let acm = supervisor("acm", Strategy::OneForOne, acm_children);

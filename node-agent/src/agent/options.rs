@@ -183,6 +183,10 @@ pub struct AgentOptions {
     /// [default: 2000].
     #[arg(long, env = "CODECO_LEASE_MS")]
     pub lease_ms: Option<u64>,
+    /// Time in milliseconds for which a node's replicas stay where they are after its agent has stopped in order,
+    /// as for an update. Used while this node is the lead [default: 0, no longer than after a crash].
+    #[arg(long, env = "CODECO_RESTART_GRACE_MS")]
+    pub restart_grace_ms: Option<u64>,
     /// Maximum number of replicas from lost nodes to reschedule per second. Used while this node is the lead
     /// [default: 1000].
     #[arg(long, env = "CODECO_MOVES_PER_SECOND")]
@@ -251,6 +255,8 @@ pub struct AgentConfig {
     pub api_advertise: Option<SocketAddr>,
     /// The other clusters whose nodes may place applications here; `None` for all.
     pub accept_homes: Option<Vec<ClusterName>>,
+    /// Time for which the lead awaits a node whose agent has stopped in order.
+    pub restart_grace: Micros,
     /// UDP addresses of the hubs.
     pub hubs: Hubs,
     /// UDP addresses of other agents in this cluster.
@@ -343,6 +349,10 @@ impl AgentOptions {
         if !(200..=600_000).contains(&lease_ms) {
             return Err(invalid_value("lease-ms", &lease_ms.to_string(), "200 to 600000"));
         }
+        let restart_grace_ms = self.restart_grace_ms.unwrap_or(0);
+        if restart_grace_ms > 600_000 {
+            return Err(invalid_value("restart-grace-ms", &restart_grace_ms.to_string(), "0 to 600000"));
+        }
         let wall_clock_off_by = self.wall_clock_off_by.unwrap_or(0);
         if wall_clock_off_by != 0 && !self.faults {
             let found = wall_clock_off_by.to_string();
@@ -378,6 +388,7 @@ impl AgentOptions {
             http: in_family_of(self.pod_ip, self.http.unwrap_or_else(|| ([127, 0, 0, 1], 7401).into())),
             api: api(self.api.as_deref())?.map(|api| in_family_of(self.pod_ip, api)),
             api_advertise: self.api_advertise,
+            restart_grace: Micros::from_millis(restart_grace_ms),
             accept_homes: accept_homes(&self.accept_homes)?,
             hubs: Hubs::new(&self.hubs),
             peers: self.peers.clone(),

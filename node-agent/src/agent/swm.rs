@@ -98,13 +98,16 @@ pub(super) fn restore_elector(
     lead_config.uplink = config.uplink;
     lead_config.moves_per_second = config.moves_per_second;
     lead_config.plan_within = PLAN_WITHIN;
+    lead_config.restart_grace = config.restart_grace;
     // The wall time at which this machine booted, in milliseconds.
     lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     // The seed mixes the upper half of the member id with the time since boot.
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
     let presence = PresenceFeed::new(config, member);
+    let member = Arc::clone(member);
     Arc::new(move || {
         let (path, lead_config, presence) = (path.clone(), lead_config.clone(), Arc::clone(&presence));
+        let member = Arc::clone(&member);
         async move {
             let opened = open(path).await?;
             // Nonces number the requests. Deriving the first from the time since boot sets it apart from
@@ -114,7 +117,11 @@ pub(super) fn restore_elector(
             let (core, outputs) =
                 Elector::recover(elector_config, &opened.records, Incarnation::random(), boot_now())
                     .map_err(|e| format!("{ELECTION_JOURNAL}: {e}"))?;
-            let inputs = vec![ElectorInput::Presence(presence.current()), ElectorInput::Tick];
+            let inputs = vec![
+                ElectorInput::Presence(presence.current()),
+                ElectorInput::Rules(member.rules().get()),
+                ElectorInput::Tick,
+            ];
             Ok(RestoredCore { core, journal: opened.journal, outputs, inputs })
         }
         .boxed()
@@ -638,6 +645,9 @@ fn lead_note(member: &Member, cluster: &ClusterName, note: LeadNote) -> NewEvent
             &replica,
             format!("runs on without the bandwidth of its ASSURED channels: {link}"),
         ),
+        LeadNote::ChangeRefused(replica, rule) => {
+            replica_event(Warning, "ChangeRefused", &replica, format!("it keeps its version: {rule}"))
+        }
         LeadNote::Ignored(message) => cluster_event(Warning, "MessageIgnored", message),
     }
 }

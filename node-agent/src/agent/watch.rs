@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -187,7 +188,7 @@ impl LinksObserver for AgentWatcher {
 }
 
 /// Builds the actor that passes each change of lead to the ledger and the router, and the published
-/// electorate to the elector.
+/// electorate and the fleet's rules to the elector.
 pub(super) fn follow_lead(
     watcher: &Arc<AgentWatcher>,
     member: &Arc<Member>,
@@ -201,7 +202,14 @@ pub(super) fn follow_lead(
     let last_sent = Arc::new(Mutex::new(None));
     let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
     let triggers = vec![member.shared_state.subscribe_fleet_changes()];
+    let rules_sent = AtomicU64::new(0);
     change_driven_child("follow-lead", policy, interval, triggers, move || {
+        let version = member.rules().version();
+        if rules_sent.load(Ordering::Relaxed) != version
+            && elector.try_send(CoreMessage::Input(ElectorInput::Rules(member.rules().get()))).is_ok()
+        {
+            rules_sent.store(version, Ordering::Relaxed);
+        }
         presence.update(&ledger, &elector);
         let (watcher, member) = (Arc::clone(&watcher), Arc::clone(&member));
         let (ledger, elector, last_sent) = (ledger.clone(), elector.clone(), Arc::clone(&last_sent));

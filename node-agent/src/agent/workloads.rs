@@ -194,7 +194,11 @@ impl Workloads {
             tracing::warn!(%replica, %error, "an expired run could not be removed");
         }
         self.prepare(&workload).await;
-        match self.runtime.start(workload.clone()).await {
+        let mut confined = workload.clone();
+        if self.member.rules().get().is_some_and(|rules| !rules.is_privileged(&workload.spec.namespace)) {
+            self.runtime.confine(&mut confined);
+        }
+        match self.runtime.start(confined).await {
             Ok(()) => {
                 self.update_run(&replica, token, |run| run.since = wall_now());
                 None

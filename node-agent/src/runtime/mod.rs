@@ -97,6 +97,9 @@ pub trait Runtime: Send + Sync {
         Micros::ZERO
     }
 
+    /// Holds a workload to the pod security standard `baseline`, where its pod spec alone does not.
+    fn confine(&self, _workload: &mut Workload) {}
+
     /// Returns `true` if the runtime itself enforces CPU and memory limits.
     fn sets_limits(&self) -> bool {
         false

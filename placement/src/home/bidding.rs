@@ -357,7 +357,7 @@ impl Home {
             let (demand, service) =
                 app.pin(key).is_none_or(|pin| pin.cluster == facts.name).then(|| app.demand(uid, key))??;
             // A demand may cause preemption, so do not send it to a cluster that the selector excludes.
-            let is_selected = facts.missing_label(service).is_none();
+            let is_selected = self.is_selected(app, service, facts);
             is_selected.then(|| Demand { rules: self.rules_for(app, key, service, facts), ..demand })
         };
         keys.iter().filter_map(demand).collect()

@@ -114,7 +114,7 @@ impl Home {
         if chosen.len() >= KEEPERS {
             return;
         }
-        let (list, outside) = (&self.keepers.list, &self.peers.overview.outside);
+        let (list, outside) = (&self.allowed_keepers(app, &self.keepers.list), &self.peers.overview.outside);
         let mut ring: Vec<MemberId> =
             list.iter().filter(|member| outside.contains(member)).copied().collect();
         let first = if ring.len() <= FEW_CANDIDATES_MAX {

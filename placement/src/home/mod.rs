@@ -18,6 +18,7 @@ mod bidding;
 mod brake;
 mod constraints;
 mod contact;
+mod fleet_rules;
 mod history;
 mod index;
 mod inquiry;
@@ -510,6 +511,7 @@ pub struct Home {
     history: history::History,
     nodes: pins::Nodes,
     wall: waves::WallClock,
+    fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     /// Time of the next inquiry to keepers.
     next_inquiry: BootTime,
     /// Time of the next announcement of take-overs to leads.
@@ -548,6 +550,7 @@ impl Home {
             history: history::History::default(),
             nodes: pins::Nodes::new(),
             wall: waves::WallClock::default(),
+            fleet_rules: None,
             next_inquiry: BootTime(0),
             next_announcement: BootTime(0),
         };

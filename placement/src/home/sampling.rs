@@ -60,7 +60,7 @@ impl Home {
         }
         let mut bidders = Vec::new();
         for (service, needed) in kinds.into_values() {
-            bidders.extend(self.sample_for(service, needed.max(self.config.bidders_max), &mut rng));
+            bidders.extend(self.sample_for(app, service, needed.max(self.config.bidders_max), &mut rng));
         }
         let pinned: BTreeSet<_> = keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
         let pinned = pinned.into_iter().filter_map(|name| self.clusters.get(name));
@@ -70,10 +70,16 @@ impl Home {
     }
 
     /// Draws about `count` clusters among those that may run a service.
-    fn sample_for(&self, service: &ServiceSpec, count: usize, rng: &mut fastrand::Rng) -> Vec<&ClusterFacts> {
+    fn sample_for(
+        &self,
+        app: &App,
+        service: &ServiceSpec,
+        count: usize,
+        rng: &mut fastrand::Rng,
+    ) -> Vec<&ClusterFacts> {
         let open: Vec<_> = self.open_clusters().collect();
         let selected: Vec<_> =
-            open.iter().copied().filter(|facts| facts.missing_label(service).is_none()).collect();
+            open.iter().copied().filter(|facts| self.is_selected(app, service, facts)).collect();
         // If no cluster matches, a round still runs, so that its decision explains the mismatch.
         if open.len() <= count || selected.is_empty() {
             return draw(open, count, rng);
@@ -98,7 +104,7 @@ impl Home {
         let Some(service) = app.service(service).filter(|_| self.is_fleet_large()) else {
             return unasked.cloned().collect();
         };
-        let selected = unasked.filter(|facts| facts.missing_label(service).is_none()).collect();
+        let selected = unasked.filter(|facts| self.is_selected(app, service, facts)).collect();
         let mut rng = fastrand::Rng::with_seed(self.config.seed ^ bidding.request);
         draw(selected, SMALL_FLEET_MAX, &mut rng).into_iter().cloned().collect()
     }

@@ -74,9 +74,10 @@ impl Home {
                     (.., Some(BidLine { answer: Err(reason), .. })) => because(reason),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
-                // A veto takes precedence; the constraints on spread and uplinks count only if nothing else
+                // A veto and the fleet's rules take precedence; the constraints on spread and uplinks count only if nothing else
                 // applies.
-                let exclusion = veto.clone().map(FilterReason::Other).or(exclusion);
+                let barred = veto.clone().or_else(|| self.rule_against(app, service, &facts.name));
+                let exclusion = barred.map(FilterReason::Other).or(exclusion);
                 let exclusion = exclusion
                     .or_else(|| self.cluster_filter_reason(app, key, service, facts, bidding.is_plan()));
                 Site {

@@ -36,6 +36,8 @@ pub struct LeadConfig {
     /// The time that replicas on a drained node wait for a plan, a set of moves computed for the whole
     /// cluster; zero without a planner.
     pub plan_within: Micros,
+    /// The time for which a node is awaited after its agent has announced that it stops, as for an update.
+    pub restart_grace: Micros,
 }
 
 impl LeadConfig {
@@ -53,6 +55,7 @@ impl LeadConfig {
             uplink: None,
             moves_per_second: MOVES_PER_SECOND,
             plan_within: Micros(0),
+            restart_grace: Micros(0),
         }
     }
 }
@@ -138,6 +141,8 @@ pub enum LeadNote {
     /// An adopted copy keeps running without the bandwidth that its channels guarantee, because the named
     /// link is full.
     Unassured(ReplicaId, String),
+    /// A replica keeps its version, because the new one breaks the given rule of the fleet.
+    ChangeRefused(ReplicaId, String),
     /// A message of an older lead or an older epoch was ignored.
     Ignored(String),
     /// A copy is stopped because its home has been silent beyond its limit.

@@ -15,6 +15,7 @@ mod clones;
 mod cold_start;
 mod constraints;
 mod contact;
+mod fleet_rules;
 mod forget;
 mod free_by_node;
 mod handover;
@@ -142,6 +143,7 @@ pub struct Lead {
     inherited_leases_end: BootTime,
     reminders: cold_start::Reminders,
     presence: Presence,
+    fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
 }
@@ -183,6 +185,7 @@ impl Lead {
             inherited_leases_end: BootTime(0),
             reminders: cold_start::Reminders::default(),
             presence: Presence::default(),
+            fleet_rules: None,
             last_return: None,
         };
         for record in records {
@@ -285,6 +288,7 @@ impl Lead {
             member.lease = LeadLease::assumed(now);
             member.reported = None;
             member.rest = rest::NodeRest::Awake;
+            member.has_left = false;
             member.next_fence = now;
             // Even a node lost in an earlier term must report or be waited out again before this lead may
             // decide.

@@ -47,6 +47,16 @@ impl Offer {
     }
 }
 
+fn refused_line(replica: &ReplicaId, reason: String) -> BidLine {
+    BidLine {
+        replica: replica.clone(),
+        answer: Err(reason),
+        filter_reasons: Vec::new(),
+        power: None,
+        cost: None,
+    }
+}
+
 impl Lead {
     pub(super) fn handle_offer(
         &mut self,
@@ -109,9 +119,10 @@ impl Lead {
             return;
         }
         let replica = offer.replica.clone();
-        // A mandate whose name is taken is journalled too, and then handed back like any other.
-        let refusal =
-            self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence);
+        // A mandate that is refused is journalled too, and then handed back like any other.
+        let refusal = self.rule_against_offer(&offer).or_else(|| {
+            self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
+        });
         self.record(offer.into_record(), out);
         self.inherit_checkpoint(&replica, out);
         self.wait_for_first_run(now, &replica, out);
@@ -127,6 +138,13 @@ impl Lead {
         let replica = offer.replica.clone();
         self.wait_out_original_site(now, &replica);
         self.confirm(now, &replica, out);
+        let is_change = self.mandates.get(&replica).is_some_and(|held| {
+            offer.spec.generation > held.spec.generation || offer.context.namespace != held.context.namespace
+        });
+        if let Some(rule) = is_change.then(|| self.rule_against_offer(&offer)).flatten() {
+            out.push(LeadOutput::Note(LeadNote::ChangeRefused(replica.clone(), rule)));
+            return self.report_to_home(now, &replica, out);
+        }
         let Some(mandate) = self.mandates.get_mut(&replica) else { return };
         // The permission is a policy and the token of the copy that it is for. One for an earlier copy does
         // not apply to the current one.
@@ -400,7 +418,10 @@ impl Lead {
                 free_by_node: free_by_node.as_ref(),
                 ..NodeRequest::from_demand(context, &demands[index], &refused)
             };
-            let (node, mut line, is_short) = self.bid(now, &node_request, &scale);
+            let (node, mut line, is_short) = match self.rule_against_demand(context, &demands[index]) {
+                Some(rule) => (None, refused_line(&demands[index].replica, rule), false),
+                None => self.bid(now, &node_request, &scale),
+            };
             // The whole bid carries at most `FILTER_REASONS_MAX` reasons. A demand that is placed again first
             // gives back its share.
             reason_count -= bids[index].take().map_or(0, |(before, _)| before.filter_reasons.len());

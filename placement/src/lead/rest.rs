@@ -123,6 +123,13 @@ impl Lead {
         let calls_all = self.members.iter().any(|(node, m)| m.is_resting() && is_silent(*node, m));
         let mut due = Vec::new();
         for (node, member) in &mut self.members {
+            // An agent that stops in order usually returns, and its copies run on meanwhile.
+            let has_left = presence.of(*node) == Some(Seen::Left);
+            let has_just_left = !std::mem::replace(&mut member.has_left, has_left) && has_left;
+            if has_just_left && !member.lost && self.config.restart_grace > wait_out {
+                let lost_at = now + self.config.restart_grace;
+                member.rest = NodeRest::Called { missing_at: lost_at, lost_at, next_call: now };
+            }
             if let NodeRest::Resting { life, .. } = member.rest
                 && (presence.life_of(*node) != Some(life)
                     || is_silent(*node, member)

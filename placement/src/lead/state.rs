@@ -40,6 +40,8 @@ pub struct Member {
     pub lost: bool,
     /// The time of that loss.
     pub(super) lost_since: Option<BootTime>,
+    /// True if its departure has been noted in this term, so that its grace begins only once.
+    pub(super) has_left: bool,
     /// The sequence position of the message that `held` came from, so that older messages are ignored.
     pub order: ReportOrder,
     // The time at which `Fence`, the request for a report, is next sent.
@@ -199,6 +201,7 @@ impl Member {
             free_at_refusal: None,
             lost: false,
             lost_since: None,
+            has_left: false,
             order: Default::default(),
             next_fence: now,
             rest: NodeRest::Awake,

@@ -646,6 +646,7 @@ mod brake;
 mod contact;
 mod disks;
 mod fairness;
+mod fleet_rules;
 mod handover;
 mod jobs;
 mod leaving;

@@ -168,9 +168,15 @@ codes! {
     REPLICA_NOT_FOUND = "replica-not-found", exit 3: "No such replica is known, or it has no node yet";
         aftermath: "nothing was changed";
         remedy: "`codeco get replicas` lists what runs where".
+    RULES_REFUSED = "rules-refused", exit 4: "The fleet's rules do not allow the application";
+        aftermath: "nothing was changed";
+        remedy: "change what the message names, or ask an admin; `codeco rules show` prints the rules".
     SCENARIO_INVALID = "scenario-invalid", exit 2: "A scenario cannot be read";
         aftermath: "nothing was simulated";
         remedy: "correct the field named; `codeco simulate --list` lists the built-in scenarios".
+    SIGN_IN_FAILED = "sign-in-failed", exit 4: "The identity provider or the hub did not sign the person in";
+        aftermath: "no context was changed";
+        remedy: "run `codeco login` again; an admin checks `signIn` in the fleet's rules".
     SIGNALS = "signals", exit 1: "The process cannot handle signals";
         aftermath: "nothing was started";
         remedy: "raise the limits of the process (open files, threads) and start again".

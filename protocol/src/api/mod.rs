@@ -9,6 +9,7 @@ mod classes;
 pub mod codes;
 mod edge_cluster;
 mod error;
+mod fleet_rules;
 mod load;
 mod locate;
 mod manifest;
@@ -37,6 +38,9 @@ pub use classes::{
 pub use codes::ErrorCode;
 pub use edge_cluster::{EdgeClusterSpec, EdgeClusterStatus, StatusCondition};
 pub use error::ManifestError;
+pub use fleet_rules::{
+    FleetRules, Grant, RULES_BYTES_MAX, RULES_KIND, SignInRule, TOKEN_NAMESPACES_MAX, is_private_url,
+};
 pub use load::{FILE_BYTES_MAX, FILE_DOCUMENTS_MAX, FILE_ERRORS_MAX, load_manifests};
 pub use manifest::{
     API_VERSION, AppSpec, CHANNELS_PER_SERVICE_MAX, Channel, ChannelSettings, CodecoApp, KIND, Metadata,

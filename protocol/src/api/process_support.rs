@@ -11,7 +11,7 @@ const POD_FIELDS: [&str; 3] = ["metadata.name", "metadata.namespace", "spec.node
 /// Volume types that the `process` runtime provides as directories.
 const VOLUMES: [&str; 5] = ["emptyDir", "hostPath", "persistentVolumeClaim", "secret", "configMap"];
 /// Security context fields that the `process` runtime supports.
-const USER_FIELDS: [&str; 3] = ["runAsUser", "runAsGroup", "runAsNonRoot"];
+const USER_FIELDS: [&str; 4] = ["runAsUser", "runAsGroup", "runAsNonRoot", "allowPrivilegeEscalation"];
 const IGNORED_POD_FIELDS: [&str; 8] = [
     "activeDeadlineSeconds",
     "dnsConfig",

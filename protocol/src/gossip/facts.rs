@@ -213,3 +213,18 @@ pub enum Fact {
     /// Energy used by a node and its applications.
     Energy(Box<EnergyFact>),
 }
+
+impl Fact {
+    /// Returns a fact that holds a number, in a kind that every version can decode.
+    #[must_use]
+    pub fn number(number: u64) -> Self {
+        Self::ApiTokens(vec![ApiTokenFact { name: number.to_string(), role: String::new(), sha256: [0; 32] }])
+    }
+
+    /// Reads [`Self::number`].
+    #[must_use]
+    pub fn as_number(&self) -> Option<u64> {
+        let Self::ApiTokens(list) = self else { return None };
+        list.first()?.name.parse().ok()
+    }
+}

@@ -87,6 +87,8 @@ fact_keys! {
     Api = "api", Member;
     /// Hashes of the API tokens that a hub has issued.
     ApiTokens = "api-tokens", Fleet;
+    /// Version of the fleet's rules that the member enforces, if the fleet has ever had any.
+    Rules = "rules", Fleet;
     /// Set to `false` by a member that other clusters cannot dial.
     Dialable = "dialable", Member;
     /// Set by a member that may rest, and lets its peers rest.

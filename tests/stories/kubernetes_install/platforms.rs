@@ -10,6 +10,8 @@ use codeco_tests::{KUBERNETES, Story, story};
 
 pub(crate) const STORIES: &[Story] = &[
     story!(presets_meet_the_rules_of_their_platforms_by_chart_and_by_command, members: 3).needs(&KUBERNETES),
+    story!(second_hub_shares_no_object_with_the_first_and_leases_follow_the_guard, members: 3)
+        .needs(&KUBERNETES),
     story!(installation_asks_the_cluster_first, members: 3).needs(&KUBERNETES),
 ];
 
@@ -51,6 +53,34 @@ fn presets_meet_the_rules_of_their_platforms_by_chart_and_by_command() {
                 _ => {}
             }
         }
+    }
+}
+
+fn second_hub_shares_no_object_with_the_first_and_leases_follow_the_guard() {
+    let stage = Stage::start(0);
+    let values =
+        "nameOverride=codeco-hub-2,authoritySecret=codeco-authority,applications.installDefinition=false";
+    let [first, second] = ["preset=k3s", values].map(|values| documents(&stage.render("hub", values)));
+    for object in &second {
+        let name = &object["metadata"]["name"];
+        assert!(first.iter().all(|other| other["metadata"]["name"] != *name), "{name}");
+    }
+    let pod = pod_of(&second, "StatefulSet");
+    assert_eq!(pod["volumes"][0]["secret"]["secretName"], "codeco-authority");
+    let variable = |pod: &Value, name: &str| {
+        let all = pod["containers"][0]["env"].as_array().unwrap();
+        all.iter().find(|variable| variable["name"] == name).unwrap()["value"].as_str().unwrap().to_owned()
+    };
+    let mount = pod["containers"][0]["volumeMounts"][1]["mountPath"].as_str().unwrap();
+    assert_eq!(variable(pod, "CODECO_CA_FROM"), format!("{mount}/authority"));
+
+    for (values, lease) in
+        [("preset=k3s", "5000"), ("guard.enabled=true", "30000"), ("settings.CODECO_LEASE_MS=2000", "2000")]
+    {
+        let objects = documents(&stage.render("node-agent", values));
+        let found = ["CODECO_LEASE_MS", "CODECO_RESTART_GRACE_MS"]
+            .map(|name| variable(pod_of(&objects, "DaemonSet"), name));
+        assert_eq!(found, [lease, "30000"]);
     }
 }
 

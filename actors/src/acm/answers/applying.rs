@@ -80,6 +80,7 @@ impl MemberFleet {
         }
         warnings.extend(self.infeasibility_warnings(app).await);
         let spec = app_spec(resolved, app, AppUid::random());
+        self.ensure_allowed(&spec)?;
         let nodes = self.nodes_for(&spec);
         let applied = ask(&self.home, move |home, now, out| {
             nodes.into_iter().for_each(|nodes| home.set_nodes(nodes));

@@ -66,6 +66,15 @@ pub trait CertAuthority: Send + Sync + 'static {
     /// # Errors
     /// A message for the user if the change could not be persisted.
     fn rotate(&self) -> Result<bool, String>;
+    /// Signs a version of the fleet's rules.
+    ///
+    /// # Errors
+    /// A message for the user.
+    fn sign_rules(
+        &self,
+        version: u64,
+        text: String,
+    ) -> Result<codeco_transport::identity::SignedRules, String>;
     /// Returns the phase of the hand-over.
     fn handover(&self) -> Handover;
     /// Returns the members that the next step of the hand-over waits for.
@@ -305,7 +314,7 @@ impl MemberFleet {
         Ok(RevokedView { what: description, before: !is_new, trust: self.trust().version() })
     }
 
-    fn require_authority(&self) -> Result<&Arc<dyn CertAuthority>, ApiError> {
+    pub(super) fn require_authority(&self) -> Result<&Arc<dyn CertAuthority>, ApiError> {
         self.authority.as_ref().ok_or_else(|| {
             let message = format!("{} is not a certificate authority", self.member.name);
             error(
@@ -318,7 +327,7 @@ impl MemberFleet {
         })
     }
 
-    fn unavailable(&self, detail: String) -> ApiError {
+    pub(super) fn unavailable(&self, detail: String) -> ApiError {
         let next = "make sure that the authority's folder is writable, and try again";
         error(503, codes::CA_UNAVAILABLE, Some(self.member.name.clone()), detail, next)
     }

@@ -18,6 +18,7 @@ use super::views::AppSnapshot;
 use crate::acm::apps::{Window, ask_apps, owned_by};
 use crate::acm::directory::Directory;
 use crate::acm::fleet::{ApiError, Filter};
+use crate::acm::orders::with_person;
 use crate::clock::boot_now;
 use crate::fabric::{InspectError, InspectRequest, inspect};
 
@@ -88,7 +89,7 @@ impl MemberFleet {
             .with_views(|views| views.get(id).map(|view| (display_name(view), view.age(boot_now()))));
         let (name, age) = known.map_or_else(|| (id.to_string(), 0), |(name, age)| (name, age.0 / 1_000_000));
         let answer = match shared_state.link(id) {
-            Some(link) => ask_apps(&link, window, is_wanted).await,
+            Some(link) => ask_apps(shared_state, &link, window, is_wanted).await,
             None => Err(format!("is not connected, and was last heard {age} s ago")),
         };
         (id, name, answer)
@@ -248,7 +249,7 @@ impl MemberFleet {
         }
         let link =
             shared_state.link(id).ok_or_else(|| InspectError::Unreachable("is not connected".into()))?;
-        inspect(&link, &request).await
+        inspect(&link, &with_person(shared_state, id, request)).await
     }
 
     /// Returns this member's own `items` with fleet-wide names, or nothing if the filter excludes this

@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
-    ErrorCode, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
-    ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView, codes,
+    ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark, ModelView, NodeView,
+    PlanView, ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView, codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, Identity, MemberId, Namespace, NodeName, Role, ServiceName,
@@ -23,7 +23,7 @@ use super::certs::CertAuthority;
 use super::listing::page_by_key;
 use super::node_views::{cluster_views, cordon_condition, node_view};
 use super::views::{AppSnapshot, snapshot};
-use crate::acm::api::{BrakeView, FaultSpec, RebalanceView};
+use crate::acm::api::{AuditEntry, AuditQuery, BrakeView, FaultSpec, RebalanceView, RulesView};
 use crate::acm::apps::Window;
 use crate::acm::directory::own_node_view;
 use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
@@ -271,7 +271,9 @@ impl Fleet for MemberFleet {
 
     async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError> {
         let object = format!("app/{name}");
-        self.ensure_owned(&namespace, &name).await?;
+        if let Err(elsewhere) = self.ensure_owned(&namespace, &name).await {
+            return if self.delete_at_home(namespace, name).await { Ok(()) } else { Err(elsewhere) };
+        }
         let deleted = ask(&self.home, move |home, now, out| home.delete(now, &namespace, &name, out)).await;
         match deleted {
             Ok(Ok(_)) => Ok(()),
@@ -441,6 +443,30 @@ impl Fleet for MemberFleet {
 
     fn endpoints(&self) -> Vec<crate::acm::api::EndpointView> {
         crate::acm::access::endpoints(&self.member.shared_state)
+    }
+
+    fn rules(&self) -> RulesView {
+        self.rules_now()
+    }
+
+    async fn replace_rules(&self, rules: Option<FleetRules>, dry_run: bool) -> Result<RulesView, ApiError> {
+        self.sign_rules(rules, dry_run).await
+    }
+
+    async fn audit_of(&self, node: String, query: AuditQuery) -> Result<Vec<AuditEntry>, ApiError> {
+        let (id, name) = self.find_node(&node)?;
+        let request = InspectRequest::Audit(serde_json::to_string(&query).unwrap_or_default());
+        let answer = self.inspect_node(id, request).await.map_err(|why| why.to_string());
+        answer.and_then(|bytes| serde_json::from_slice(&bytes).map_err(|e| e.to_string())).map_err(|why| {
+            let next = "its trail is in the folder `audit` of its state";
+            error(
+                503,
+                codes::NODE_UNREACHABLE,
+                Some(format!("node/{name}")),
+                format!("node {name}: {why}"),
+                next,
+            )
+        })
     }
 
     async fn create_token(

@@ -59,6 +59,18 @@ impl MemberFleet {
         }
     }
 
+    /// Has another home delete an application, if this member is a hub. Returns `true` if that home accepted.
+    pub(super) async fn delete_at_home(&self, namespace: Namespace, name: AppName) -> bool {
+        let shared_state = &self.member.shared_state;
+        let claims = Directory::read(shared_state, |entries, _| {
+            entries.named(Some(&namespace), &name).map(|(_, app)| app.epoch).max()
+        });
+        let Some(home) = claims.filter(|_| shared_state.own.is_hub()).map(|epoch| epoch.owner) else {
+            return false;
+        };
+        self.inspect_node(home, crate::fabric::InspectRequest::Delete(namespace, name)).await.is_ok()
+    }
+
     /// Fails if a newly created application loses its name to one that another home accepted slightly
     /// earlier.
     pub(super) async fn ensure_name_kept(
@@ -116,7 +128,7 @@ impl MemberFleet {
         };
         let taken =
             ask(&self.home, move |home, now, out| home.take_over(now, found.uid, &found.app, out)).await;
-        let next = "`codeco get apps -o wide` names the home of each application";
+        let next = "`codeco get apps -o yaml` names its home; `codeco delete` ends it there";
         taken.map_err(|e| unavailable(&e))?.map_err(|why| refused(&why.to_string(), next))
     }
 

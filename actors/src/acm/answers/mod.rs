@@ -16,6 +16,7 @@
 //! | `brakes` | releasing brakes |
 //! | `rebalancing` | moving running copies to better nodes |
 //! | `certs` | certificates, revocation, the authority |
+//! | `rules` | the fleet's rules |
 //! | `naming` | names that are unique in the whole fleet |
 
 mod applying;
@@ -34,6 +35,7 @@ mod planning;
 mod rebalancing;
 mod removal;
 mod replicas;
+mod rules;
 mod stuck;
 mod versions;
 mod views;

@@ -32,6 +32,7 @@ impl MemberFleet {
             error(503, codes::HOME_UNAVAILABLE, object.clone(), message, "plan again; nothing was changed")
         };
         // An application that an apply would refuse is not planned either.
+        self.ensure_allowed(&spec)?;
         self.ensure_owned(&namespace, &name).await?;
         let (nodes, new_manifest) =
             (self.nodes_for(&spec), serde_json::from_str(&spec.manifest_json).unwrap_or_default());

@@ -73,7 +73,7 @@ impl MemberFleet {
                 return Err(error(503, codes::NODE_UNREACHABLE, object, message, next));
             }
         }
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.revoke_forgotten(id, &name));
         let filter = Filter { cluster: Some(cluster.clone()), ..Filter::default() };
         let others = self.nodes_now(&filter).into_iter().filter(|other| other.id != id);
         for other in others {
@@ -134,7 +134,17 @@ impl MemberFleet {
         };
         let all: Vec<_> =
             leads.chain([(shared_state.own.id, "this member".to_owned())]).map(forget_at).collect();
-        Ok(futures::future::join_all(all).await.into_iter().flatten().collect())
+        let revoked =
+            gone.iter().map(|node| self.revoke_forgotten(node.id, &format!("{cluster}/{}", node.name)));
+        let not_revoked: Vec<_> = revoked.collect();
+        Ok(futures::future::join_all(all).await.into_iter().chain(not_revoked).flatten().collect())
+    }
+
+    /// Revokes a removed node if the fleet has rules, so that its disk cannot return. Returns a warning otherwise.
+    fn revoke_forgotten(&self, id: MemberId, name: &str) -> Option<String> {
+        self.member.rules().get()?;
+        let why = self.revoke_target(&id.to_string()).err()?.body.message;
+        Some(format!("node {name} can return, because {why}: run `codeco cert revoke {id}` at a hub"))
     }
 
     /// Returns the voters of a cluster as its lead reports them, each with `true` if it is alive.

@@ -3,6 +3,7 @@
 //! Entries are lines of JSON in numbered files that are only appended to. Changes have files of their own, so
 //! that no flood of reads or refusals pushes them out.
 
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
@@ -10,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use codeco_protocol::ids::Identity;
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +24,10 @@ const FILES_MAX: usize = 16;
 /// Default and maximum number of entries in an answer.
 const ENTRIES_DEFAULT: u32 = 100;
 const ENTRIES_MAX: u32 = 10_000;
+/// Time within which a repeated refusal of a member is left out, in milliseconds. Members repeat by themselves.
+const REPEAT_MS: u64 = 60_000;
+/// Maximum number of different refusals of members within that time.
+const REFUSALS_MAX: usize = 1_024;
 
 /// One request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,8 +43,12 @@ pub struct AuditEntry {
     /// Role of that token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<ApiRole>,
-    /// The client's address.
-    pub from: IpAddr,
+    /// The member that sent it, if it did not come through this member's API.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
+    /// The client's address; absent for a member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<IpAddr>,
     /// Method and path.
     pub request: String,
     /// The objects that its body names.
@@ -51,6 +61,27 @@ pub struct AuditEntry {
     pub status: Option<u16>,
 }
 
+impl AuditEntry {
+    /// Returns the entry for a request of another member that was refused.
+    #[must_use]
+    pub fn of_member(at: WallTime, member: String, sender: &Identity, request: &str) -> Self {
+        let via = Some(sender.to_string().trim_start_matches('/').to_owned());
+        let (request, objects) = (request.to_owned(), Vec::new());
+        Self {
+            at,
+            member,
+            name: None,
+            role: None,
+            via,
+            from: None,
+            request,
+            objects,
+            allowed: false,
+            status: None,
+        }
+    }
+}
+
 /// Selects entries of the trail.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
@@ -61,6 +92,8 @@ pub struct AuditQuery {
     pub since: Option<u64>,
     /// Maximum number of entries: the newest.
     pub limit: Option<u32>,
+    /// The trail of this node, `CLUSTER/NODE`, instead of that of the member that is asked.
+    pub node: Option<String>,
 }
 
 /// The numbered files of one kind of entries.
@@ -145,6 +178,8 @@ pub struct AuditTrail {
     changes: Series,
     /// Refusals, and reads of manifests and logs.
     access: Series,
+    /// The time at which each sender and request was last recorded as refused.
+    refused: Mutex<BTreeMap<(Option<String>, String), WallTime>>,
 }
 
 impl AuditTrail {
@@ -157,11 +192,22 @@ impl AuditTrail {
     fn with_file_len(folder: &Path, file_len_max: u64) -> Self {
         let series =
             |prefix| Series { folder: folder.to_owned(), prefix, file_len_max, current: Mutex::default() };
-        Self { changes: series("changes"), access: series("access") }
+        Self { changes: series("changes"), access: series("access"), refused: Mutex::default() }
+    }
+
+    /// Appends the refusal of a member, unless it is a repeat.
+    pub(crate) fn record_refusal(&self, entry: &AuditEntry) {
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        refused.retain(|_, at| at.0.abs_diff(entry.at.0) < REPEAT_MS);
+        let key = (entry.via.clone(), entry.request.clone());
+        if refused.len() < REFUSALS_MAX && !refused.contains_key(&key) {
+            refused.insert(key, entry.at);
+            self.record(entry, false);
+        }
     }
 
     /// Appends an entry. A change also goes to the log, so a full disk neither hides it nor stops the API.
-    pub(super) fn record(&self, entry: &AuditEntry, is_change: bool) {
+    pub(crate) fn record(&self, entry: &AuditEntry, is_change: bool) {
         let Ok(line) = serde_json::to_string(entry) else { return };
         if is_change {
             tracing::info!(target: "audit", "{line}");
@@ -175,7 +221,7 @@ impl AuditTrail {
     }
 
     /// Returns the newest matching entries, oldest first. Blocks.
-    pub(super) fn read(&self, query: &AuditQuery) -> Vec<AuditEntry> {
+    pub(crate) fn read(&self, query: &AuditQuery) -> Vec<AuditEntry> {
         let limit = query.limit.unwrap_or(ENTRIES_DEFAULT).min(ENTRIES_MAX) as usize;
         let mut entries = [self.changes.newest(query, limit), self.access.newest(query, limit)].concat();
         entries.sort_by_key(|entry| entry.at);
@@ -193,7 +239,8 @@ mod tests {
             member: "hub".into(),
             name: Some(name.into()),
             role: None,
-            from: [10, 0, 0, 1].into(),
+            via: None,
+            from: Some([10, 0, 0, 1].into()),
             request: "POST /api/v1/apps".into(),
             objects: Vec::new(),
             allowed: true,

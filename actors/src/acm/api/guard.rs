@@ -19,8 +19,10 @@ use super::caller::{Audited, Caller};
 use super::refusals::{RefusalReason, RefusalReport};
 use super::requests::MEMBER_HEADER;
 use super::server::Shared;
+use super::sign_in::SIGN_IN_PATH;
 use super::tokens::Bearer;
 use crate::acm::fleet::{ApiError, Filter};
+use crate::acm::orders::on_behalf_of;
 
 /// The role of an API token. Each role includes the rights of the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,7 +33,7 @@ pub enum ApiRole {
     /// Also reads manifests, plans, applies and deletes applications, removes nodes that are gone, and releases
     /// brakes.
     Operator,
-    /// Also manages tokens, reads the audit trail and injects faults.
+    /// Also manages tokens and the fleet's rules, reads the audit trail and injects faults.
     Admin,
 }
 
@@ -95,6 +97,12 @@ pub(super) struct Peer(pub(super) IpAddr);
 /// Middleware that checks the request's token, role and scope, and enforces the request timeout.
 pub(super) async fn guard(State(shared): State<Arc<Shared>>, mut request: Request, next: Next) -> Response {
     let route = format!("{} {}", request.method(), truncate_path(request.uri().path()));
+    // A person who signs in has no token yet.
+    if request.uri().path() == SIGN_IN_PATH
+        && shared.access.provider.as_ref().is_some_and(|p| p.rule().is_some())
+    {
+        return next.run(request).await;
+    }
     let bearer = match authenticate(&shared, &request, &route) {
         Ok(bearer) => bearer,
         Err(error) => return refusal(error),
@@ -113,7 +121,8 @@ pub(super) async fn guard(State(shared): State<Arc<Shared>>, mut request: Reques
         return response;
     }
     request.extensions_mut().insert(Arc::clone(&caller));
-    let answer = timeout(shared.limits.request, next.run(request)).await;
+    let credential = bearer_token(request.headers()).unwrap_or_default().to_owned();
+    let answer = timeout(shared.limits.request, on_behalf_of(credential, next.run(request))).await;
     let mut response = answer.unwrap_or_else(|_| {
         let message = format!("the fleet did not answer within {:?}", shared.limits.request);
         ApiError::new(StatusCode::GATEWAY_TIMEOUT, codes::TIMEOUT, message)
@@ -160,7 +169,10 @@ fn authenticate(shared: &Shared, request: &Request, route: &str) -> Result<Beare
     }
     let (reason, message) = match token {
         None => (RefusalReason::NoToken, "the request carries no bearer token"),
-        Some(_) => (RefusalReason::BadToken, "this hub did not issue the token, or it was revoked"),
+        Some(_) => (
+            RefusalReason::BadToken,
+            "the token is not known here: it was revoked, or is of another fleet, or is too new",
+        ),
     };
     let (peer, route) = (peer_of(request), route.to_owned());
     // Strangers reach the trail only as often as they are reported, so that they cannot fill it.
@@ -177,7 +189,8 @@ fn authenticate(shared: &Shared, request: &Request, route: &str) -> Result<Beare
             member: shared.member.clone(),
             name: None,
             role: None,
-            from: peer,
+            via: None,
+            from: Some(peer),
             request: route.clone(),
             objects: Vec::new(),
             allowed: false,

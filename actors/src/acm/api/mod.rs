@@ -1,6 +1,6 @@
 //! The HTTP API: JSON over HTTP/1.1 over TLS, for people and programs.
 //!
-//! Every request needs a bearer token with a role, even for an unknown path, so a client without a token
+//! Every request but a sign-in needs a bearer token with a role, even for an unknown path, so a client without a token
 //! learns nothing. [`needed_role`] lists the role for each route. Any other route needs an admin, so a new
 //! route is closed by default.
 //!
@@ -14,6 +14,7 @@
 //! | `routes` | routes and their calls to the [`Fleet`](crate::acm::fleet::Fleet) |
 //! | `guard` | roles and authorisation |
 //! | `token_routes` | routes for tokens and the audit trail |
+//! | `rules_routes`, `sign_in` | routes for the fleet's rules, and for signing in |
 //! | `scope` | the end, namespaces and pod security level of a token |
 //! | `tokens`, `token_files` | API tokens, of which the hub stores only hashes |
 //! | `caller`, `audit` | the client of a request, and the trail of requests |
@@ -29,8 +30,10 @@ mod refusals;
 mod reply;
 mod requests;
 mod routes;
+mod rules_routes;
 mod scope;
 mod server;
+mod sign_in;
 mod token_files;
 mod token_routes;
 mod tokens;
@@ -46,7 +49,9 @@ pub use requests::{
     RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery,
     TermView, TokenRequest, TokenView, VersionView,
 };
+pub use rules_routes::{RulesRequest, RulesView};
 pub use scope::{NAMESPACES_MAX, TokenScope};
 pub use server::{Access, ApiServer, tls_config};
+pub use sign_in::{IdentityProvider, Person, SignInView};
 pub use token_files::api_tokens;
 pub use tokens::{ApiTokens, ApiTokensError, Bearer, TOKENS_MAX};

@@ -27,7 +27,7 @@ use super::requests::{
     RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TailQuery, VersionView,
 };
 use super::server::Shared;
-use super::token_routes;
+use super::{rules_routes, sign_in, token_routes};
 use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 
 /// Default number of log bytes in a response.
@@ -100,6 +100,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/api-tokens", post(token_routes::api_token))
         .route("/api/v1/endpoints", get(token_routes::endpoints))
         .route("/api/v1/audit", get(token_routes::audit))
+        .route("/api/v1/rules", get(rules_routes::show).post(rules_routes::replace))
+        .route("/api/v1/sign-in", get(sign_in::settings).post(sign_in::exchange))
         .route("/api/v1/faults/panic", post(panic))
         .route("/api/v1/faults", post(fault))
         .route("/api/v1/doctor", get(doctor))

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::guard::ApiRole;
 
 /// Maximum number of namespaces of one token.
-pub const NAMESPACES_MAX: usize = 8;
+pub const NAMESPACES_MAX: usize = codeco_protocol::api::TOKEN_NAMESPACES_MAX;
 /// Maximum number of forbidden fields in one refusal.
 const FIELDS_NAMED_MAX: usize = 8;
 
@@ -65,7 +65,7 @@ impl TokenScope {
     pub(super) fn check_route(&self, is_read: bool, path: &str, queried: Option<&str>) -> Result<(), String> {
         match (is_read, path.split('/').collect::<Vec<_>>().as_slice()) {
             // The handlers of `events`, `apps` and `plan` look at each object.
-            (true, ["version" | "endpoints" | "nodes" | "clusters" | "events"])
+            (true, ["version" | "endpoints" | "nodes" | "clusters" | "events" | "rules"])
             | (false, ["apps" | "plan"]) => Ok(()),
             (true, ["apps" | "manifests" | "replicas" | "decisions"]) => self.check_namespace(queried),
             (_, ["apps" | "history" | "logs", namespace, _, ..]) => self.check_namespace(Some(namespace)),

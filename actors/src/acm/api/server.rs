@@ -59,7 +59,9 @@ pub struct Access {
     /// The clock by which tokens end.
     pub clock: TrustClock,
     /// The audit trail.
-    pub audit: AuditTrail,
+    pub audit: Arc<AuditTrail>,
+    /// The identity provider, if people can sign in at this member.
+    pub provider: Option<Arc<dyn super::IdentityProvider>>,
 }
 
 /// State shared by all request handlers.

@@ -33,12 +33,12 @@ fn admits(role: &Role) -> String {
     }
 }
 
-fn internal(message: String) -> ApiError {
+pub(super) fn internal(message: String) -> ApiError {
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, message).next("nothing was changed")
 }
 
 /// Runs `work`, which uses the disk, off the asynchronous threads.
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     shared: &Arc<Shared>,
     work: impl FnOnce(&Access) -> T + Send + 'static,
 ) -> Result<T, ApiError> {
@@ -174,7 +174,7 @@ pub(super) async fn endpoints(
     headers: HeaderMap,
 ) -> Reply<List<EndpointView>> {
     let endpoints = shared.fleet.endpoints();
-    if let Some(token) = bearer_token(&headers).filter(|_| !endpoints.is_empty()).map(str::to_owned) {
+    if let Some(token) = bearer_token(&headers).map(str::to_owned) {
         let published = blocking(&shared, move |access| access.tokens.publish_key(&token)).await?;
         published.map_err(|error| internal(error.to_string()))?;
     }
@@ -186,7 +186,12 @@ pub(super) async fn audit(
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Reply<List<AuditEntry>> {
     let Query(query) = query.map_err(|e| {
-        ApiError::invalid(format!("the query is wrong: {e}")).next("name, since and limit are understood")
+        ApiError::invalid(format!("the query is wrong: {e}"))
+            .next("name, since, limit and node are understood")
     })?;
-    Ok(Json(List::new("AuditEntry", blocking(&shared, move |access| access.audit.read(&query)).await?)))
+    let entries = match query.node.clone() {
+        Some(node) => shared.fleet.audit_of(node, query).await?,
+        None => blocking(&shared, move |access| access.audit.read(&query)).await?,
+    };
+    Ok(Json(List::new("AuditEntry", entries)))
 }

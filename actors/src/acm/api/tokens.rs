@@ -92,7 +92,7 @@ pub(super) struct Entry {
     pub(super) bearer: Bearer,
     /// Hash of the whole text.
     pub(super) hash: [u8; 32],
-    /// The public [`TokenKey`], once a client has asked for the members that accept proofs.
+    /// The public [`TokenKey`]. A token of version 0.1.0 has none until it is used at its hub.
     pub(super) key: Option<[u8; 32]>,
     /// The hub that issued the token. Set only on members that issue none themselves.
     pub(super) hub: Option<MemberId>,
@@ -179,6 +179,12 @@ impl ApiTokens {
     /// [`ApiTokensError`]; no token was made.
     pub fn create_for(&self, bearer: Bearer, now: WallTime) -> Result<String, ApiTokensError> {
         self.add(bearer, |other| other.scope.is_expired(now))
+    }
+
+    /// Like [`ApiTokens::create_for`], but replaces an existing token of this name.
+    pub(super) fn renew(&self, bearer: Bearer, now: WallTime) -> Result<String, ApiTokensError> {
+        let name = bearer.name.clone();
+        self.add(bearer, |other| other.name == name || other.scope.is_expired(now))
     }
 
     /// Like [`ApiTokens::create`], but replaces an existing token of this name.
@@ -274,7 +280,8 @@ impl ApiTokens {
             if entries.len() >= TOKENS_MAX {
                 return Err(ApiTokensError::TooMany);
             }
-            entries.push(Entry { bearer, hash: hash(&text), key: None, hub: None });
+            let key = TokenKey::of(&text).and_then(|key| key.public());
+            entries.push(Entry { bearer, hash: hash(&text), key, hub: None });
             Ok(())
         })?;
         Ok(text)
@@ -405,11 +412,11 @@ mod tests {
         let scope = TokenScope { expires_at: Some(WallTime(100)), ..TokenScope::default() };
         let bearer = Bearer { name: "guest".into(), role: ApiRole::Viewer, scope };
         let limited = hub.create_for(bearer.clone(), WallTime(0)).unwrap();
-        hub.publish_key(&plain).unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), before);
+        assert!(!String::from_utf8_lossy(&before).contains("key") && hub.check(&plain).is_some());
         let hub = ApiTokens::open(&path).unwrap();
         assert_eq!(hub.check(&limited), Some(bearer.clone()));
-        assert_eq!(hub.facts().len(), 3, "two tokens and one key");
+        assert_eq!(hub.facts().len(), 4, "two tokens and their keys");
         assert!(matches!(hub.create_for(bearer.clone(), WallTime(99)), Err(ApiTokensError::Exists { .. })));
         hub.create_for(bearer, WallTime(100)).expect("the name of an expired token is free");
     }
@@ -419,6 +426,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let hub = ApiTokens::open(&folder.path().join("hub")).unwrap();
         let token = hub.create("alice", ApiRole::Admin).unwrap();
+        // Version 0.1.0 wrote no second file, and so no key.
+        std::fs::remove_file(folder.path().join("hub.scoped.json")).unwrap();
+        let hub = ApiTokens::open(&folder.path().join("hub")).unwrap();
         let proof = TokenKey::of(&token).unwrap().proof_for(MemberId(7));
         let node = || {
             let path = folder.path().join("node");

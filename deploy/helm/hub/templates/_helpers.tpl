@@ -1,5 +1,9 @@
+{{- define "codeco.name" -}}
+{{ .Values.nameOverride | default .Chart.Name }}
+{{- end -}}
+
 {{- define "codeco.selector" -}}
-app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/name: {{ include "codeco.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 

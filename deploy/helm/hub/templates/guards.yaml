@@ -1,7 +1,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
@@ -15,7 +15,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}

@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
@@ -12,7 +12,7 @@ automountServiceAccountToken: false
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
 rules:
@@ -29,23 +29,23 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
 subjects:
   - kind: ServiceAccount
-    name: {{ .Chart.Name }}
+    name: {{ include "codeco.name" . }}
     namespace: {{ .Release.Namespace }}
 ---
 # The Lease says which hub takes new applications where several serve one cluster.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
@@ -57,16 +57,16 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
 subjects:
   - kind: ServiceAccount
-    name: {{ .Chart.Name }}
+    name: {{ include "codeco.name" . }}
     namespace: {{ .Release.Namespace }}
 {{- end }}

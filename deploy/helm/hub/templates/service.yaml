@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
@@ -35,7 +35,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Chart.Name }}-quic
+  name: {{ include "codeco.name" . }}-quic
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
@@ -60,7 +60,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Chart.Name }}-metrics
+  name: {{ include "codeco.name" . }}-metrics
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}

@@ -4,13 +4,13 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Chart.Name }}
+  name: {{ include "codeco.name" . }}
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "codeco.labels" . | nindent 4 }}
 spec:
   replicas: 1
-  serviceName: {{ .Chart.Name }}-metrics
+  serviceName: {{ include "codeco.name" . }}-metrics
   selector:
     matchLabels:
       {{- include "codeco.selector" . | nindent 6 }}
@@ -21,7 +21,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: hub
     spec:
-      serviceAccountName: {{ .Chart.Name }}
+      serviceAccountName: {{ include "codeco.name" . }}
       automountServiceAccountToken: {{ .Values.applications.serve }}
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
@@ -64,6 +64,10 @@ spec:
             {{- if .Values.applications.serve }}
             - name: CODECO_KUBECONFIG
               value: in-cluster
+            {{- end }}
+            {{- if .Values.authoritySecret }}
+            - name: CODECO_CA_FROM
+              value: /run/codeco/authority
             {{- end }}
             {{- range $name, $value := .Values.settings }}
             {{- if has $name (list "CODECO_API" "CODECO_HTTP" "CODECO_HUB_NAME" "CODECO_LISTEN" "CODECO_STATE") }}
@@ -108,6 +112,17 @@ spec:
           volumeMounts:
             - name: state
               mountPath: /var/lib/codeco
+      {{- with .Values.authoritySecret }}
+            - name: authority
+              mountPath: /run/codeco
+              readOnly: true
+      volumes:
+        - name: authority
+          secret:
+            secretName: {{ . }}
+            # Read at the first start only, so that the Secret can be deleted then.
+            optional: true
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}

@@ -159,7 +159,9 @@ spec:
             - name: CODECO_KEPLER_PORT
               value: {{ .Values.kepler.port | quote }}
             {{- end }}
-            {{- range $name, $value := .Values.settings }}
+            {{- /* A `fence` pod stops with its lease, so with a guard that must outlast an update of the agent. */}}
+            {{- $defaults := dict "CODECO_LEASE_MS" (ternary "30000" "5000" .Values.guard.enabled) "CODECO_RESTART_GRACE_MS" "30000" }}
+            {{- range $name, $value := mergeOverwrite $defaults (.Values.settings | default dict) }}
             {{- if has $name (list "CODECO_DIAL_OUT_ONLY" "CODECO_HTTP" "CODECO_HUBS" "CODECO_JOIN" "CODECO_LISTEN" "CODECO_NODE_NAME" "CODECO_POD_IP" "CODECO_RUNTIME" "CODECO_STATE") }}
             {{- fail (printf "settings.%s: the chart sets this itself" $name) }}
             {{- end }}

@@ -116,6 +116,10 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     let mounts = volumes::resolve(&pod, container, &files, path(&setup.scratch))?;
     let checkpoint = launch.checkpoint.as_deref().map(|file| prepare_checkpoint_file(path(file), user));
     volumes::mount(mounts)?;
+    if [container, &pod].iter().any(|spec| spec["securityContext"]["allowPrivilegeEscalation"] == false) {
+        rustix::thread::set_no_new_privs(true)
+            .map_err(|error| format!("allowPrivilegeEscalation: {error}"))?;
+    }
     if let Some(folder) = &setup.working_dir {
         std::env::set_current_dir(folder).map_err(|error| {
             format!("its working directory {folder:?} is no directory on this node: {error}")

@@ -1,6 +1,7 @@
 //! The process runtime: runs the commands of containers as plain processes, through the
 //! [`guard`](crate::guard).
 
+mod confine;
 mod launch;
 mod link;
 mod reconcile;
@@ -144,6 +145,10 @@ fn unexpected(answer: &Answer) -> Unavailable {
 impl Runtime for ProcessRuntime {
     fn default_min_ready(&self) -> Micros {
         Micros::from_secs(1)
+    }
+
+    fn confine(&self, workload: &mut Workload) {
+        confine::to_namespace_user(&mut workload.spec);
     }
 
     fn sets_limits(&self) -> bool {

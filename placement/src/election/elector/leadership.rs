@@ -273,6 +273,7 @@ impl Elector {
         let mut outputs = Vec::new();
         self.lead.set_own_lease(leadership.decides_until());
         self.lead.set_presence(self.presence.clone());
+        self.lead.set_fleet_rules(self.fleet_rules.clone());
         self.lead.handle_all(now, inputs, &mut outputs);
         self.handle_lead_outputs(now, outputs, out);
     }

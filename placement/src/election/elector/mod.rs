@@ -123,6 +123,8 @@ pub enum ElectorInput {
     Tick,
     /// The failure detector's view of the cluster. Without it neither the election nor any node rests.
     Presence(Presence),
+    /// The fleet's rules, for the lead.
+    Rules(Option<std::sync::Arc<codeco_protocol::api::FleetRules>>),
 }
 
 /// An effect for the shell to carry out, in order.
@@ -203,6 +205,7 @@ pub struct Elector {
     /// member knows only what its own disk says.
     warm: bool,
     presence: Presence,
+    fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     rest: rest::VoterRest,
 }
 
@@ -246,6 +249,7 @@ impl Elector {
             removed_in_version: None,
             warm: false,
             presence: Presence::default(),
+            fleet_rules: None,
             rest: rest::VoterRest::default(),
             config,
         };
@@ -281,6 +285,7 @@ impl Elector {
             }
             ElectorInput::Impose { version, term } => self.impose(now, version, term, out),
             ElectorInput::Presence(presence) => self.set_presence(now, presence),
+            ElectorInput::Rules(rules) => self.fleet_rules = rules,
             ElectorInput::Tick => {}
         }
         self.tick_role(now, lead_ticked, out);

@@ -1,0 +1,218 @@
+//! Checks and records the orders that members give each other, and answers those that every member has in common.
+//!
+//! In a fleet with rules, a node's own word orders nothing: it must show the proof that a person gave to its API.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use codeco_protocol::gossip::{Fact, FactKey};
+use codeco_protocol::ids::{Identity, MemberId, Namespace};
+use codeco_protocol::wire;
+use codeco_transport::identity::TokenKey;
+
+use super::answers::display_name;
+use super::api::{ApiRole, ApiTokens, AuditEntry, AuditQuery, Bearer};
+use super::apps::page;
+use crate::fabric::{InspectRequest, Inspector, SharedState};
+use crate::process::Member;
+use crate::swm::actor::ask;
+
+/// Maximum number of entries of the trail that fit into one answer.
+const AUDIT_ENTRIES_MAX: u32 = 1_000;
+
+tokio::task_local! {
+    /// The token or proof of the API request that this task serves.
+    static CREDENTIAL: String;
+}
+
+/// Runs `work`, so that the orders that it gives name the person with this token or proof.
+pub(super) async fn on_behalf_of<T>(credential: String, work: impl Future<Output = T>) -> T {
+    CREDENTIAL.scope(credential, work).await
+}
+
+/// The senders of an order besides hubs and the member itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Sender {
+    Nobody,
+    /// A node, for a person of this role. Without rules the person may be left out.
+    Person(ApiRole),
+}
+
+/// Returns the name of an order, who may give it, and whether it changes anything. `None` for a view that shows
+/// neither specifications nor logs.
+fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
+    use InspectRequest as R;
+    use Sender::{Nobody, Person};
+    Some(match request {
+        R::Maintenance(_) => ("maintenance", Person(ApiRole::Admin), true),
+        R::Leave => ("leave", Person(ApiRole::Admin), true),
+        R::ReleaseBrake => ("release brake", Person(ApiRole::Operator), true),
+        R::Rebalance { apply: true, .. } => ("rebalance", Person(ApiRole::Operator), true),
+        R::Logs { .. } | R::FollowLogs { .. } => ("logs", Person(ApiRole::Viewer), false),
+        R::Apps(_) => ("list applications", Person(ApiRole::Viewer), false),
+        R::Audit(_) => ("audit", Person(ApiRole::Admin), false),
+        R::Delete(..) => ("delete application", Nobody, true),
+        R::Exec(..) => ("exec", Nobody, false),
+        R::Unenrol { .. } => ("forget node", Nobody, true),
+        R::ReplaceElectorate { .. } => ("replace electorate", Nobody, true),
+        R::Fault(_) | R::Panic { .. } => ("fault", Nobody, true),
+        R::Events | R::Decisions(_) | R::Actors | R::Links | R::Doctor | R::Shadow | R::Rebalance { .. } => {
+            return None;
+        }
+        R::Renew { .. } | R::Trust | R::Life | R::Rules | R::Forget(_) | R::ForPerson { .. } => return None,
+    })
+}
+
+/// Adds the current person's proof to a request, if its receiver will ask for one.
+pub(super) fn with_person(
+    shared_state: &SharedState,
+    to: MemberId,
+    request: InspectRequest,
+) -> InspectRequest {
+    // A member of version 0.1.0 has no rules, and cannot read a request with a proof.
+    let has_rules =
+        shared_state.with_views(|views| views.get(to).is_some_and(|view| view.rules_version() > 0));
+    let is_needed = !shared_state.own.is_hub()
+        && matches!(classify(&request), Some((_, Sender::Person(_), _)))
+        && (has_rules || matches!(request, InspectRequest::Audit(_)));
+    let own = shared_state.own.id;
+    let proof = |credential: &String| match TokenKey::verify(credential, own) {
+        Some(_) => Some(credential.clone()),
+        None => TokenKey::of(credential).map(|key| key.proof_for(own)),
+    };
+    match is_needed
+        .then(|| CREDENTIAL.try_with(proof).ok().flatten().zip(wire::encode(&request).ok()))
+        .flatten()
+    {
+        Some((proof, request)) => InspectRequest::ForPerson { proof, request },
+        None => request,
+    }
+}
+
+/// The inspector of every member, in front of that of a hub or an agent.
+pub struct OrderGate<I> {
+    /// The member.
+    pub member: Arc<Member>,
+    /// The tokens whose proofs count.
+    pub tokens: Arc<ApiTokens>,
+    /// Answers all that is not common to every member.
+    pub inner: I,
+}
+
+impl<I: Inspector> OrderGate<I> {
+    /// Checks that a person may have a request made.
+    fn check_person(
+        &self,
+        person: Option<&Bearer>,
+        needed: ApiRole,
+        request: &InspectRequest,
+    ) -> Result<(), String> {
+        let Some(Bearer { name, role, scope }) = person else {
+            return Err(
+                "only a hub may ask this, or a node for a person whose token is known here".to_owned()
+            );
+        };
+        let is_in_scope = scope.namespaces.is_empty()
+            || match request {
+                InspectRequest::Apps(_) => true,
+                InspectRequest::Logs { replica, .. } | InspectRequest::FollowLogs { replica, .. } => {
+                    let fact = self.member.shared_state.own_fact(&FactKey::Replica(replica.clone()));
+                    matches!(fact, Some(Fact::Replica(fact)) if scope.namespaces.contains(&fact.namespace))
+                }
+                _ => false,
+            };
+        if scope.is_expired(self.member.shared_state.transport.clock().now()) {
+            Err(format!("token {name:?} has expired"))
+        } else if *role < needed {
+            Err(format!("token {name:?} is of role {role}, this needs {needed}"))
+        } else if is_in_scope {
+            Ok(())
+        } else {
+            Err(format!("token {name:?} is confined to other namespaces"))
+        }
+    }
+
+    async fn carry_out(
+        &self,
+        from: &Identity,
+        request: InspectRequest,
+        only: Vec<Namespace>,
+    ) -> Result<Vec<u8>, String> {
+        let home = || self.member.shared_state.router.home().ok_or("this member has no home yet");
+        match request {
+            InspectRequest::Rules => {
+                wire::encode(&self.member.rules().signed().ok_or("no rules are known here")?)
+                    .map_err(|e| e.to_string())
+            }
+            InspectRequest::Apps(after) => {
+                let pages = ask(&home()?, move |home, _, _| page(home, after, &only)).await;
+                wire::encode(&pages.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+            }
+            InspectRequest::Delete(namespace, name) if from.is_hub() => {
+                let deleted =
+                    ask(&home()?, move |home, now, out| home.delete(now, &namespace, &name, out)).await;
+                deleted.map_err(|e| e.to_string())?.map(|_| Vec::new()).map_err(|e| e.to_string())
+            }
+            InspectRequest::Delete(..) => Err("only hubs may end another home's application".to_owned()),
+            InspectRequest::Audit(query) => {
+                let mut query: AuditQuery = serde_json::from_str(&query).map_err(|e| e.to_string())?;
+                query.limit = query.limit.map(|limit| limit.min(AUDIT_ENTRIES_MAX));
+                let audit = Arc::clone(&self.member.audit);
+                let entries = tokio::task::spawn_blocking(move || audit.read(&query)).await;
+                serde_json::to_vec(&entries.map_err(|e| e.to_string())?).map_err(|e| e.to_string())
+            }
+            other => self.inner.answer(from, other).await,
+        }
+    }
+
+    fn entry(&self, from: &Identity, person: Option<&Bearer>, order: &str) -> AuditEntry {
+        let shared_state = &self.member.shared_state;
+        let now = shared_state.transport.clock().now();
+        let mut entry = AuditEntry::of_member(now, self.member.full_name(), from, order);
+        // A member chooses its own name, so the trail has it only beside the id in its certificate.
+        let name = shared_state.with_views(|views| views.get(from.id).map(display_name));
+        entry.objects.extend(name.map(|name| format!("by {name:.200}")));
+        AuditEntry {
+            name: person.map(|person| person.name.clone()),
+            role: person.map(|person| person.role),
+            ..entry
+        }
+    }
+}
+
+#[async_trait]
+impl<I: Inspector> Inspector for OrderGate<I> {
+    async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String> {
+        let (person, request) = match request {
+            InspectRequest::ForPerson { proof, request } => {
+                (self.tokens.check_proof(&proof, from.id), wire::decode(&request).map_err(|e| e.to_string())?)
+            }
+            plain => (None, plain),
+        };
+        // Requests to the member's own API are in the trail already.
+        let Some((order, sender, is_change)) =
+            classify(&request).filter(|_| *from != self.member.shared_state.own)
+        else {
+            return self.carry_out(from, request, Vec::new()).await;
+        };
+        let needs_person = self.member.rules().get().is_some() || matches!(request, InspectRequest::Audit(_));
+        if let Sender::Person(needed) = sender
+            && !from.is_hub()
+            && needs_person
+            && let Err(why) = self.check_person(person.as_ref(), needed, &request)
+        {
+            self.member.audit.record_refusal(&self.entry(from, person.as_ref(), order));
+            return Err(why);
+        }
+        let only = person.as_ref().map(|person| person.scope.namespaces.clone()).unwrap_or_default();
+        let answer = self.carry_out(from, request, only).await;
+        if answer.is_ok() && is_change {
+            let entry =
+                AuditEntry { allowed: true, status: Some(200), ..self.entry(from, person.as_ref(), order) };
+            self.member.audit.record(&entry, true);
+        } else if answer.is_err() && sender == Sender::Nobody && !from.is_hub() {
+            self.member.audit.record_refusal(&self.entry(from, person.as_ref(), order));
+        }
+        answer
+    }
+}

@@ -1,0 +1,84 @@
+//! An HTTPS client for one identity provider (OpenID Connect Discovery 1.0, section 4).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_protocol::api::is_private_url;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::Value;
+use ureq::Agent;
+use ureq::http::Response;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+/// Timeout of a whole call.
+const CALL_MAX: Duration = Duration::from_secs(10);
+/// Maximum size of an answer, in bytes.
+const ANSWER_BYTES_MAX: u64 = 1 << 20;
+
+/// A provider and its metadata. All calls block.
+#[derive(Debug)]
+pub struct Provider {
+    agent: Agent,
+    metadata: Value,
+}
+
+fn read(url: &str, sent: Result<Response<ureq::Body>, ureq::Error>) -> Result<Value, String> {
+    let mut response = sent.map_err(|error| format!("{url}: {error}"))?;
+    let status = response.status();
+    let body = response.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+    serde_json::from_slice(&body.map_err(|error| format!("{url}: {error}"))?)
+        .map_err(|_| format!("{url} answers {status} without JSON"))
+}
+
+impl Provider {
+    /// Fetches the metadata of `issuer`. `ca` holds its authorities as PEM, if they are not the system's.
+    ///
+    /// # Errors
+    /// The URL that failed, and the reason.
+    pub fn discover(issuer: &str, ca: Option<&str>) -> Result<Self, String> {
+        let roots: Vec<CertificateDer<'static>> = match ca {
+            Some(pem) => CertificateDer::pem_slice_iter(pem.as_bytes())
+                .collect::<Result<_, _>>()
+                .map_err(|error| format!("signIn.ca: {error}"))?,
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        if roots.is_empty() && issuer.starts_with("https://") {
+            return Err(format!("no authority is known for {issuer}: set signIn.ca in the fleet's rules"));
+        }
+        let tls = TlsConfig::builder()
+            .root_certs(RootCerts::from(roots.iter().map(|der| Certificate::from_der(der).to_owned())))
+            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+            .build();
+        let config = Agent::config_builder().tls_config(tls).http_status_as_error(false).max_redirects(0);
+        // A proxy would make a call to this machine's own address public.
+        let config = if issuer.starts_with("https://") { config } else { config.proxy(None) };
+        let agent = Agent::new_with_config(config.timeout_global(Some(CALL_MAX)).build());
+        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let metadata = read(&url, agent.get(&url).call())?;
+        if metadata["issuer"] != issuer {
+            return Err(format!("{url} names the issuer {}, expected {issuer:?}", metadata["issuer"]));
+        }
+        Ok(Self { agent, metadata })
+    }
+
+    fn url_of(&self, endpoint: &str) -> Result<&str, String> {
+        let url = self.metadata[endpoint].as_str().filter(|url| is_private_url(url));
+        url.ok_or_else(|| format!("the provider names no https:// URL as its {endpoint}"))
+    }
+
+    /// Fetches the document that the metadata name under `endpoint`.
+    pub(super) fn get(&self, endpoint: &str) -> Result<Value, String> {
+        let url = self.url_of(endpoint)?;
+        read(url, self.agent.get(url).call())
+    }
+
+    /// Sends a form to the URL that the metadata name under `endpoint`. OAuth's errors are answers too.
+    ///
+    /// # Errors
+    /// The URL that failed, and the reason.
+    pub fn post(&self, endpoint: &str, form: &[(&str, &str)]) -> Result<Value, String> {
+        let url = self.url_of(endpoint)?;
+        read(url, self.agent.post(url).header("accept", "application/json").send_form(form.iter().copied()))
+    }
+}

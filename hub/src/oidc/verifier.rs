@@ -1,0 +1,113 @@
+//! Checks ID tokens (OpenID Connect Core 1.0, section 3.1.3.7).
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use codeco_actors::acm::api::{IdentityProvider, Person};
+use codeco_actors::process::Member;
+use codeco_protocol::api::SignInRule;
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
+use serde_json::Value;
+
+use super::Provider;
+
+/// Shortest time between two fetches of the keys, so that strangers cannot make the hub flood the provider.
+const FETCH_PAUSE: Duration = Duration::from_secs(5);
+/// Time after which keys are fetched again, so that a withdrawn one stops counting.
+const KEYS_AGE_MAX: Duration = Duration::from_secs(600);
+
+/// The result of the last fetch of a provider's keys.
+struct Fetched {
+    rule: SignInRule,
+    at: Instant,
+    keys: Result<Vec<Jwk>, String>,
+}
+
+/// The provider that the fleet's rules name, as a hub uses it.
+pub(crate) struct Verifier {
+    member: Arc<Member>,
+    fetched: Mutex<Option<Fetched>>,
+}
+
+fn fetch_keys(rule: &SignInRule) -> Result<Vec<Jwk>, String> {
+    let document = Provider::discover(&rule.issuer, rule.ca.as_deref())?.get("jwks_uri")?;
+    // A key of an unknown kind must not spoil the others (RFC 7517, section 5).
+    let keys = document["keys"].as_array().into_iter().flatten();
+    Ok(keys.filter_map(|key| serde_json::from_value(key.clone()).ok()).collect())
+}
+
+impl Verifier {
+    pub(crate) fn new(member: Arc<Member>) -> Self {
+        Self { member, fetched: Mutex::default() }
+    }
+
+    /// Returns the provider's keys. An unknown `id` may be that of a new key.
+    fn keys(&self, rule: &SignInRule, id: Option<&String>) -> Result<Vec<Jwk>, String> {
+        let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = fetched.take().filter(|known| {
+            let has_key =
+                known.keys.iter().flatten().any(|key| id.is_none() || key.common.key_id.as_ref() == id);
+            known.rule == *rule && known.at.elapsed() < if has_key { KEYS_AGE_MAX } else { FETCH_PAUSE }
+        });
+        let fetch = || Fetched { keys: fetch_keys(rule), rule: rule.clone(), at: Instant::now() };
+        fetched.insert(current.unwrap_or_else(fetch)).keys.clone()
+    }
+}
+
+/// Checks a token's signature, issuer, audience and times, and reads the person from it.
+fn check(rule: &SignInRule, id_token: &str, keys: &[Jwk]) -> Result<Person, String> {
+    let header = jsonwebtoken::decode_header(id_token).map_err(|_| "it is no signed JWT")?;
+    let mut validation = Validation::new(header.alg);
+    validation.set_issuer(&[&rule.issuer]);
+    validation.set_audience(&[&rule.client_id]);
+    validation.set_required_spec_claims(&["exp", "iss", "aud"]);
+    validation.validate_nbf = true;
+    let named = keys.iter().filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
+    // A published secret would let anyone sign.
+    let public = named
+        .filter_map(|key| DecodingKey::from_jwk(key).ok())
+        .filter(|key| key.family() != AlgorithmFamily::Hmac);
+    let mut why = "no key of the provider has signed it".to_owned();
+    for key in public {
+        match jsonwebtoken::decode::<Value>(id_token, &key, &validation)
+            .map_err(jsonwebtoken::errors::Error::into_kind)
+        {
+            Ok(token) => return person_of(rule, &token.claims),
+            Err(ErrorKind::ExpiredSignature) => "it has expired".clone_into(&mut why),
+            Err(ErrorKind::ImmatureSignature) => "it is not valid yet".clone_into(&mut why),
+            Err(ErrorKind::InvalidIssuer) => why = format!("it is not of {}", rule.issuer),
+            Err(ErrorKind::InvalidAudience) => why = format!("it is not for the client {}", rule.client_id),
+            Err(ErrorKind::MissingRequiredClaim(claim)) => why = format!("it lacks the claim {claim}"),
+            Err(_) => {}
+        }
+    }
+    Err(why)
+}
+
+fn person_of(rule: &SignInRule, claims: &Value) -> Result<Person, String> {
+    let claim = &rule.name_claim;
+    let name = claims[claim].as_str().ok_or_else(|| format!("it lacks the claim {claim}"))?;
+    // Some providers let a person enter any address. One without this claim vouches for all.
+    if claim == "email" && !matches!(claims.get("email_verified"), None | Some(Value::Bool(true))) {
+        return Err("the provider has not verified its email address".to_owned());
+    }
+    let groups = &claims[&rule.groups_claim];
+    let groups = groups.as_array().map_or(std::slice::from_ref(groups), Vec::as_slice);
+    Ok(Person {
+        name: name.to_owned(),
+        groups: groups.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
+    })
+}
+
+impl IdentityProvider for Verifier {
+    fn rule(&self) -> Option<SignInRule> {
+        self.member.rules().get()?.sign_in.clone()
+    }
+
+    fn verify(&self, rule: &SignInRule, id_token: &str) -> Result<Person, String> {
+        let header = jsonwebtoken::decode_header(id_token).map_err(|_| "it is no signed JWT")?;
+        check(rule, id_token, &self.keys(rule, header.kid.as_ref())?)
+    }
+}

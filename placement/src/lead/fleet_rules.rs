@@ -1,0 +1,36 @@
+//! The fleet's rules at a lead. They keep new replicas and new versions out, and never stop what runs.
+
+use std::sync::Arc;
+
+use codeco_protocol::api::FleetRules;
+use codeco_protocol::messages::{AppContext, Demand};
+
+use super::Lead;
+use super::offers::Offer;
+
+impl Lead {
+    pub(crate) fn set_fleet_rules(&mut self, rules: Option<Arc<FleetRules>>) {
+        self.fleet_rules = rules;
+    }
+
+    /// Returns the rule that keeps a demand out of this cluster.
+    pub(super) fn rule_against_demand(&self, context: &AppContext, demand: &Demand) -> Option<String> {
+        let (rules, cluster) = (self.fleet_rules.as_ref()?, &self.config.cluster);
+        rules.check_cluster(&context.namespace, &context.demands, &demand.rules.regions, cluster).err()
+    }
+
+    /// Returns the rule that an offer breaks. Its home is not trusted to have checked it.
+    pub(super) fn rule_against_offer(&self, offer: &Offer) -> Option<String> {
+        let (rules, context) = (self.fleet_rules.as_ref()?, &offer.context);
+        if offer.spec.namespace != context.namespace {
+            return Some("its workload names another namespace than its application".to_owned());
+        }
+        let here = rules.check_cluster(
+            &context.namespace,
+            &context.demands,
+            &offer.rules.regions,
+            &self.config.cluster,
+        );
+        here.and_then(|()| rules.check_workload(&offer.spec)).err()
+    }
+}

@@ -1,0 +1,141 @@
+//! Sign-in by OpenID Connect, against a small provider on this machine.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use codeco_console::local::RuntimeKind;
+use codeco_tests::{Story, story};
+use codeco_transport::identity::provider;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, EncodingKey, Header, get_current_timestamp};
+use rustls::pki_types::PrivateKeyDer;
+use serde_json::{Value, json};
+
+use crate::rules::{apply_rules, await_token};
+use crate::stage::{Stage, scripts};
+
+pub(crate) const STORIES: &[Story] =
+    &[story!(person_signs_in_and_keeps_their_rights_without_the_hub, members: 2)];
+
+fn new_key() -> EncodingKey {
+    EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der())
+}
+
+/// Returns Alice's ID token, with some claims changed.
+fn id_token(issuer: &str, key: &EncodingKey, changes: &Value) -> String {
+    let mut claims = json!({"iss": issuer, "aud": "codeco", "exp": get_current_timestamp() + 600, "sub": "1",
+                            "email": "alice@example.org", "email_verified": true, "groups": ["staff", "shop"]});
+    claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    jsonwebtoken::encode(&Header::new(Algorithm::ES256), &claims, key).unwrap()
+}
+
+/// Serves discovery, keys and the device flow over HTTPS. Returns its URL and its certificate.
+fn start_provider(key: EncodingKey) -> (String, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let issuer = format!("https://{}", listener.local_addr().unwrap());
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let secret = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let tls = Arc::new(
+        tls.unwrap().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], secret).unwrap(),
+    );
+    let found = (issuer.clone(), own.cert.pem());
+    let mut polls = 0;
+    let mut answer = move |path: &str, form: &str| match path {
+        "/keys" => {
+            json!({"keys": [{"kty": "unknown"}, Jwk::from_encoding_key(&key, Algorithm::ES256).unwrap()]})
+        }
+        "/device" if form == "client_id=codeco&scope=openid+email" => {
+            json!({"device_code": "d", "user_code": "ABCD", "verification_uri": format!("{issuer}/page"), "interval": 1})
+        }
+        "/token" if form.contains("device_code=d&grant_type=urn%3Aietf") => {
+            polls += 1;
+            if polls == 1 {
+                json!({"error": "authorization_pending"})
+            } else {
+                json!({"id_token": id_token(&issuer, &key, &json!({}))})
+            }
+        }
+        "/.well-known/openid-configuration" => json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys"),
+            "device_authorization_endpoint": format!("{issuer}/device"), "token_endpoint": format!("{issuer}/token")}),
+        _ => json!({"error": "invalid_request", "error_description": form}),
+    };
+    std::thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            let connection = rustls::ServerConnection::new(Arc::clone(&tls)).unwrap();
+            let mut stream = BufReader::new(rustls::StreamOwned::new(connection, socket));
+            let head: Vec<String> =
+                stream.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else { continue };
+            let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let mut form = vec![0; length.unwrap_or(0)];
+            stream.read_exact(&mut form).unwrap();
+            let body = answer(path, &String::from_utf8_lossy(&form)).to_string();
+            let status = if body.starts_with(r#"{"error"#) { 400 } else { 200 };
+            write!(
+                stream.get_mut(),
+                "HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+        }
+    });
+    found
+}
+
+fn person_signs_in_and_keeps_their_rights_without_the_hub() {
+    let mut stage = Stage::new(1, 1, RuntimeKind::Simulated);
+    assert!(stage.run(&["login"]).failed_with_exit_code(4).contains("offers no sign-in"));
+    let key = new_key();
+    let (issuer, ca) = start_provider(key.clone());
+    let grants = json!([{"group": "shop", "role": "operator", "namespaces": ["shop"]}, {"user": "bob@example.org", "role": "viewer"}]);
+    apply_rules(
+        &stage,
+        &format!("signIn: {}", json!({"issuer": issuer, "clientId": "codeco", "ca": ca, "grants": grants})),
+    );
+
+    let unsigned =
+        format!("eyJhbGciOiJub25lIn0.{}.", id_token(&issuer, &key, &json!({})).split('.').nth(1).unwrap());
+    let changed = [
+        (json!({"aud": "other"}), "not for the client codeco"),
+        (json!({"iss": "https://other"}), "is not of https://127"),
+        (json!({"exp": 1}), "has expired"),
+        (json!({"aud": null}), "aud"),
+        (json!({"email_verified": false}), "not verified"),
+        (json!({"groups": "staff"}), "grant nothing to alice@example.org"),
+    ];
+    let forged =
+        [(id_token(&issuer, &new_key(), &json!({})), "no key of the provider"), (unsigned, "no signed JWT")];
+    for (token, expected) in
+        changed.map(|(changes, why)| (id_token(&issuer, &key, &changes), why)).into_iter().chain(forged)
+    {
+        let refused = stage.run_with(&["login", "--id-token", "-"], &token).failed_with_exit_code(4);
+        assert!(refused.contains(expected), "{expected}: {refused}");
+    }
+    let bob = id_token(&issuer, &key, &json!({"email": "bob@example.org", "groups": null}));
+    assert!(
+        stage.run_with(&["login", "--id-token", "-", "--name", "bob"], &bob).ok().contains("is viewer until")
+    );
+
+    // Alice has no context yet, and knows only the hub's address and its authority.
+    let (access, contexts) = (stage.fleet.access().unwrap(), stage.folder().join("alice.yaml"));
+    let alice = |arguments: &[&str], stdin: &str| crate::stage::codeco(&contexts, arguments, stdin);
+    let signed_in = alice(&["login", "--server", &access.server, "--ca", "-"], &access.ca);
+    assert!(signed_in.stderr.contains("/page and enter the code ABCD"), "{signed_in:?}");
+    assert!(signed_in.ok().contains("oidc:alice@example.org is operator until"));
+    let mut manifest = scripts("web", &[("main", "sleep 1000", json!({}))], &json!({}));
+    assert!(
+        alice(&["apply", "-f", "-"], &manifest.to_string()).stderr.contains("confined to namespace shop")
+    );
+    let trail = stage.run(&["--context", "admin", "audit", "--name", "oidc:alice@example.org"]).ok();
+    assert!(trail.lines().any(|line| line.contains(" done ") && line.contains("sign-in")), "{trail}");
+
+    await_token(&stage, 0, "alice");
+    stage.fleet.kill_hub();
+    let text = std::fs::read_to_string(&contexts).unwrap();
+    std::fs::write(&contexts, format!("{text}  members: ['https://{}']\n", stage.fleet.agents()[0].api()))
+        .unwrap();
+    manifest["metadata"]["namespace"] = "shop".into();
+    alice(&["apply", "-f", "-", "--wait"], &manifest.to_string()).ok();
+}
