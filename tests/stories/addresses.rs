@@ -155,11 +155,17 @@ fn charts_run_on_ipv6_and_agents_follow_the_name_of_their_hub() {
     std::fs::write(&manifest, codeco_tests::app("web", 0, 1)).unwrap();
     network.shell(&format!("$0 apply -f {} --wait", manifest.display())).unwrap();
 
-    // The returned hub is not the application's home, so the command turns to the agent.
+    // The returned hub is not the application's home, so a restart turns to the agent. A hub may order a deletion.
     let _hub = Running(network.container("hub", "hub", HUB).spawn().unwrap());
     network.await_ready(HUB, 7301);
     until("the hub lists the application", || network.shell("$0 get apps | grep -w web"));
     network.shell("$0 restart app/web && $0 delete app/web --wait").unwrap();
-    let trail = std::fs::read_to_string(folder.path().join("agent/audit/changes-000001.jsonl")).unwrap();
-    assert_eq!(trail.lines().filter(|line| line.contains("\"name\":\"laptop\"")).count(), 3, "{trail}");
+    let count = |member: &str, words: [&str; 2]| {
+        let trail = std::fs::read_to_string(folder.path().join(member).join("audit/changes-000001.jsonl"));
+        trail.unwrap().lines().filter(|line| words.iter().all(|word| line.contains(word))).count()
+    };
+    let person = "\"name\":\"laptop\"";
+    assert_eq!(count("agent", [person, "POST /api/v1/apps"]), 2);
+    assert_eq!(count("hub", [person, "DELETE /api/v1/apps/default/web"]), 1);
+    assert_eq!(count("agent", ["\"via\":\"hub/", "app/default/web"]), 1);
 }

@@ -205,10 +205,15 @@ impl<I: Inspector> Inspector for OrderGate<I> {
             return Err(why);
         }
         let only = person.as_ref().map(|person| person.scope.namespaces.clone()).unwrap_or_default();
+        let app = match &request {
+            InspectRequest::Delete(namespace, name) => Some(format!("app/{namespace}/{name}")),
+            _ => None,
+        };
         let answer = self.carry_out(from, request, only).await;
         if answer.is_ok() && is_change {
-            let entry =
+            let mut entry =
                 AuditEntry { allowed: true, status: Some(200), ..self.entry(from, person.as_ref(), order) };
+            entry.objects.extend(app);
             self.member.audit.record(&entry, true);
         } else if answer.is_err() && sender == Sender::Nobody && !from.is_hub() {
             self.member.audit.record_refusal(&self.entry(from, person.as_ref(), order));
