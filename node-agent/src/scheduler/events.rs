@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use codeco_placement::pods::{Choice, PodSpec};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
@@ -21,6 +22,9 @@ use crate::kubernetes::call::call;
 const EVENTS_MAX: usize = 4_096;
 /// `Scheduled` events are dropped while more than this many events are queued.
 const SCHEDULED_BACKLOG_MAX: usize = 32;
+/// Delay of a `Scheduled` event that has none behind it. The API server is still telling its watchers of the
+/// binding, and a write would compete with that.
+const SCHEDULED_DELAY: Duration = Duration::from_millis(20);
 /// Maximum length of an event's text.
 const NOTE_MAX: usize = 1_000;
 
@@ -122,6 +126,9 @@ async fn write(client: Client, mut queue: mpsc::Receiver<QueuedEvent>) {
     let reporter = Reporter { controller: "codeco".to_owned(), instance: None };
     let recorder = Recorder::new(client.clone(), reporter);
     while let Some(QueuedEvent { pod, event, unscheduled }) = queue.recv().await {
+        if event.reason == "Scheduled" && queue.is_empty() {
+            tokio::time::sleep(SCHEDULED_DELAY).await;
+        }
         let event_error = call(recorder.publish(&event, &pod)).await.err();
         let condition_error = match unscheduled {
             Some((why, node)) => call(mark_unschedulable(&client, &pod, &why, node)).await.err(),
