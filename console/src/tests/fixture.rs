@@ -174,7 +174,11 @@ impl Fixture {
             paint: false,
             is_terminal: false,
         };
-        let arguments = ["codeco"].iter().chain(arguments).map(OsString::from);
+        // Empty options override the variables of the shell that runs the tests.
+        let unset = ["--contexts", "--context"].into_iter().filter(|option| !arguments.contains(option));
+        let unset = unset.flat_map(|option| [option, ""]);
+        let arguments = ["codeco"].into_iter().chain(unset).chain(arguments.iter().copied());
+        let arguments = arguments.map(OsString::from);
         let class = run(arguments, session);
         (class, String::from_utf8_lossy(&stderr).into_owned())
     }
