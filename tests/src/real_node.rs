@@ -25,10 +25,10 @@ const CNI_PLUGINS: &str = "/usr/lib/cni";
 /// Shell script that builds an archive of [`IMAGE`]. Its arguments are the folder and the image's name.
 const PACK_SCRIPT: &str = r#"set -e
 cd "$1"
-mkdir -p root/bin
-cp "$(command -v busybox)" root/bin/busybox
-for name in sh sleep; do ln -sf busybox "root/bin/$name"; done
-tar --owner=0 --group=0 -C root -cf layer.tar .
+mkdir -p image/bin
+cp "$(command -v busybox)" image/bin/busybox
+for name in sh sleep; do ln -sf busybox "image/bin/$name"; done
+tar --owner=0 --group=0 -C image -cf layer.tar .
 sum=$(sha256sum layer.tar | cut -d' ' -f1)
 case $(uname -m) in aarch64) machine=arm64 ;; *) machine=amd64 ;; esac
 cat > config.json <<END
