@@ -7,7 +7,9 @@
 mod actor_call;
 mod bars;
 mod burst;
+mod channel;
 mod churn;
+mod coordinates;
 mod energy;
 mod failover;
 mod forecast;
@@ -67,6 +69,13 @@ enum Bench {
     ActorCallProcess(actor_call::ProcessOptions),
     /// Create many CodecoApps at once on a real API server, in rounds, and measure the time until all are ready.
     Burst(burst::Options),
+    /// Measure a channel through two agents, direct and relayed, against plain TCP and a raw quinn stream.
+    Channel(channel::Options),
+    /// Run an end of `channel` (internal).
+    #[command(hide = true)]
+    ChannelEnd(channel::EndOptions),
+    /// Measure the error of estimated round trips on real networks, against the probes spent.
+    Coordinates(coordinates::Options),
     /// Simulate days of application churn and node loss, against the policies of known schedulers.
     Churn(churn::Options),
     /// Simulate the energy use of a mixed fleet over days, against the policies of known schedulers.
@@ -141,7 +150,7 @@ fn fail(error: &dyn std::error::Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Runs the chosen benchmark. Returns `None` for the child process of `actor-call`, which has no report.
+/// Runs the chosen benchmark. Returns `None` for the child process of a benchmark, which has no report.
 fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Error>> {
     let bars = Bars::built_in()?;
     match &arguments.bench {
@@ -150,6 +159,9 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
             actor_call::run_process(options)?;
             Ok(None)
         }
+        Bench::Channel(options) => Ok(Some(channel::run(options, arguments.seed, bars)?)),
+        Bench::ChannelEnd(options) => channel::run_end(options).map(|()| None),
+        Bench::Coordinates(options) => Ok(Some(coordinates::run(options, arguments.seed, bars)?)),
         Bench::Churn(options) => Ok(Some(churn::run(options, arguments.seed, bars)?)),
         Bench::Energy(options) => Ok(Some(energy::run(options, arguments.seed, bars)?)),
         Bench::Failover(options) => Ok(Some(failover::run(options, arguments.seed, bars)?)),

@@ -15,12 +15,13 @@ pub(crate) enum Kind {
     Decision,
     Actor,
     Link,
+    Channel,
     Cert,
     Model,
 }
 
 /// The spellings of each kind: the singular, then the plural, then aliases.
-const WORDS: [(Kind, &[&str]); 10] = [
+const WORDS: [(Kind, &[&str]); 11] = [
     (Kind::App, &["app", "apps", "codecoapp", "codecoapps"]),
     (Kind::Replica, &["replica", "replicas", "rs"]),
     (Kind::Node, &["node", "nodes", "no"]),
@@ -29,6 +30,7 @@ const WORDS: [(Kind, &[&str]); 10] = [
     (Kind::Decision, &["decision", "decisions", "de"]),
     (Kind::Actor, &["actor", "actors", "ac"]),
     (Kind::Link, &["link", "links", "ln"]),
+    (Kind::Channel, &["channel", "channels", "ch"]),
     (Kind::Cert, &["cert", "certs", "certificate", "certificates"]),
     (Kind::Model, &["model", "models", "mo"]),
 ];
@@ -40,13 +42,13 @@ impl Kind {
         entry.map(|(kind, _)| *kind).ok_or_else(|| {
             let plurals: Vec<&str> = WORDS.iter().filter_map(|(_, words)| words.get(1).copied()).collect();
             Failure::usage(format!("there is no kind of object {word:?}"))
-                .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, mo", plurals.join(", ")))
+                .next(format!("kinds: {}; short: no, rs, cl, ev, de, ac, ln, ch, mo", plurals.join(", ")))
         })
     }
 
     /// Returns `true` if objects of this kind belong to a namespace.
     pub(crate) fn is_namespaced(self) -> bool {
-        matches!(self, Self::App | Self::Replica | Self::Decision)
+        matches!(self, Self::App | Self::Replica | Self::Decision | Self::Channel)
     }
 }
 

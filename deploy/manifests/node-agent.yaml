@@ -28,7 +28,18 @@ spec:
       ports:
         - port: http
           protocol: TCP
+    # Channels: the agent checks each caller.
+    - from:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/managed-by: codeco
   egress:
+    - to:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/managed-by: codeco
     # Hubs and other members, at whatever port they are seen, and DNS. A range would need `endPort`, which some plugins ignore.
     - ports:
         - protocol: UDP
@@ -370,6 +381,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
+  # The way from a pod to its agent, for channels to other clusters.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, create, patch, delete]
@@ -435,6 +450,10 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
+  # The measured network, for qos-scheduler.
+  - apiGroups: [qos-scheduler.siemens.com]
+    resources: [networktopologies]
+    verbs: [create, patch]
 
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
@@ -630,6 +649,11 @@ spec:
         resources: [pods]
         scope: "*"
         operations: [CREATE, UPDATE, DELETE]
+      - apiGroups: [discovery.k8s.io]
+        apiVersions: [v1]
+        resources: [endpointslices]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
   matchConditions:
     - name: agent
       expression: request.userInfo.username == 'system:serviceaccount:codeco:codeco-node-agent'
@@ -637,12 +661,18 @@ spec:
       expression: has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
   variables:
     - name: pod
-      expression: "request.operation == 'CREATE' ? object : oldObject"
+      expression: "request.operation == 'CREATE' ? dyn(object) : dyn(oldObject)"
   validations:
     - expression: >-
-        has(variables.pod.spec.nodeName) &&
+        request.resource.resource != 'pods' || has(variables.pod.spec.nodeName) &&
         variables.pod.spec.nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name']
       message: an agent may change pods on its own node only
+      reason: Forbidden
+    - expression: >-
+        request.resource.resource != 'endpointslices' || [dyn(object), dyn(oldObject)].all(slice, slice == null ||
+        slice.endpoints.size() == 1 && has(slice.endpoints[0].nodeName) &&
+        slice.endpoints[0].nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name'])
+      message: an agent may change the endpoints of its own node only
       reason: Forbidden
 
 ---

@@ -8,6 +8,7 @@
 
 pub mod api;
 pub mod authority;
+pub mod channels;
 pub mod checkpoint;
 pub mod coordinate;
 pub mod demands;

@@ -6,21 +6,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::api::{Each, items};
+use crate::channels::{ChannelEnds, Outlet};
 use crate::ids::ServiceName;
 use crate::schedule::Schedule;
 use crate::units::Micros;
 use crate::workload::{ChannelSpec, WorkloadSpec};
 
+const CHANNELS: &str = "CODECO_CHANNELS";
 pub(crate) const EACH: &str = "CODECO_EACH";
 const MAX_UNAVAILABLE: &str = "CODECO_MAX_UNAVAILABLE";
 pub(crate) const MIN_READY: &str = "CODECO_MIN_READY_US";
 pub(crate) const SCHEDULE: &str = "CODECO_SCHEDULE";
 pub(crate) const VALUES: &str = "CODECO_VALUES";
-/// Variable with the comma-separated services of the same application that this service has channels to.
+/// Variable with the comma-separated services that this service has channels to.
 pub const ENV_PEERS: &str = "CODECO_PEERS";
 
 /// Variables per location, keyed by `CLUSTER` or `CLUSTER/NODE`.
 pub type Values = BTreeMap<String, BTreeMap<String, String>>;
+
+fn variable_prefix(service: &ServiceName) -> String {
+    service.as_str().to_ascii_uppercase().replace('-', "_")
+}
 
 impl WorkloadSpec {
     fn setting(&self, name: &str) -> Option<&str> {
@@ -94,7 +100,7 @@ impl WorkloadSpec {
         ports.filter_map(format_port).collect()
     }
 
-    /// Returns the services of the same application that this service has channels to; see [`ENV_PEERS`].
+    /// Returns the services that this service has channels to; see [`ENV_PEERS`].
     pub fn peers(&self) -> impl Iterator<Item = &str> {
         self.setting(ENV_PEERS).into_iter().flat_map(|names| names.split(','))
     }
@@ -117,13 +123,51 @@ impl WorkloadSpec {
     pub fn add_receiver_variables(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
         let (mut variables, mut peers) = (BTreeMap::new(), BTreeSet::new());
         for channel in channels.iter().filter(|channel| channel.from == *service) {
-            let name = channel.to.as_str().to_ascii_uppercase().replace('-', "_");
+            let name = variable_prefix(&channel.to);
             variables.insert(format!("{name}_SERVICE_HOST"), channel.to.to_string());
             variables.extend(channel.port.map(|port| (format!("{name}_SERVICE_PORT"), port.to_string())));
-            peers.extend(channel.to_app.is_none().then_some(channel.to.as_str()));
+            peers.extend((channel.to_app.is_none() || channel.port.is_some()).then_some(channel.to.as_str()));
         }
         if !peers.is_empty() {
             variables.insert(ENV_PEERS.to_owned(), Vec::from_iter(peers).join(","));
+        }
+        self.put_variables(&variables, false);
+    }
+
+    /// Records the ends of `service`'s channels for its node, in place of any that the manifest claims.
+    pub fn set_channel_ends(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
+        self.containers.iter_mut().for_each(|container| container.env.retain(|(name, _)| name != CHANNELS));
+        let ends = Some(ChannelEnds::of(service, channels)).filter(|ends| *ends != ChannelEnds::default());
+        self.set_setting(CHANNELS, ends.and_then(|ends| serde_json::to_string(&ends).ok()));
+    }
+
+    /// Returns the ends of the service's channels.
+    #[must_use]
+    pub fn channel_ends(&self) -> ChannelEnds {
+        self.setting(CHANNELS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Returns the ports that the containers declare.
+    #[must_use]
+    pub fn container_ports(&self) -> BTreeSet<u16> {
+        if !self.pod_spec_json.contains("\"containerPort\"") {
+            return BTreeSet::new();
+        }
+        let pod: Value = serde_json::from_str(&self.pod_spec_json).unwrap_or_default();
+        let ports = items(&pod, "containers").flat_map(|(_, container)| items(container, "ports"));
+        ports.filter_map(|(_, port)| u16::try_from(port["containerPort"].as_u64()?).ok()).collect()
+    }
+
+    /// Adds the variables with the host and port at which each channel begins. `entrance` gets a channel and
+    /// its position.
+    pub fn add_channel_variables(&mut self, entrance: impl Fn(usize, &Outlet) -> (String, u16)) {
+        let mut variables = BTreeMap::new();
+        // The first channel to a receiver is written last, and so has the variable without a number.
+        for (index, outlet) in self.channel_ends().outlets.iter().enumerate().rev() {
+            let (name, (host, port)) = (variable_prefix(&outlet.to), entrance(index, outlet));
+            variables.insert(format!("{name}_CHANNEL_HOST"), host);
+            variables.insert(format!("{name}_CHANNEL_PORT"), port.to_string());
+            variables.insert(format!("{name}_CHANNEL_PORT_{}", outlet.port), port.to_string());
         }
         self.put_variables(&variables, false);
     }

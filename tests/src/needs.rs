@@ -19,6 +19,13 @@ pub static FAKETIME: Need = Need::without_preparation(|| {
     missing().or_else(missing_faketime)
 });
 
+/// Network namespaces, python3 for workloads that use channels, and curl.
+pub static CHANNELS: Need = Need::without_preparation(|| {
+    let is_missing = |program: &&str| Command::new(program).arg("--version").output().is_err();
+    let program = ["python3", "curl"].into_iter().find(is_missing);
+    missing().or(program.map(|program| format!("{program}: apt-get install {program}")))
+});
+
 /// The right to run processes as other users.
 pub static ROOT: Need =
     Need::without_preparation(|| (!rustix::process::geteuid().is_root()).then(|| "the user root".to_owned()));

@@ -7,6 +7,7 @@ mod adoption;
 mod attacker;
 mod brake;
 mod changes;
+mod channels;
 mod console;
 mod crash;
 mod daily;
@@ -43,6 +44,7 @@ mod released;
 mod restart;
 mod rollout;
 mod rules;
+mod second_hub;
 mod sign_in;
 mod sites;
 mod stage;
@@ -59,6 +61,9 @@ fn main() -> ExitCode {
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[
             changes::STORIES,
+            channels::faults::STORIES,
+            channels::links::STORIES,
+            channels::everyday::STORIES,
             traffic::STORIES,
             identity::STORIES,
             kubernetes_faults::STORIES,

@@ -12,26 +12,36 @@ use super::close::CloseReason;
 use super::connection::{PeerCertificate, PeerConnection};
 use super::endpoint::Shared;
 use super::refusal::RefusalReason;
-use super::{hello, join, renew};
+use super::trunk::frame::TrunkId;
+use super::{hello, join, renew, trunk};
 use crate::identity::{ALPN_JOIN, ALPN_RENEW};
 
 /// Accepts connections until the endpoint closes. Each handshake runs in its own task, so a slow one delays
 /// no other.
 pub(super) async fn run(endpoint: Endpoint, shared: Arc<Shared>, deliver: mpsc::Sender<PeerConnection>) {
     while let Some(incoming) = endpoint.accept().await {
-        if let Some((connecting, permit)) = screen(incoming, endpoint.open_connections(), &shared) {
-            tokio::spawn(serve(connecting, permit, shared.clone(), deliver.clone()));
+        let Some((incoming, permit)) = screen(incoming, endpoint.open_connections(), &shared) else {
+            continue;
+        };
+        let peer = incoming.remote_address();
+        if let Some(id) = TrunkId::at(peer) {
+            tokio::spawn(trunk::serve(incoming, id, shared.clone(), permit));
+            continue;
+        }
+        match incoming.accept() {
+            Ok(connecting) => drop(tokio::spawn(serve(connecting, permit, shared.clone(), deliver.clone()))),
+            Err(e) => shared.meter.refuse(peer, RefusalReason::of_handshake(&e), e.to_string()),
         }
     }
 }
 
-/// Screens a first packet before spending resources on it: refuses it, sends a Retry, or begins the
-/// handshake. A begun handshake holds one permit of the budget for concurrent handshakes.
+/// Screens a first packet before spending resources on it: refuses it, sends a Retry, or admits it
+/// to the handshake, which holds one permit of the budget for concurrent handshakes.
 fn screen(
     incoming: Incoming,
     open_connections: usize,
     shared: &Shared,
-) -> Option<(Connecting, OwnedSemaphorePermit)> {
+) -> Option<(Incoming, OwnedSemaphorePermit)> {
     let peer = incoming.remote_address();
     let limits = &shared.limits;
     if open_connections >= limits.connections_max {
@@ -54,13 +64,7 @@ fn screen(
         shared.meter.refuse(peer, RefusalReason::TooManyHandshakes, detail);
         return None;
     };
-    match incoming.accept() {
-        Ok(connecting) => Some((connecting, permit)),
-        Err(e) => {
-            shared.meter.refuse(peer, RefusalReason::of_handshake(&e), e.to_string());
-            None
-        }
-    }
+    Some((incoming, permit))
 }
 
 /// Completes the handshake and serves the negotiated protocol within the deadline. Releases `permit` at the
@@ -137,19 +141,27 @@ fn peer_certificate(
         .map_err(|detail| (RefusalReason::WrongIdentity, detail))
 }
 
-/// Checks a member's certificate for expiry, answers its hello (the first exchange of a connection), and
-/// delivers the connection.
-async fn serve_member(
+/// Returns a member's certificate, unless it has expired.
+pub(super) fn valid_certificate(
     connection: &Connection,
     shared: &Shared,
-    deliver: &mpsc::Sender<PeerConnection>,
-) -> Result<(), (RefusalReason, String)> {
+) -> Result<PeerCertificate, (RefusalReason, String)> {
     let certificate = peer_certificate(connection, shared)?;
     if certificate.chain.validity.not_after < shared.clock.now() {
         let id = &certificate.chain.id.identity;
         let detail = format!("the certificate of {id} has expired: it may only get a fresh one");
         return Err((RefusalReason::CertificateExpired, detail));
     }
+    Ok(certificate)
+}
+
+/// Answers a member's hello (the first exchange of a connection), and delivers the connection.
+async fn serve_member(
+    connection: &Connection,
+    shared: &Shared,
+    deliver: &mpsc::Sender<PeerConnection>,
+) -> Result<(), (RefusalReason, String)> {
+    let certificate = valid_certificate(connection, shared)?;
     let deadline = shared.limits.handshake_deadline;
     let negotiated = hello::answer(connection, shared.life, deadline).await;
     let negotiated = negotiated.map_err(|e| (e.reason(), e.to_string()))?;

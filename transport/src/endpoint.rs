@@ -26,6 +26,7 @@ use super::refusal::{Meter, RefusalReason, TransportStats};
 use super::relay::Relaying;
 use super::renew::{self, RenewError};
 use super::socket::{CidGenerator, FilteredSocket, fill_random};
+use super::trunk::{self, Acceptor, Path, Switch, Trunk};
 use crate::identity::{
     ALPN_MEMBER, ALPN_RENEW, Credentials, CredentialsSlot, ExpectedPeer, JoinHandler, RenewGrant,
     RenewHandler, RenewRequest, TlsError, Trust, TrustClock, member_client_config, member_server_config,
@@ -143,6 +144,8 @@ pub(super) struct Shared {
     pub(super) impairments: Arc<Impairments>,
     pub(super) relaying: Relaying,
     pub(super) pulses: Arc<Pulses>,
+    pub(super) switch: Arc<Switch>,
+    pub(super) trunks: Acceptor,
     /// One permit per handshake under way.
     pub(super) handshakes: Arc<Semaphore>,
     /// One permit per join under way.
@@ -195,7 +198,9 @@ impl Transport {
         let own_id = credentials.identity().id;
         let relaying = Relaying::new(own_id, u128::from_le_bytes(relay_key), listen.is_ipv6());
         let pulses = Arc::new(Pulses::default());
+        let switch = Switch::new(Arc::clone(&impairments), relaying.clone());
         let filter = |socket, cid_generator| {
+            switch.set_socket(&socket);
             let socket: Arc<dyn AsyncUdpSocket> = Arc::new(FilteredSocket::new(
                 socket,
                 cid_generator,
@@ -203,6 +208,7 @@ impl Transport {
                 Arc::clone(&impairments),
                 relaying.clone(),
                 Arc::clone(&pulses),
+                Arc::clone(&switch),
             ));
             pulses.set_socket(&socket);
             socket
@@ -226,6 +232,8 @@ impl Transport {
             impairments,
             relaying,
             pulses,
+            switch,
+            trunks: Acceptor::new(),
             handshakes,
             joins,
         });
@@ -333,6 +341,22 @@ impl Transport {
         // `true`: this side dialled.
         PeerConnection::new(quic, certificate, negotiated, true, shared)
             .ok_or_else(|| local_error("TLS exports no keys".to_owned()))
+    }
+
+    /// Dials a trunk to `peer`, on all `paths` at once.
+    ///
+    /// # Errors
+    /// [`ConnectError`].
+    pub async fn dial_trunk(&self, peer: Identity, paths: &[Path]) -> Result<Trunk, ConnectError> {
+        trunk::dial(&self.inner.endpoint, &self.inner.shared, peer, paths).await
+    }
+
+    /// Begins to accept trunks. Only the receiver of the first call gets any.
+    #[must_use]
+    pub fn accept_trunks(&self) -> mpsc::Receiver<Trunk> {
+        let (sender, receiver) = mpsc::channel(self.inner.shared.limits.accept_queue_max.max(1));
+        self.inner.shared.trunks.get_or_init(|| sender);
+        receiver
     }
 
     /// The next member that dialled us; `None` once the transport is closed. Cancel safe.
@@ -454,7 +478,7 @@ fn open(
     Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)
 }
 
-fn server_config(
+pub(super) fn server_config(
     tls: rustls::ServerConfig,
     limits: &Limits,
     quic: Arc<quinn::TransportConfig>,

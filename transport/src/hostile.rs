@@ -4,6 +4,7 @@ pub use crate::hello::hello;
 use crate::identity::TokenBook;
 pub use crate::pulse::pulse;
 pub use crate::relay::hostile::{relayed, relayed_sample};
+pub use crate::trunk::frame::trunk_datagrams;
 
 /// Parses a join token file and returns the number of tokens.
 ///

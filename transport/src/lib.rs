@@ -27,6 +27,7 @@
 //! | `impair` | fault injection for drills and tests |
 //! | `backoff` | exponential back-off for redialling |
 //! | `relay` | relaying for members that cannot dial each other |
+//! | `trunk` | connections for the traffic of channels, which outlive their paths |
 //! | `reach` | a UDP reachability check |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -50,6 +51,7 @@ mod relay;
 mod renew;
 mod socket;
 mod stream;
+mod trunk;
 
 pub use backoff::{Backoff, BackoffBounds};
 pub use close::CloseReason;
@@ -57,7 +59,7 @@ pub use config::{Limits, TransportConfig};
 pub use connection::{ConnectionEnd, DatagramError, PeerConnection, StreamError};
 pub use endpoint::{BindError, ConnectError, Transport};
 pub use frames::{read_frame, write_frame};
-pub use hello::{PROTOCOL_FRUGAL, PROTOCOL_MAX, PROTOCOL_MIN};
+pub use hello::{PROTOCOL_CHANNELS, PROTOCOL_FRUGAL, PROTOCOL_MAX, PROTOCOL_MIN};
 pub use impair::{DELAY_MAX, ImpairError, Impairment, Peers, RULE_LIFE_MAX};
 pub use join::{JoinConfig, JoinError, join_fleet, join_or_found};
 pub use quinn::{RecvStream, SendStream};
@@ -66,3 +68,4 @@ pub use refusal::{Refusal, RefusalReason, TransportStats};
 pub use relay::{RelayDrop, RelayError, RelayStats, Relaying, is_relayed};
 pub use renew::RenewError;
 pub use stream::StreamKind;
+pub use trunk::{Path, PathStatus, Trunk, trunk_settings};

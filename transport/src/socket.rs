@@ -18,6 +18,8 @@ use super::impair::Impairments;
 use super::pulse::{self, Pulses};
 use super::refusal::{Meter, RefusalReason};
 use super::relay::{self, DroppedPacket, HEADER_LEN, Incoming, RelayDrop, Relaying};
+use super::trunk::frame::{self, TrunkId};
+use super::trunk::{Path, Switch};
 
 const NONCE_LEN: usize = 5;
 const TAG_LEN: usize = 3;
@@ -132,6 +134,7 @@ pub(super) struct FilteredSocket {
     impairments: Arc<Impairments>,
     relaying: Relaying,
     pulses: Arc<Pulses>,
+    switch: Arc<Switch>,
 }
 
 impl FilteredSocket {
@@ -142,8 +145,9 @@ impl FilteredSocket {
         impairments: Arc<Impairments>,
         relaying: Relaying,
         pulses: Arc<Pulses>,
+        switch: Arc<Switch>,
     ) -> Self {
-        Self { inner, cid_generator, meter, impairments, relaying, pulses }
+        Self { inner, cid_generator, meter, impairments, relaying, pulses, switch }
     }
 
     /// Filters one receive entry, which may hold several datagrams of one sender coalesced by the kernel. The
@@ -153,14 +157,27 @@ impl FilteredSocket {
             meta.len = 0;
             return;
         }
-        if relay::is_relayed(meta.addr) {
+        if relay::is_relayed(meta.addr) || TrunkId::at(meta.addr).is_some() {
             // Only this process creates packets with virtual source addresses, so this one is spoofed.
             self.meter.record_garbage(meta.addr);
             meta.len = 0;
             return;
         }
+        let direct = Path::Direct { to: meta.addr, source: meta.dst_ip };
+        if let Some(id) = frame::common_trunk(&buffer[..meta.len], meta.stride) {
+            // The usual case of bulk data needs no queue.
+            self.switch.on_packets(id, direct);
+            meta.len = frame::strip_headers(&mut buffer[..meta.len], meta.stride);
+            meta.stride -= frame::HEADER_LEN;
+            (meta.addr, meta.dst_ip) = (self.relaying.to_socket_family(id.address()), None);
+            return;
+        }
         let mut has_quic = false;
         for datagram in buffer[..meta.len].chunks_mut(meta.stride.max(1)) {
+            if frame::is_frame(datagram) {
+                self.receive_of_trunk(direct, datagram, meta);
+                continue;
+            }
             if datagram.first() == Some(&relay::MARKER) {
                 // If the entry is passed on for its other datagrams, quinn drops this one because it lacks
                 // the fixed bit.
@@ -184,6 +201,12 @@ impl FilteredSocket {
         }
     }
 
+    fn receive_of_trunk(&self, path: Path, datagram: &[u8], meta: &RecvMeta) {
+        if let Some(id) = self.switch.receive(path, datagram) {
+            self.relaying.enqueue(id.address(), meta.ecn, &datagram[frame::HEADER_LEN..]);
+        }
+    }
+
     /// Forwards a relayed packet with a new header, or queues its inner part for quinn. ECN marks from the
     /// path to the relay are preserved for the receiver.
     fn receive_relayed(&self, datagram: &mut [u8], meta: &RecvMeta) {
@@ -203,6 +226,11 @@ impl FilteredSocket {
                     self.meter.record_garbage(meta.addr);
                 } else if !self.impairments.drops_inbound(from) {
                     self.relaying.deliver(from, meta.ecn, inner);
+                }
+            }
+            Ok(Incoming::Trunk { relay, from }) => {
+                if !self.impairments.drops_inbound(self.relaying.address_of(from)) {
+                    self.receive_of_trunk(Path::Relayed { relay, to: from }, &datagram[HEADER_LEN..], meta);
                 }
             }
             Ok(Incoming::Forward(hop)) => {
@@ -270,7 +298,9 @@ impl AsyncUdpSocket for FilteredSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        if relay::is_relayed(transmit.destination) {
+        if let Some(id) = TrunkId::at(transmit.destination) {
+            self.switch.send(id, transmit)
+        } else if relay::is_relayed(transmit.destination) {
             self.send_relayed(transmit)
         } else {
             self.send(transmit)

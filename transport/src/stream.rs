@@ -10,8 +10,8 @@ pub enum StreamKind {
     Gossip = 2,
     /// A session between actor systems.
     ActorSession = 3,
-    /// Traffic of a channel between two services.
-    ChannelTunnel = 4,
+    /// A subscription to the copies of services that channels lead to.
+    Copies = 4,
     /// Introspection queries about this process.
     Introspection = 5,
     /// A request to join; only on connections without a certificate.
@@ -36,7 +36,7 @@ impl StreamKind {
             1 => Self::Control,
             2 => Self::Gossip,
             3 => Self::ActorSession,
-            4 => Self::ChannelTunnel,
+            4 => Self::Copies,
             5 => Self::Introspection,
             6 => Self::Join,
             7 => Self::Renew,

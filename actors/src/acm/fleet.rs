@@ -4,9 +4,9 @@
 use async_trait::async_trait;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
-    EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView, ReplicaView,
-    RevisionView, RevokedView, ShadowView,
+    ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
+    ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
+    ReplicaView, RevisionView, RevokedView, ShadowView, TrafficView,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::units::WallTime;
@@ -228,6 +228,12 @@ pub trait Fleet: Send + Sync + 'static {
     async fn panic_actor(&self, member: String, actor: String, times: u32) -> Result<(), ApiError>;
     /// Lists links between members: measured, or estimated if there is no measurement.
     async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError>;
+    /// Lists the channels that agents carry, at each sender's node.
+    async fn channels(&self, filter: Filter) -> Result<List<TrafficView>, ApiError>;
+    /// Measures the bandwidth between two nodes.
+    async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError>;
+    /// Returns the network as ALTO shows it.
+    async fn network(&self) -> std::sync::Arc<crate::netma::alto::Network>;
     /// Runs the health checks of members.
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError>;
     /// Injects a fault into a member's process or network. Only where faults are enabled.

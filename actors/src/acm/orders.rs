@@ -50,6 +50,8 @@ fn classify(request: &InspectRequest) -> Option<(&'static str, Sender, bool)> {
         R::Rebalance { apply: true, .. } => ("rebalance", Person(ApiRole::Operator), true),
         R::Logs { .. } | R::FollowLogs { .. } => ("logs", Person(ApiRole::Viewer), false),
         R::Apps(_) => ("list applications", Person(ApiRole::Viewer), false),
+        R::Measure(_) => ("measure", Person(ApiRole::Operator), false),
+        R::Channels => return None,
         R::Audit(_) => ("audit", Person(ApiRole::Admin), false),
         R::Delete(..) => ("delete application", Nobody, true),
         R::Exec(..) => ("exec", Nobody, false),

@@ -120,6 +120,10 @@ pub enum InspectRequest {
     Audit(String),
     /// A hub's order to a home to delete one of its applications.
     Delete(Namespace, AppName),
+    /// Lists the channels that begin on the node, as JSON.
+    Channels,
+    /// Measures the bandwidth to another node. Answered in JSON, with `null` until the measurement has ended.
+    Measure(codeco_protocol::channels::Agent),
 }
 
 impl WireMessage for InspectRequest {

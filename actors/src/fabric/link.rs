@@ -25,6 +25,7 @@ use super::links::LinksMessage;
 use super::probes::{self, ProbeLane};
 use super::shared_state::{LearnError, SharedState};
 use crate::clock::boot_now;
+use crate::netma::channels::serve_subscription;
 use crate::supervision::ChildRef;
 
 /// The gossip stream of a peer that sends heartbeats is considered hung after this long.
@@ -198,7 +199,8 @@ async fn serve_streams(
                     join_session(&shared_state, &connection, kind, (send, recv), true).await;
                 }
                 StreamKind::Introspection => answer_inspection(&shared_state, &connection, send, recv).await,
-                StreamKind::Control | StreamKind::ChannelTunnel | StreamKind::Join | StreamKind::Renew => {
+                StreamKind::Copies => serve_subscription(&shared_state, &connection, send, recv).await,
+                StreamKind::Control | StreamKind::Join | StreamKind::Renew => {
                     let problem = format!("a stream of kind {kind:?} is not served here");
                     connection.refuse_stream(send, recv, RefusalReason::UnknownStreamKind, &problem);
                 }

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use codeco_membership::View;
+use codeco_protocol::channels::Agent;
 use codeco_protocol::gossip::{Hint, NOWHERE};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_transport::identity::ExpectedPeer;
@@ -94,6 +95,17 @@ impl SharedState {
         }
         let observed = self.link(view.identity.id).map(|connection| connection.remote_addr());
         Some(observed.filter(|observed| !is_relayed(*observed)).unwrap_or(NOWHERE))
+    }
+
+    /// Returns the owner of `view` as channels reach it.
+    pub(crate) fn agent_of(&self, view: &View) -> Option<Agent> {
+        let cluster = view.identity.cluster()?;
+        Some(Agent {
+            identity: view.identity.clone(),
+            name: format!("{cluster}/{:.253}", view.member()?.name),
+            address: self.dialable(view, Some(cluster)).filter(|address| *address != NOWHERE),
+            is_public: !view.dials_out_only(),
+        })
     }
 
     /// Translates received hints (addresses of members, as another member reports them) to local addresses: a

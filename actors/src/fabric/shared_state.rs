@@ -102,6 +102,8 @@ pub struct SharedState {
     pub(crate) home_feed: crate::acm::clusters::HomeFeed,
     /// The index of applications in the views.
     pub(crate) directory: crate::acm::directory::Directory,
+    /// The services whose hosts this member follows for channels.
+    pub(crate) finder: crate::netma::channels::Finder,
     /// This member's network coordinate, once known.
     own_point: watch::Sender<Option<Coordinate>>,
     // Counts connections opened and closed.
@@ -182,6 +184,7 @@ impl SharedState {
             home_wants_nodes: AtomicBool::new(false),
             home_feed: Default::default(),
             directory: Default::default(),
+            finder: Default::default(),
             own_point: watch::Sender::new(None),
             link_changes: watch::Sender::new(0),
             map_requests: Mutex::default(),
@@ -297,6 +300,7 @@ impl SharedState {
         };
         let (names_apps, names_certificate) =
             (names(FactKey::is_app), names(|key| key == FactKey::Certificate.text()));
+        let names_copies = names(FactKey::is_replica);
         let is_out_of_touch = !from_owner && self.link(owner.id).is_none();
         let apply = |views: &mut Views| {
             if is_out_of_touch {
@@ -317,6 +321,9 @@ impl SharedState {
         }
         if names_apps {
             self.on_apps_of(owner.id);
+        }
+        if names_copies {
+            self.finder.notify();
         }
         if names_certificate {
             self.certificate_changes.send_modify(|number| *number += 1);

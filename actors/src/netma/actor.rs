@@ -12,11 +12,12 @@ use codeco_membership::network::{LinkState, Netma, PeerSample};
 use codeco_protocol::api::LinkView;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::units::Micros;
+use codeco_protocol::units::{BootTime, Micros};
 use futures::FutureExt as _;
 use tokio::sync::watch;
 
-use crate::clock::boot_now;
+use super::alto::{History, Network};
+use crate::clock::{boot_now, wall_now};
 use crate::fabric::SharedState;
 use crate::process::{IntervalBounds, PeriodicMessage, change_driven_child};
 use crate::supervision::{ChildRef, ChildSpec, Policy};
@@ -38,6 +39,9 @@ pub enum NetworkUpdate {
 pub struct NetworkMonitor {
     shared_state: Arc<SharedState>,
     core: Mutex<Netma>,
+    history: Mutex<History>,
+    /// The latest picture for ALTO, which all its clients share.
+    pub(crate) exposed: tokio::sync::Mutex<Option<(BootTime, Arc<Network>)>>,
 }
 
 impl std::fmt::Debug for NetworkMonitor {
@@ -52,11 +56,17 @@ impl NetworkMonitor {
     pub fn new(shared_state: Arc<SharedState>) -> Arc<Self> {
         // The seed is the lower half of the member's id.
         let seed = u64::try_from(shared_state.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
-        Arc::new(Self { shared_state, core: Mutex::new(Netma::new(seed, boot_now())) })
+        let core = Mutex::new(Netma::new(seed, boot_now()));
+        Arc::new(Self { shared_state, core, history: Mutex::default(), exposed: Default::default() })
     }
 
     fn core(&self) -> MutexGuard<'_, Netma> {
         self.core.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the coordinates of the last day.
+    pub(crate) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Samples all links once and gossips any significant changes. Returns the updates for this process.
@@ -74,6 +84,10 @@ impl NetworkMonitor {
             sample.point = self.shared_state.point(*member);
             sample.echo = echoes.remove(member);
         }
+        self.history().record(wall_now(), || {
+            let points = samples.iter().filter_map(|(member, sample)| Some((*member, sample.point?)));
+            points.chain([(self.shared_state.own.id, self.coordinate())]).collect()
+        });
         let output = self.core().update(boot_now(), &samples);
         for member in output.probe {
             self.shared_state.send_echo(member, boot_now());

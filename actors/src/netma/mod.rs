@@ -1,7 +1,9 @@
-//! Network Management and Adaptation (NetMA), which measures round trips between members: the actor around
-//! [`codeco_membership::network`], and its API views.
+//! Network Management and Adaptation (NetMA). It measures round trips between members, with the actor around
+//! [`codeco_membership::network`]; carries the traffic of [`channels`]; and exposes the network through [`alto`].
 
 mod actor;
+pub mod alto;
+pub mod channels;
 mod views;
 
 pub use actor::{NetworkMonitor, NetworkUpdate, netma_child};

@@ -84,6 +84,16 @@ catalog! {
         "Memory offered to replicas.";
     NODE_MEMORY_FREE_BYTES: Gauge "node_memory_free_bytes" [], "agents",
         "Memory not reserved by replicas.";
+    CHANNEL_UP: Gauge "channel_up" ["app_namespace", "app", "channel"], "agents",
+        "0 if no receiver of a channel is known, or none answers.";
+    CHANNEL_CONNECTIONS: Gauge "channel_connections" ["app_namespace", "app", "channel"], "agents",
+        "Open connections and UDP flows of a channel that begins on this node.";
+    CHANNEL_CONNECTIONS_FAILED: Counter "channel_connections_failed" ["app_namespace", "app", "channel"], "agents",
+        "Connections that reached no receiver.";
+    CHANNEL_SENT_BYTES: Counter "channel_sent_bytes" ["app_namespace", "app", "channel"], "agents",
+        "Bytes towards a channel's receivers.";
+    CHANNEL_RECEIVED_BYTES: Counter "channel_received_bytes" ["app_namespace", "app", "channel"], "agents",
+        "Bytes back from them.";
     NODE_POWER_WATTS: Gauge "node_power_watts" ["source"], "agents",
         "Recent power draw of the node.";
     NODE_ENERGY_JOULES: Counter "node_energy_joules" ["source"], "agents",

@@ -384,6 +384,14 @@ impl Client {
         self.call_json(&Method::GET, &format!("doctor{}", query(filter)), &[], None)
     }
 
+    /// Measures the bandwidth between two nodes.
+    pub(crate) fn measure(
+        &self,
+        request: &codeco_hub::api::MeasureRequest,
+    ) -> Result<codeco_protocol::api::BandwidthView, Failure> {
+        self.call_json(&Method::POST, "measure", &to_json(request), None)
+    }
+
     /// Injects a fault.
     pub(crate) fn fault(&self, request: &FaultRequest) -> Result<(), Failure> {
         self.call(&Method::POST, "faults", &to_json(request), None).map(drop)

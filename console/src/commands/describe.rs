@@ -41,7 +41,13 @@ impl DescribeArgs {
             Kind::Replica => describer.replica(&self.namespace, &name)?,
             Kind::Node => describer.node(&name)?,
             Kind::Cluster => describer.cluster(&name)?,
-            Kind::Event | Kind::Decision | Kind::Actor | Kind::Link | Kind::Cert | Kind::Model => {
+            Kind::Event
+            | Kind::Decision
+            | Kind::Actor
+            | Kind::Link
+            | Kind::Channel
+            | Kind::Cert
+            | Kind::Model => {
                 return Err(Failure::usage(format!("{kind}s cannot be described"))
                     .next(format!("codeco get {kind}s -o wide shows all their fields")));
             }

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
     ActorView, AppView, CertView, ClusterView, DecisionView, EventView, LinkView, List, ModelView,
-    NAMESPACE_DEFAULT, NodeView, ReplicaView, Selector,
+    NAMESPACE_DEFAULT, NodeView, ReplicaView, Selector, TrafficView,
 };
 
 use super::manifests::to_yaml;
@@ -49,7 +49,7 @@ impl ValueEnum for GetFormat {
 #[derive(Debug, Args)]
 pub(crate) struct GetArgs {
     /// Kind of object, optionally followed by a name: apps, replicas, nodes, clusters, events, decisions,
-    /// actors, links, certs or models.
+    /// actors, links, channels, certs or models.
     #[arg(num_args = 1..=2, required = true, value_name = "KIND [NAME]")]
     object: Vec<String>,
     /// Namespace of the applications.
@@ -125,6 +125,7 @@ impl GetArgs {
             Kind::Decision => self.print::<DecisionView>(session, kind, name.as_deref(), &filter),
             Kind::Actor => self.print::<ActorView>(session, kind, name.as_deref(), &filter),
             Kind::Link => self.print::<LinkView>(session, kind, name.as_deref(), &filter),
+            Kind::Channel => self.print::<TrafficView>(session, kind, name.as_deref(), &filter),
             Kind::Cert => self.print::<CertView>(session, kind, name.as_deref(), &filter),
             Kind::Model => self.print::<ModelView>(session, kind, name.as_deref(), &filter),
         }

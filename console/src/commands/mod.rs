@@ -19,6 +19,7 @@ mod history;
 mod login;
 mod logs;
 mod manifests;
+mod measure;
 mod node;
 mod plan;
 mod rebalance;
@@ -84,7 +85,7 @@ pub(crate) enum Command {
     /// Running replicas are not affected. If the former home is only disconnected, both homes make decisions
     /// and replicas can run twice.
     TakeOver(take_over::TakeOverArgs),
-    /// List apps, replicas, nodes, clusters, events, decisions, actors, links, certs or models.
+    /// List apps, replicas, nodes, clusters, events, decisions, actors, links, channels, certs or models.
     Get(get::GetArgs),
     /// Show the details of an app, replica, node or cluster.
     Describe(describe::DescribeArgs),
@@ -95,6 +96,8 @@ pub(crate) enum Command {
     Node(node::NodeCommand),
     /// Check the fleet for problems with UDP, MTU, clocks, disks, ports and certificates.
     Doctor(doctor::DoctorArgs),
+    /// Measure the round trip and the bandwidth between two nodes, without filling their link.
+    Measure(measure::MeasureArgs),
     /// Print the log of a replica.
     Logs(logs::LogsArgs),
     /// Manage join tokens for nodes and hubs, and API tokens for users and programs.
@@ -166,6 +169,7 @@ impl Command {
             Self::Explain(args) => args.run(session),
             Self::Node(command) => command.run(session),
             Self::Doctor(args) => args.run(session),
+            Self::Measure(args) => args.run(session),
             Self::Logs(args) => args.run(session),
             Self::Token(command) => command.run(session),
             Self::Login(args) => args.run(session),

@@ -14,7 +14,7 @@ const GO_MOD: &str = include_str!("../../../tests/kubernetes/go.mod");
 const GO_SUM: &str = include_str!("../../../tests/kubernetes/go.sum");
 
 /// The programs and their Go packages, in the order in which they are needed.
-const PROGRAMS: [(&str, &str); 7] = [
+const PROGRAMS: [(&str, &str); 8] = [
     ("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),
     ("kubectl", "k8s.io/kubernetes/cmd/kubectl"),
     ("kwok", "sigs.k8s.io/kwok/cmd/kwok"),
@@ -22,6 +22,7 @@ const PROGRAMS: [(&str, &str); 7] = [
     ("kube-scheduler", "k8s.io/kubernetes/cmd/kube-scheduler"),
     ("helm", "helm.sh/helm/v4/cmd/helm"),
     ("kubelet", "k8s.io/kubernetes/cmd/kubelet"),
+    ("kube-proxy", "k8s.io/kubernetes/cmd/kube-proxy"),
 ];
 
 /// The stages of kwok, the kubelet simulator, as paths within its module. A stage is one lifecycle step of a

@@ -351,7 +351,9 @@ impl LocalFleet {
             ("--uplink", if in_cloud { "1G" } else { "100M" }.into()),
         ];
         arguments.push("agent".into());
-        for (flag, value) in pairs {
+        // An agent's own arguments replace these, except that hubs add up.
+        let is_replaced = |flag: &str| flag != "--hub" && agent.arguments.iter().any(|own| own == flag);
+        for (flag, value) in pairs.into_iter().filter(|(flag, _)| !is_replaced(flag)) {
             arguments.extend([flag.into(), value]);
         }
         for label in cluster_labels(&agent.cluster, in_cloud) {

@@ -63,8 +63,15 @@ pub(crate) fn later_decision_note(later: &DecisionView, now: WallTime) -> String
     format!("\n  later, {ago} ago: {outcome}: {}; `--all` shows that decision, too\n", clean(&later.reason))
 }
 
-/// Explains in one sentence why the chosen candidate won.
+/// Explains in one line why the chosen candidate won. A slow channel that has caused the move goes first.
 pub(crate) fn why(decision: &DecisionView) -> String {
+    match decision.reason.split_once("; ").filter(|(cause, _)| cause.starts_with("channel ")) {
+        Some((cause, _)) => format!("moved because {cause}; {}", comparison(decision)),
+        None => comparison(decision),
+    }
+}
+
+fn comparison(decision: &DecisionView) -> String {
     let Some(chosen) = &decision.chosen else {
         let feasible = decision.candidates.iter().filter(|candidate| candidate.total.is_some()).count();
         // The number of all candidates, and of those that passed the filters.

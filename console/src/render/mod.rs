@@ -20,6 +20,7 @@ mod replicas;
 pub(crate) mod rollout;
 mod shadow;
 mod table;
+mod traffic;
 
 use codeco_protocol::units::WallTime;
 use serde::Serialize;
@@ -28,6 +29,7 @@ use serde::de::DeserializeOwned;
 pub(crate) use fields::Fields;
 pub(crate) use shadow::shadow;
 pub(crate) use table::{Cell, Column, Table, TableOptions, Tone};
+pub(crate) use traffic::bandwidth;
 
 /// An API view that can be shown as a table row.
 pub(crate) trait Row: Serialize + DeserializeOwned {

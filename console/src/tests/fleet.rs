@@ -7,10 +7,10 @@ use codeco_hub::api::{BrakeView, FaultSpec, MoveView, RebalanceView, TermView};
 use codeco_hub::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    ActorView, AppView, Bid, BidAnswer, CaView, Candidate, CertState, CertView, ClusterView, CodecoApp,
-    DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView, FilterCount, InputAge,
-    LinkView, List, LogMark, ModelView, NodeView, PlanView, PlannedAction, PlannedReplica, ReplicaView,
-    RevisionView, RevokedView, ScorePart, ShadowView, Verdict,
+    ActorView, AppView, BandwidthView, Bid, BidAnswer, CaView, Candidate, CertState, CertView, ClusterView,
+    CodecoApp, DecisionLevel, DecisionView, DoctorView, ErrorBody, EventView, ExecStep, ExecView,
+    FilterCount, InputAge, LinkView, List, LogMark, ModelView, NodeView, PlanView, PlannedAction,
+    PlannedReplica, ReplicaView, RevisionView, RevokedView, ScorePart, ShadowView, TrafficView, Verdict,
 };
 use codeco_protocol::ids::{AppName, ClusterName, MemberId, Namespace, NodeName, Role, ServiceName};
 use codeco_protocol::units::WallTime;
@@ -571,6 +571,20 @@ impl Fleet for FakeFleet {
     async fn panic_actor(&self, member: String, actor: String, times: u32) -> Result<(), ApiError> {
         self.record(format!("panic {member} {actor} {times}"));
         Ok(())
+    }
+
+    async fn channels(&self, _: Filter) -> Result<List<TrafficView>, ApiError> {
+        Ok(List::new("Channel", Vec::new()))
+    }
+
+    async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {
+        let to = serde_json::json!({ "node": to, "status": "Up", "via": "hub", "rttUs": 20_000 });
+        let view = serde_json::json!({ "from": from, "to": to, "forward": 49_640_000, "spent": 900_000 });
+        Ok(serde_json::from_value(view).unwrap())
+    }
+
+    async fn network(&self) -> std::sync::Arc<codeco_actors::netma::alto::Network> {
+        std::sync::Arc::default()
     }
 
     async fn links(&self, _: Filter) -> Result<List<LinkView>, ApiError> {

@@ -13,6 +13,7 @@ mod identity;
 mod input;
 mod membership;
 mod mutate;
+mod network;
 mod samples;
 mod session;
 mod state;
@@ -66,6 +67,8 @@ targets! {
     wire_control in crate::wire, 50_000 extremes;
     wire_inspection in crate::wire, 50_000 extremes;
     wire_learning in crate::wire, 100_000;
+    wire_channels in crate::network, 100_000;
+    alto_requests in crate::network, 30_000;
     relay_packets in crate::session, 100_000;
     pulses in crate::session, 100_000;
     session_frames in crate::session, 200_000;

@@ -97,6 +97,8 @@ tests! {
     arbitrary_control_messages_are_read_or_refused: "wire_control";
     arbitrary_inspections_are_read_or_refused: "wire_inspection";
     arbitrary_models_are_read_or_refused: "wire_learning";
+    arbitrary_messages_of_channels_are_read_or_refused: "wire_channels";
+    arbitrary_alto_requests_are_answered_or_refused: "alto_requests";
     arbitrary_relayed_packets_are_forwarded_or_dropped: "relay_packets";
     arbitrary_pulses_are_refused: "pulses";
     arbitrary_session_frames_are_read_or_refused: "session_frames";

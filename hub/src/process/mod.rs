@@ -138,6 +138,10 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     };
     let join = Arc::clone(&authority) as Arc<dyn JoinHandler>;
     let member = Member::start(member_config, &credentials, clock.clone(), Some(join)).await?;
+    config
+        .relay_rate
+        .into_iter()
+        .for_each(|rate| member.shared_state.transport.relaying().set_trunk_rate(rate));
     let api = listen(config.api, "the API").await?;
     let http = listen(config.http, "/healthz, /readyz and /metrics").await?;
     let tokens = Arc::new(ApiTokens::open(&config.state.join("api-tokens.json"))?);

@@ -11,7 +11,9 @@ use codeco_actors::process::{
     ConfigError, LogFormat, MembershipProfile, in_family_of, load_file, resolve_options,
 };
 use codeco_membership::RingConfig;
+use codeco_protocol::api::Quantity as _;
 use codeco_protocol::ids::HubName;
+use codeco_protocol::units::BitsPerSecond;
 use codeco_transport::identity::TrustDomain;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +82,10 @@ pub struct HubOptions {
     /// same on all members of a cluster [default: lan].
     #[arg(long, env = "CODECO_PROFILE")]
     pub profile: Option<MembershipProfile>,
+    /// Rate in bit/s at which the channels of one member are relayed, such as 1G. All members together get four
+    /// times as much [default: 100M].
+    #[arg(long, env = "CODECO_RELAY_RATE", value_name = "RATE")]
+    pub relay_rate: Option<String>,
     /// Model training on this hub: `off` disables it, any other mode enables it [default: on].
     #[arg(long, env = "CODECO_LEARNING")]
     pub learning: Option<Learning>,
@@ -127,6 +133,8 @@ pub struct HubConfig {
     pub issuer_life: Duration,
     /// Configuration of failure detection.
     pub membership: RingConfig,
+    /// Rate at which the channels of one member are relayed.
+    pub relay_rate: Option<BitsPerSecond>,
     /// The learning mode; the hub trains models unless it is off.
     pub learning: Learning,
     /// Interval that one value of a node's load history covers, in milliseconds.
@@ -180,6 +188,10 @@ impl HubOptions {
                 format!("a multiple of 60 from {} to {}", LOAD_STEP_MS.start(), LOAD_STEP_MS.end());
             return Err(invalid_value("load-step-ms", &load_step.to_string(), &expected));
         }
+        let rate = |text: &str| {
+            let rate = BitsPerSecond::parse_quantity(text).ok().filter(|rate| rate.0 >= 100_000);
+            rate.ok_or_else(|| invalid_value("relay-rate", text, "bit/s from 100k up, such as 100M"))
+        };
         let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/hub".into());
         Ok(HubConfig {
             ca: self.ca.clone().unwrap_or_else(|| state.join("ca")),
@@ -202,6 +214,7 @@ impl HubOptions {
             certificate_life: Duration::from_secs(seconds),
             issuer_life: Duration::from_secs(days * 24 * 3_600),
             membership: self.profile.unwrap_or_default().config(),
+            relay_rate: self.relay_rate.as_deref().map(rate).transpose()?,
             learning: self.learning.unwrap_or_default(),
             load_step_ms: load_step,
             kubeconfig: self.kubeconfig.clone(),

@@ -22,6 +22,7 @@ use crate::replica::RunningReplica;
 pub(super) struct AgentInspector {
     pub(super) member: Arc<Member>,
     pub(super) workloads: Arc<Workloads>,
+    pub(super) carrier: Arc<super::channels::Carrier>,
     pub(super) cluster: ClusterName,
     pub(super) faults: Faults,
     // The core that takes part in elections, and runs the lead while this node is elected.
@@ -43,8 +44,13 @@ impl Inspector for AgentInspector {
     async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String> {
         let is_same_cluster = from.cluster() == Some(&self.cluster);
         // Read-only views are open to members of any cluster, which fetch them on behalf of their API users.
-        let is_view =
-            matches!(request, InspectRequest::Events | InspectRequest::Decisions(_) | InspectRequest::Actors);
+        let is_view = matches!(
+            request,
+            InspectRequest::Events
+                | InspectRequest::Decisions(_)
+                | InspectRequest::Actors
+                | InspectRequest::Channels
+        );
         if !from.is_hub() && !is_same_cluster && !is_view {
             return Err("only hubs and members of the same cluster are answered".into());
         }
@@ -96,6 +102,10 @@ impl Inspector for AgentInspector {
                 Err("only hubs and the lead may have a member forgotten".into())
             }
             InspectRequest::Links => json(&self.member.network.links(&self.member.name), Keep::First),
+            InspectRequest::Channels => json(&self.carrier.views(), Keep::First),
+            InspectRequest::Measure(agent) => {
+                serde_json::to_vec(&self.carrier.channels.measure(agent)?).map_err(|e| e.to_string())
+            }
             InspectRequest::Doctor => {
                 serde_json::to_vec(&check_up(&self.member).await).map_err(|e| e.to_string())
             }

@@ -1,6 +1,7 @@
 //! The agent process: its supervision tree, startup and shutdown.
 
 mod acm;
+mod channels;
 mod credentials;
 mod energy;
 mod exec;
@@ -13,6 +14,7 @@ mod rapl;
 mod rebalancing;
 mod renewal;
 mod swm;
+mod topology;
 mod watch;
 mod workloads;
 
@@ -30,6 +32,7 @@ use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::evidence::NewEvent;
 use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
 use codeco_actors::mdm::{HostScanner, SCAN_SECONDS};
+use codeco_actors::netma::channels::Capacities;
 use codeco_actors::netma::{NetworkUpdate, netma_child};
 use codeco_actors::process::{
     Faults, IntervalBounds, Member, MemberConfig, MemberError, PeriodicMessage, Samples, change_driven_child,
@@ -220,7 +223,11 @@ async fn run_until(
     let kubernetes =
         if let RuntimeHandle::Kubernetes(runtime) = &handle { Some(Arc::clone(runtime)) } else { None };
     let energy = energy::Energy::open(&config, kubernetes);
-    let tree = build_supervision_tree(&config, &cluster, &member, &workloads, &renewals, &tokens, &energy);
+    let carrier = start_channels(&config, &handle, &workloads);
+    let tree = build_supervision_tree(&config, &cluster, &carrier, &workloads, &renewals, &tokens, &energy);
+    if let RuntimeHandle::Kubernetes(runtime) = &handle {
+        tokio::spawn(topology::maintain(runtime.client(), tree.elector_status, tree.elector));
+    }
     let (home, faults, leave_requested) = (tree.home, tree.faults, tree.leave_requested);
     tokio::spawn(Arc::clone(&workloads).forward_events(reports));
     tokio::spawn(Arc::clone(&workloads).maintain_hosts());
@@ -231,7 +238,7 @@ async fn run_until(
     let api = acm::serve(&config, &member, home.clone(), faults, tokens, api_stopped).await?;
     let (stop_http, http_stopped) = tokio::sync::oneshot::channel::<()>();
     let refusals = api.as_ref().map(|(_, refusals)| Arc::clone(refusals));
-    let samples = metrics_source(Arc::clone(&member), home, energy, refusals);
+    let samples = metrics_source(Arc::clone(&member), home, energy, carrier, refusals);
     let http_stopped = async { drop(http_stopped.await) }.boxed();
     let server = tokio::spawn(serve_health(http, member.readiness.clone(), samples, http_stopped));
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
@@ -312,10 +319,32 @@ async fn start_runtime(
     }
 }
 
+fn start_channels(
+    config: &AgentConfig,
+    handle: &RuntimeHandle,
+    workloads: &Arc<workloads::Workloads>,
+) -> Arc<channels::Carrier> {
+    let ground = match handle {
+        RuntimeHandle::Simulated => channels::Ground::Simulated,
+        RuntimeHandle::Process(_) => {
+            channels::Ground::Processes { workloads: Arc::clone(workloads), callers: Default::default() }
+        }
+        RuntimeHandle::Kubernetes(runtime) => channels::Ground::Pods {
+            runtime: Arc::clone(runtime),
+            own_address: config.pod_ip,
+            slices: runtime.maintain_slices(),
+        },
+    };
+    let capacities = Capacities { link: config.traits.link, uplink: config.uplink };
+    channels::Carrier::start(&workloads.member, ground, capacities)
+}
+
 struct AgentTree {
     root: SupervisorSpec,
     supervision: mpsc::Receiver<codeco_actors::supervision::Event>,
     home: codeco_actors::acm::home::HomeRef,
+    elector: codeco_actors::supervision::ChildRef<CoreMessage<codeco_placement::election::elector::Elector>>,
+    elector_status: Arc<watch::ElectorStatus>,
     faults: Faults,
     /// Notified when an operator asks this node to stop permanently.
     leave_requested: Arc<tokio::sync::Notify>,
@@ -327,12 +356,13 @@ struct AgentTree {
 fn build_supervision_tree(
     config: &AgentConfig,
     cluster: &ClusterName,
-    member: &Arc<Member>,
+    carrier: &Arc<channels::Carrier>,
     workloads: &Arc<workloads::Workloads>,
     renewals: &Arc<Renewals>,
     tokens: &Arc<codeco_actors::acm::api::ApiTokens>,
     energy: &Arc<energy::Energy>,
 ) -> AgentTree {
+    let member = &workloads.member;
     // Set once: this is the only tree of this process.
     let _ = member.hubs.set(config.hubs.clone());
     let policy = Policy::default();
@@ -367,6 +397,7 @@ fn build_supervision_tree(
         member: Arc::clone(member),
         workloads: Arc::clone(workloads),
         actor: workloads_ref.clone(),
+        carrier: Arc::clone(carrier),
         published: std::sync::Mutex::default(),
     };
     let restore = swm::restore_ledger(config, member, workloads, find_lead);
@@ -436,6 +467,7 @@ fn build_supervision_tree(
     let leave_requested = Arc::new(tokio::sync::Notify::new());
     let inspector = inspector::AgentInspector {
         sessions: exec::Sessions::default(),
+        carrier: Arc::clone(carrier),
         member: Arc::clone(member),
         workloads: Arc::clone(workloads),
         cluster: cluster.clone(),
@@ -455,7 +487,8 @@ fn build_supervision_tree(
         vec![links, identity, mdm, energy, netma, swm.into_child(policy), acm.into_child(policy), follow];
     children.extend(learning.into_iter().map(|(_, (spec, _))| spec));
     let root = supervisor("agent", Strategy::OneForOne, children);
-    AgentTree { root, supervision, home: home_ref, faults, leave_requested }
+    let (elector, elector_status) = (elector_ref, watcher.elector_status());
+    AgentTree { root, supervision, home: home_ref, elector, elector_status, faults, leave_requested }
 }
 
 type Periodic =
@@ -556,12 +589,14 @@ fn metrics_source(
     member: Arc<Member>,
     home: codeco_actors::acm::home::HomeRef,
     energy: Arc<energy::Energy>,
+    carrier: Arc<channels::Carrier>,
     refusals: Option<Arc<codeco_actors::acm::api::Refusals>>,
 ) -> Samples {
     let runtime = tokio::runtime::Handle::current();
     Arc::new(move || {
         let mut metrics = member.metrics();
         metrics.extend(energy.metrics());
+        metrics.extend(carrier.metrics());
         metrics.extend(cluster_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
         metrics.push(member.duplicates.metric());

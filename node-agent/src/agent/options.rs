@@ -174,8 +174,8 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_LINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub link: Option<String>,
-    /// Capacity of the cluster's uplink in bit/s, both directions combined, such as 100M. Used while this
-    /// node is the lead. An uplink of unknown capacity carries no ASSURED channels [default: unknown].
+    /// Capacity of the cluster's uplink in bit/s, both directions combined, such as 100M. Give every
+    /// node the same. An uplink of unknown capacity carries no ASSURED channels [default: unknown].
     #[arg(long, env = "CODECO_UPLINK")]
     #[serde(deserialize_with = "text_or_number")]
     pub uplink: Option<String>,
@@ -287,6 +287,8 @@ pub struct AgentConfig {
     pub energy: EnergyConfig,
     /// Properties that the node declares: security, compliance, portability, cost and link capacity.
     pub traits: NodeTraits,
+    /// Address of the agent's pod.
+    pub pod_ip: Option<std::net::IpAddr>,
     /// Capacity of the cluster's uplink.
     pub uplink: Option<BitsPerSecond>,
     /// Lease timing.
@@ -405,6 +407,7 @@ impl AgentOptions {
             power: self.power_watts.as_deref().map(power).transpose()?,
             energy: self.energy()?,
             traits: self.traits()?,
+            pod_ip: self.pod_ip,
             uplink: self.uplink.as_deref().map(|text| bandwidth("uplink", text)).transpose()?,
             // Clocks may drift by 10,000 parts per million, which is 1%.
             lease: LeaseConfig { duration, drift_ppm: 10_000, margin },

@@ -176,6 +176,7 @@ pub(super) struct LedgerEffects {
     pub(super) member: Arc<Member>,
     pub(super) workloads: Arc<Workloads>,
     pub(super) actor: ChildRef<WorkloadsMessage>,
+    pub(super) carrier: Arc<super::channels::Carrier>,
     pub(super) published: Mutex<PublishedCopies>,
 }
 
@@ -189,7 +190,11 @@ impl LedgerEffects {
 impl Effects<Ledger> for LedgerEffects {
     fn carry_out(&self, output: LedgerOutput) {
         match output {
-            LedgerOutput::Start(workload) => self.send_to_workloads(WorkloadsMessage::Start(workload)),
+            LedgerOutput::Start(mut workload) => {
+                self.carrier.prepare(&workload.replica, workload.token, &workload.spec);
+                self.carrier.add_variables(&mut workload);
+                self.send_to_workloads(WorkloadsMessage::Start(workload));
+            }
             LedgerOutput::Stop { replica, token } => {
                 self.send_to_workloads(WorkloadsMessage::Stop(replica, token));
             }
@@ -219,6 +224,9 @@ impl Effects<Ledger> for LedgerEffects {
             let run = self.workloads.run_of(replica, token)?;
             Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
         });
+        if !updates.is_empty() {
+            self.carrier.follow(ledger);
+        }
         for fact in updates.iter().filter_map(|(_, fact)| fact.as_ref()) {
             self.member.learn_app(fact.replica.app, &fact.app);
         }
@@ -420,7 +428,12 @@ impl ElectorEffects {
                     let (generation, pod_spec) = (spec.generation, spec.pod_spec_json.clone());
                     (
                         (n.clone(), a.clone(), s.clone()),
-                        DesiredService { generation, pod_spec, min_available },
+                        DesiredService {
+                            generation,
+                            pod_spec,
+                            min_available,
+                            outlets: spec.channel_ends().outlets,
+                        },
                     )
                 });
                 *current = Some(desired.collect());

@@ -66,8 +66,8 @@ pub(super) struct RunStatus {
     pub(super) message: Option<String>,
     pub(super) since: WallTime,
     probation: Probation,
-    /// True if the copy has peers: other services of its application to which it has channels.
-    has_peers: bool,
+    /// The services to which the copy has channels.
+    peers: Vec<String>,
 }
 
 /// State shared by the actor and the tasks that use the runtime.
@@ -135,7 +135,7 @@ impl Workloads {
             message: None,
             since: wall_now(),
             probation: Probation::default(),
-            has_peers: false,
+            peers: Vec::new(),
         };
         let run = runs.entry(replica.clone()).or_insert_with(|| fresh.clone());
         if run.token != token {
@@ -146,12 +146,11 @@ impl Workloads {
 
     /// Sets up the parts of a workload that the runtime does not handle: probation length and hosts file.
     async fn prepare(&self, workload: &Workload) {
-        let (min_ready, has_peers) = (
-            workload.spec.min_ready(self.runtime.default_min_ready()),
-            workload.spec.peers().next().is_some(),
-        );
+        let min_ready = workload.spec.min_ready(self.runtime.default_min_ready());
+        let peers: Vec<String> = workload.spec.peers().map(str::to_owned).collect();
+        let has_peers = !peers.is_empty();
         self.update_run(&workload.replica, workload.token, |run| {
-            (run.probation.span, run.has_peers) = (min_ready, has_peers);
+            (run.probation.span, run.peers) = (min_ready, peers);
         });
         if has_peers {
             self.write_hosts().await;

@@ -58,7 +58,7 @@ mod options;
 pub(crate) mod pods;
 mod probes;
 mod processes;
-mod procfs;
+pub(crate) mod procfs;
 mod scratch;
 mod server;
 mod setup;
@@ -79,6 +79,7 @@ pub(crate) use setup::HOSTS_FOLDER;
 pub use shim::shim;
 pub(crate) use spawn::ENV_REPLICA;
 pub use spawn::replica_label;
+pub(crate) use spawn::replica_mark;
 
 /// Exit code of a guard whose state folder is locked by another guard.
 pub const EXIT_LOCKED: u8 = 3;

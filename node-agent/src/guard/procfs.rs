@@ -77,13 +77,13 @@ pub(super) fn pid_in_namespace(proc: &fs::File, process: &OwnedFd) -> Option<u32
         .find_map(|line| line.strip_prefix("Pid:")?.trim().parse().ok())
 }
 
-fn pids() -> impl Iterator<Item = Pid> {
+pub(crate) fn pids() -> impl Iterator<Item = Pid> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
 /// Reads the environment in `/proc`. It appears a moment after `Command::spawn` has returned.
-fn has_marks(pid: Pid, marks: &[String]) -> bool {
+pub(crate) fn has_marks(pid: Pid, marks: &[String]) -> bool {
     let mut environ = Vec::new();
     let Ok(file) = fs::File::open(Path::new("/proc").join(pid.to_string()).join("environ")) else {
         return false;
@@ -94,7 +94,7 @@ fn has_marks(pid: Pid, marks: &[String]) -> bool {
     marks.iter().all(|mark| environ.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes()))
 }
 
-fn parent_of(pid: Pid) -> Option<Pid> {
+pub(crate) fn parent_of(pid: Pid) -> Option<Pid> {
     let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
     // The name in parentheses may hold any byte; the parent is the second field after it.
     let stat = String::from_utf8_lossy(&stat);

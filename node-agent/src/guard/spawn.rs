@@ -29,6 +29,7 @@ use crate::replica::supervisor::SpawnFailure;
 /// Maximum length of an error message about a manifest.
 const MESSAGE_LEN_MAX: usize = 1_024;
 const ENV_INIT: &str = "CODECO_INIT_OF";
+const ENV_INIT_FOR: &str = "CODECO_INIT_FOR";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Environment variable that holds the [`replica_label`] of a process.
@@ -54,6 +55,11 @@ pub(super) fn guard_mark(mark: Uuid) -> String {
 /// Returns the environment entry that identifies that guard's inits.
 pub(super) fn init_mark(mark: Uuid) -> String {
     format!("{ENV_INIT}={mark}")
+}
+
+/// Returns the environment entry that identifies the inits of a replica.
+pub(crate) fn replica_mark(replica: &ReplicaId) -> String {
+    format!("{ENV_INIT_FOR}={}", replica_label(replica))
 }
 
 /// The guard-wide settings that apply to every container start.
@@ -126,6 +132,7 @@ pub(super) fn spawn(
         .arg(init::ARGUMENT)
         .env_clear()
         .env(ENV_INIT, settings.mark.to_string())
+        .env(ENV_INIT_FOR, replica_label(&workload.replica))
         .stdin(OwnedFd::from(init_end))
         .stdout(in_memory(&launch, &setup).map_err(transient("no file in memory"))?)
         .stderr(output.try_clone().map_err(transient("no pipe for its output"))?)

@@ -1,5 +1,10 @@
 //! Requests to the API server, each with a timeout.
 
+use kube::api::{Api, Patch, PatchParams, PostParams};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
 use std::time::Duration;
 
 /// Timeout of one request.
@@ -44,5 +49,20 @@ pub(crate) async fn call<T>(request: impl Future<Output = Result<T, kube::Error>
         Ok(Err(kube::Error::Api(status))) => Err(CallError::Inconclusive(status.message.clone())),
         Ok(Err(error)) => Err(CallError::Inconclusive(error.to_string())),
         Err(_) => Err(CallError::Inconclusive(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
+    }
+}
+
+/// Merges `object` into the one of this name (RFC 7386), or creates it if there is none.
+pub(crate) async fn patch_or_create<K>(api: &Api<K>, name: &str, object: Value) -> Result<(), CallError>
+where
+    K: Clone + std::fmt::Debug + Serialize + DeserializeOwned,
+{
+    match call(api.patch(name, &PatchParams::default(), &Patch::Merge(&object))).await {
+        Err(error) if error.is_missing() => {
+            let object =
+                serde_json::from_value(object).map_err(|e| CallError::Inconclusive(e.to_string()))?;
+            call(api.create(&PostParams::default(), &object)).await.map(drop)
+        }
+        other => other.map(drop),
     }
 }

@@ -22,7 +22,8 @@ use crate::replica::{LogsError, ReplicaPhase, RunningReplica, StartError, StopEr
 
 pub(crate) use kubernetes::run_of;
 pub use kubernetes::{
-    DesiredService, DesiredServices, GuardSettings, KubernetesError, KubernetesRuntime, NodeCapacity,
+    ChannelSlice, ChannelSlices, DesiredService, DesiredServices, GuardSettings, KubernetesError,
+    KubernetesRuntime, NodeCapacity,
 };
 pub use process::{ConnectError, ProcessOptions, ProcessRuntime};
 pub use simulated::{SimulatedOptions, SimulatedRuntime};

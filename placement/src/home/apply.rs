@@ -4,6 +4,7 @@
 //! return it. A `lost` mandate is one that the home has given up on a silent cluster, and that is not yet
 //! returned.
 
+use codeco_protocol::channels::ChannelEnds;
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ReplicaId, ServiceName};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::{BootTime, WallTime};
@@ -316,7 +317,8 @@ pub(super) fn assign_generations(app: &App, spec: &mut AppSpec, generation: u64)
             let channels_changed = reservations(&spec.context.channels, &service.name)
                 != reservations(&app.spec.context.channels, &service.name)
                 || receivers(&spec.context.channels, &service.name)
-                    != receivers(&app.spec.context.channels, &service.name);
+                    != receivers(&app.spec.context.channels, &service.name)
+                || opens_a_port(service, &app.spec.context.channels, &spec.context.channels);
             if service.spec != before.spec || has_new_selectors(service) || leader_moves || channels_changed {
                 service.spec.generation = generation;
             }
@@ -330,11 +332,20 @@ fn reservations<'a>(channels: &'a [ChannelSpec], service: &'a ServiceName) -> Ve
     channels.iter().filter(|c| c.assured && (c.from == *service || c.to == *service)).collect()
 }
 
+/// Returns `true` if a channel now ends at a port of the service that its running copies keep closed.
+fn opens_a_port(service: &ServiceSpec, before: &[ChannelSpec], after: &[ChannelSpec]) -> bool {
+    let ports = |channels| ChannelEnds::of(&service.name, channels).ports;
+    !(&ports(after) - &ports(before)).is_subset(&service.spec.container_ports())
+}
+
 /// Returns the receivers of a service's channels, which a copy is given at its start.
-fn receivers<'a>(channels: &'a [ChannelSpec], service: &ServiceName) -> Vec<(&'a ServiceName, Option<u16>)> {
+fn receivers<'a>(
+    channels: &'a [ChannelSpec],
+    service: &ServiceName,
+) -> Vec<(Option<&'a AppName>, &'a ServiceName, Option<u16>)> {
     channels
         .iter()
         .filter(|channel| channel.from == *service)
-        .map(|channel| (&channel.to, channel.port))
+        .map(|channel| (channel.to_app.as_ref(), &channel.to, channel.port))
         .collect()
 }

@@ -174,6 +174,7 @@ impl Home {
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
         spec.set_max_unavailable(service.max_unavailable);
         spec.add_receiver_variables(&service.name, &app.spec.context.channels);
+        spec.set_channel_ends(&service.name, &app.spec.context.channels);
         if let Some((returned_with, checkpoint)) =
             app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())
         {

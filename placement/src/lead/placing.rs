@@ -220,7 +220,7 @@ impl Lead {
             resources: mandate.map(|m| m.spec.resources.clone()).unwrap_or_default(),
             ranking,
             chosen,
-            cause: mandate.map(|m| self.describe_cause(m)).unwrap_or_default(),
+            cause: mandate.map(|m| self.describe_cause(replica, m)).unwrap_or_default(),
             token,
             intents: mandate.map(|m| describe_intents(&m.context, &m.rules)).unwrap_or_default(),
             model: (!self.advice.model.is_empty()).then(|| self.advice.model.clone()),

@@ -55,6 +55,8 @@ pub(super) struct Transfers {
     /// The node to which this plan has moved each replica. It identifies a replica on an intermediate node,
     /// which has a new token there.
     moved_to: BTreeMap<ReplicaId, NodeId>,
+    /// A channel that was above its delay limit, for each replica that this plan has moved away from one.
+    slow_channels: BTreeMap<ReplicaId, String>,
     /// Nodes being drained, each with the time until which its copies wait for a plan.
     drained: BTreeMap<NodeId, BootTime>,
 }
@@ -99,7 +101,7 @@ impl Mandate {
 
 impl Lead {
     /// Describes why a replica is being placed. For a planned move, this includes the old node and the gain.
-    pub(super) fn describe_cause(&self, m: &Mandate) -> String {
+    pub(super) fn describe_cause(&self, replica: &ReplicaId, m: &Mandate) -> String {
         let Some(outgoing) = m.change.outgoing.as_ref().filter(|_| m.search.cause == Cause::Planned) else {
             return m.search.cause.to_string();
         };
@@ -108,7 +110,8 @@ impl Lead {
             || "together with other moves".to_owned(),
             |gain| format!("which lowers the total of the cluster by {gain:.4}"),
         );
-        format!("a better place than {} was planned, {gain}", self.name_of(outgoing.placement.node))
+        let slow = self.transfers.slow_channels.get(replica).map_or("", String::as_str);
+        format!("{slow}a better place than {} was planned, {gain}", self.name_of(outgoing.placement.node))
     }
 
     /// Begins to carry out a plan.
@@ -276,6 +279,16 @@ impl Lead {
             _ if self.must_leave_node(replica) => Cause::Drained,
             Some(_) => Cause::Planned,
             None => Cause::MakesRoom,
+        };
+        let partners = self.site(now, &request, p.node).map(|site| site.partners).unwrap_or_default();
+        let slow = partners.iter().find_map(|score::Partner { delay, limit, channel, other, .. }| {
+            let (delay, limit) = (delay.as_ref()?.one_way, (*limit)?);
+            (delay > limit)
+                .then(|| format!("channel {channel} took {delay} to {other}, above its limit of {limit}; "))
+        });
+        match slow {
+            Some(slow) => self.transfers.slow_channels.insert(replica.clone(), slow),
+            None => self.transfers.slow_channels.remove(replica),
         };
         self.overlap(now, replica, p, cause, out);
         if let Some(m) = self.mandates.get_mut(replica) {

@@ -65,6 +65,15 @@ pub fn explain(wanted: &Resources, reasons: &[(String, FilterReason)]) -> String
     format!("{nodes} {noun}: {}{remedy_clause}", parts.join(", "))
 }
 
+/// The words of the remedy for a link that is full.
+const LINK_REMEDY: &str = "in ASSURED channels (on";
+
+/// Returns `true` if a sentence of [`explain`] says that a candidate lacks nothing but bandwidth.
+#[must_use]
+pub fn names_full_link(explanation: &str) -> bool {
+    explanation.contains(LINK_REMEDY)
+}
+
 /// Returns the kinds of filter reasons without their figures, so the result stays the same while only the
 /// figures change.
 #[must_use]
@@ -215,7 +224,7 @@ fn remedies_of_demands(reasons: &[(String, FilterReason)]) -> Vec<String> {
                 format!("if the capacity of the {link} were declared (agent option {flag})")
             }
             FilterReason::Link { free: Some(free), .. } => {
-                format!("with {free} in ASSURED channels (on {name})")
+                format!("with {free} {LINK_REMEDY} {name})")
             }
             FilterReason::Region { allowed, .. } => format!("in region {}", allowed.join(" or ")),
             FilterReason::Unfenced => {

@@ -129,6 +129,9 @@ codes! {
     INVALID_TTL = "invalid-ttl", exit 1: "The lifetime requested for a join token is too long or zero";
         aftermath: "no token was created";
         remedy: "choose a shorter lifetime, above zero".
+    LINK_FULL = "link-full", exit 1: "A link has too little bandwidth left for an application's ASSURED channels";
+        aftermath: "nothing was changed";
+        remedy: "lower the bandwidth, make the channel BESTEFFORT, or free the link that is named".
     MEMBER_AMBIGUOUS = "member-ambiguous", exit 1: "Several clusters have a node of this name";
         aftermath: "nothing was changed";
         remedy: "write it as CLUSTER/NAME".

@@ -66,7 +66,7 @@ pub use resolve::{
 };
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
-pub use times::{parse_rfc3339, rfc3339};
+pub use times::{http_date, parse_rfc3339, rfc3339};
 pub use tree::{DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX, DOCUMENT_TEXT_MAX, DOCUMENT_VALUES_MAX};
 pub use views::*;
 pub use window::{WINDOW_LABEL, Window};

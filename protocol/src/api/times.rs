@@ -23,6 +23,20 @@ pub fn rfc3339(at: WallTime) -> String {
     )
 }
 
+/// Formats a time as HTTP does: `Thu, 05 Nov 2026 08:30:00 GMT` (RFC 9110 §5.6.7).
+#[must_use]
+pub fn http_date(at: WallTime) -> String {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000);
+    let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (weekday, month, (hour, minute, second)) =
+        (time.weekday().to_string(), time.month().to_string(), time.to_hms());
+    format!(
+        "{weekday:.3}, {:02} {month:.3} {} {hour:02}:{minute:02}:{second:02} GMT",
+        time.day(),
+        time.year()
+    )
+}
+
 /// Parses RFC 3339, truncating to milliseconds. Returns `None` for invalid input and for times before 1970.
 #[must_use]
 pub fn parse_rfc3339(text: &str) -> Option<WallTime> {

@@ -70,7 +70,7 @@ macro_rules! fact_keys {
             pub fn of(key: &str) -> Self {
                 match key {
                     $($text => Self::$scope,)*
-                    _ if key.starts_with("replica/") => Self::Member,
+                    _ if FactKey::is_replica(key) => Self::Member,
                     _ => Self::Fleet,
                 }
             }
@@ -99,6 +99,8 @@ fact_keys! {
     Load = "load", Member;
     /// A node's energy use.
     Energy = "energy", Member;
+    /// A node's use of its cluster's uplink for channels, while any has a reservation there.
+    Uplink = "uplink", Member;
     /// A lead's summary of its cluster.
     Cluster = "cluster", Fleet;
     /// The voters of a lead's cluster.
@@ -121,6 +123,12 @@ impl FactKey {
     #[must_use]
     pub fn is_app(key: &str) -> bool {
         key.starts_with("app/")
+    }
+
+    /// Returns `true` if a received key is that of a copy.
+    #[must_use]
+    pub fn is_replica(key: &str) -> bool {
+        key.starts_with("replica/")
     }
 
     /// Returns `true` if the fact of a received key may be sent to single peers.

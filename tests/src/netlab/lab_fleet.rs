@@ -48,6 +48,14 @@ impl LabFleet {
     /// # Errors
     /// [`TestError`].
     pub fn start(plan: &LabPlan) -> Result<Self, TestError> {
+        Self::start_with(plan, &[])
+    }
+
+    /// Like `start`, with further arguments for every agent.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn start_with(plan: &LabPlan, agent_args: &[&str]) -> Result<Self, TestError> {
         let mut lab = Lab::new(plan.seed)?;
         lab.add(Place::Hub)?;
         let agents = plan.shape.clusters * plan.shape.nodes;
@@ -64,6 +72,7 @@ impl LabFleet {
         // The `false` leaves the product's own fault injection off.
         let fleet = Fleet::start_placed(plan.shape, false, |local| {
             clock_folder = local.hub_state().with_file_name("clocks");
+            (0..local.agents().len()).for_each(|agent| local.add_agent_args(agent, agent_args));
             prepared = prepare(&lab, plan, &clock_folder, local);
         });
         prepared?;

@@ -35,14 +35,14 @@ impl OwnNetwork {
         Ok(this)
     }
 
-    /// Sends pods' TCP connections for `service` to a port on loopback, as kube-proxy would.
+    /// Sends pods' TCP connections for `service` to a port on loopback, as kube-proxy would, and before it does.
     ///
     /// # Errors
     /// [`TestError::Tool`].
     pub fn route_service(&self, service: SocketAddrV4, port: u16) -> Result<(), TestError> {
         script(&self.name, "echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet")?;
         let rule = format!("ip daddr {} tcp dport {} dnat to 127.0.0.1:{port}", service.ip(), service.port());
-        let chain = format!("chain pre {{\ntype nat hook prerouting priority dstnat\n{rule}\n}}");
+        let chain = format!("chain pre {{\ntype nat hook prerouting priority dstnat - 1\n{rule}\n}}");
         load_nft(&self.name, &format!("table ip services {{\n{chain}\n}}\n"))
     }
 }

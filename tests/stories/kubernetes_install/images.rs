@@ -1,5 +1,5 @@
 //! The charts on a real kubelet: images from `deploy/images/pack`, containerd, a pod network,
-//! volumes and service accounts.
+//! volumes, service accounts and kube-proxy.
 
 use std::process::Command;
 
@@ -85,7 +85,8 @@ fn images_run_by_their_charts_and_the_guard_needs_no_runtime() {
     import_access(&stage, access.as_bytes(), &hub);
     store_join_token(&stage, "codeco");
     let values = format!(
-        "hubs={{{hub}:7300}},stateFolder={},guard.enabled=true,guard.criSocket={},settings.CODECO_LEASE_MS=5000",
+        "hubs={{{hub}:7300}},stateFolder={},guard.enabled=true,guard.criSocket={},settings.CODECO_LEASE_MS=5000,\
+         settings.CODECO_CLUSTER_LABELS=tier=edge",
         stage.folder.path().join("agent").display(),
         node.containers().socket().display(),
     );
@@ -121,4 +122,6 @@ fn images_run_by_their_charts_and_the_guard_needs_no_runtime() {
     });
     restarted.unwrap();
     wait_ready();
+
+    super::channels::carry_requests(&stage, &hub, NODE);
 }

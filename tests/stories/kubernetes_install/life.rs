@@ -109,6 +109,19 @@ spec:
   containers: [{name: main, image: example.com/none, resources: {requests: {cpu: 1000}}}]
 ";
 
+/// Stands in for qos-scheduler's definition.
+const TOPOLOGIES: &str = "
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: networktopologies.qos-scheduler.siemens.com}
+spec:
+  group: qos-scheduler.siemens.com
+  names: {kind: NetworkTopology, plural: networktopologies}
+  scope: Namespaced
+  versions:
+  - {name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+";
+
 /// Uids of the application's pods.
 pub(super) fn pods(stage: &Stage) -> Vec<String> {
     let template = "jsonpath={.items[*].metadata.uid}";
@@ -221,6 +234,7 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
     let kubectl = |arguments: &[&str], input: &str| stage.cluster.kubectl(arguments, input).unwrap();
     kubectl(&["create", "namespace", "codeco"], "");
     kubectl(&["create", "namespace", "agents"], "");
+    kubectl(&["create", "-f", "-"], TOPOLOGIES);
     // The hub's pod must pass the `restricted` Pod Security Standard.
     kubectl(&["label", "namespace", "codeco", "pod-security.kubernetes.io/enforce=restricted"], "");
     install(&stage, "hub", "codeco", &[]);
@@ -273,6 +287,14 @@ fn helm_installation_uses_exactly_its_rights_and_never_disturbs_user_pods() {
 
     ordinary_work(&stage);
     schedule_foreign_pods(&stage);
+    let written = until("the lead has written the links between all nodes", || {
+        let spec = &object(&stage.cluster, &["-n", "agents", "networktopology", "codeco"])["spec"];
+        let has_latency = |link: &&serde_json::Value| link["capabilities"]["latencyNanos"].is_string();
+        let links = spec["links"].as_array().unwrap().iter().filter(has_latency).count();
+        if links == 6 { Ok(()) } else { Err(spec.to_string()) }
+    });
+    written.unwrap();
+    super::channels::use_the_rights_for_slices(&stage, &hub.address.to_string());
     // Each chart's service account must be granted exactly the permissions that it has used.
     for (chart, namespace) in [("hub", "codeco"), ("node-agent", "agents")] {
         let account = format!("codeco-{chart}");
@@ -342,6 +364,18 @@ fn agent_is_confined_to_its_node(stage: &Stage) {
     for refusal in [create_on(&other["spec"]["nodeName"]), create_on(&serde_json::Value::Null), delete] {
         assert!(refusal.contains("on its own node only"), "{refusal}");
     }
+    let slice_on = |node: &serde_json::Value| {
+        let slice = serde_json::json!({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": { "name": "x" },
+            "addressType": "IPv4", "endpoints": [{ "addresses": ["192.0.2.1"], "nodeName": node }],
+        });
+        let file = stage.folder.path().join("slice.json");
+        std::fs::write(&file, slice.to_string()).unwrap();
+        kubectl(&["create", "--validate=false", "-f", file.to_str().unwrap()])
+    };
+    assert_eq!(slice_on(&own["spec"]["nodeName"]), "");
+    let refusal = slice_on(&other["spec"]["nodeName"]);
+    assert!(refusal.contains("endpoints of its own node only"), "{refusal}");
 }
 
 /// Runs the everyday commands on an application.

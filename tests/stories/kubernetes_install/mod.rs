@@ -17,6 +17,7 @@
 //! | `versions` | from the released agent to today's, and back |
 //! | `platforms` | presets, and the rules of the platforms |
 //! | `guide` | the commands of `docs/install.md` |
+mod channels;
 pub(crate) mod guide;
 pub(crate) mod images;
 pub(crate) mod life;

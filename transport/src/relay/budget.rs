@@ -48,6 +48,14 @@ impl Budget {
         Self { bytes: Bucket::full(BYTES_PER_SECOND, now), packets: Bucket::full(PACKETS_PER_SECOND, now) }
     }
 
+    /// Creates a full budget for trunks, whose small packets count as 256 bytes.
+    pub(super) fn for_trunks(bytes_per_second: u64, now: BootTime) -> Self {
+        Self {
+            bytes: Bucket::full(bytes_per_second, now),
+            packets: Bucket::full(bytes_per_second / 256, now),
+        }
+    }
+
     /// Returns `true` if a packet of `len` bytes may pass now.
     pub(super) fn allows(&mut self, now: BootTime, len: usize) -> bool {
         self.bytes.fill(now);

@@ -37,6 +37,10 @@ pub(super) enum Kind {
     To,
     /// From the relay: the member is the sender.
     From,
+    /// Like `To`, for a datagram of a trunk. It has its own budget, so that bulk data displaces no decision.
+    TrunkTo,
+    /// Like `From`, for a datagram of a trunk.
+    TrunkFrom,
 }
 
 /// A parsed relayed packet.
@@ -56,10 +60,15 @@ impl<'a> Frame<'a> {
         let kind = match (version_and_kind >> 4, version_and_kind & 0x0f) {
             (VERSION, 1) => Kind::To,
             (VERSION, 2) => Kind::From,
+            (VERSION, 3) => Kind::TrunkTo,
+            (VERSION, 4) => Kind::TrunkFrom,
             _ => return None,
         };
-        let is_quic = inner.len() <= INNER_MAX && inner.first().is_some_and(|first| first & QUIC_BITS != 0);
-        if *marker != MARKER || !is_quic {
+        let is_of_its_kind = match kind {
+            Kind::To | Kind::From => inner.first().is_some_and(|first| first & QUIC_BITS != 0),
+            Kind::TrunkTo | Kind::TrunkFrom => crate::trunk::frame::is_frame(inner),
+        };
+        if *marker != MARKER || inner.len() > INNER_MAX || !is_of_its_kind {
             return None;
         }
         let (tag, member) = rest.split_first_chunk::<8>()?;
@@ -76,6 +85,8 @@ pub(super) fn header(kind: Kind, tag: Tag, member: MemberId) -> [u8; HEADER_LEN]
         | match kind {
             Kind::To => 1,
             Kind::From => 2,
+            Kind::TrunkTo => 3,
+            Kind::TrunkFrom => 4,
         };
     header[2..10].copy_from_slice(&tag);
     header[10..].copy_from_slice(&member.0.to_be_bytes());

@@ -53,6 +53,7 @@ pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
                 assert!(super::is_relayed(address), "a relayed peer has a virtual address");
                 accepted += 1;
             }
+            Ok(Incoming::Trunk { .. }) => accepted += 1,
             Err(_) => {}
         }
     }

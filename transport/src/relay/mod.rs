@@ -38,7 +38,7 @@ pub use table::{RelayDrop, RelayError};
 use self::table::{Neighbour, Table};
 use super::connection::PeerConnection;
 use codeco_protocol::ids::MemberId;
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BitsPerSecond, BootTime};
 
 /// Maximum number of inner packets waiting for quinn to read them.
 const INBOX_MAX: usize = 2_048;
@@ -148,7 +148,7 @@ impl Relaying {
     }
 
     /// Converts an address to the family that quinn's socket uses.
-    fn to_socket_family(&self, address: SocketAddr) -> SocketAddr {
+    pub(super) fn to_socket_family(&self, address: SocketAddr) -> SocketAddr {
         match address.ip() {
             IpAddr::V4(ip) if self.shared.v6 => SocketAddr::from((ip.to_ipv6_mapped(), address.port())),
             _ => address,
@@ -179,6 +179,15 @@ impl Relaying {
     /// Enables or disables relaying for other members.
     pub fn set_serves(&self, serves: bool) {
         self.table().set_serves(serves);
+    }
+
+    /// Sets the rate at which one member's trunks are relayed. Call it before any is.
+    pub fn set_trunk_rate(&self, rate: BitsPerSecond) {
+        self.table().set_trunk_rate(rate.0 / 8);
+    }
+
+    pub(super) fn trunk_hop(&self, relay: MemberId, member: MemberId) -> Option<Hop> {
+        self.table().trunk_hop(relay, member)
     }
 
     /// Returns the virtual address of a relayed member. It is meaningful only in this process.
@@ -252,17 +261,24 @@ impl Relaying {
         self.shared.counters.sent.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Queues an inner packet for quinn. Each is queued on its own: the kernel may batch packets of different
-    /// senders that came through one relay, but quinn expects one sender per batch.
+    /// Queues and counts the inner packet of a relayed peer.
     pub(super) fn deliver(&self, from: SocketAddr, ecn: Option<EcnCodepoint>, inner: &[u8]) {
+        if self.enqueue(from, ecn, inner) {
+            self.shared.counters.delivered.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Queues a packet for quinn, if there is room. Each is queued on its own: the kernel may batch packets of
+    /// different senders that came through one relay, but quinn expects one sender per batch.
+    pub(super) fn enqueue(&self, from: SocketAddr, ecn: Option<EcnCodepoint>, inner: &[u8]) -> bool {
         let mut inbox = self.inbox();
         if inbox.len() >= INBOX_MAX {
             drop(inbox);
             self.count_drop(RelayDrop::QueueFull);
-            return;
+            return false;
         }
         inbox.push_back(InnerPacket { from: self.to_socket_family(from), ecn, bytes: inner.to_vec() });
-        self.shared.counters.delivered.fetch_add(1, Ordering::Relaxed);
+        true
     }
 
     /// Moves queued inner packets into quinn's buffers, as many as fit. Returns their number.

@@ -31,6 +31,11 @@ const SWEEP_EVERY: Micros = Micros::from_secs(1);
 /// Maximum number of disconnected members whose budgets are retained.
 const RETAINED_BUDGETS_MAX: usize = 1_024;
 
+/// Bytes of trunks that are relayed for one member in a second, unless another rate is set: 100 Mbit/s.
+const TRUNK_RATE_DEFAULT: u64 = 12_500_000;
+/// Number of members that may use their full rate at once.
+const TRUNK_RATES_MAX: u64 = 4;
+
 /// Range of the first byte of virtual addresses.
 const VIRTUAL: std::ops::RangeInclusive<u8> = 240..=247;
 
@@ -91,6 +96,8 @@ drops! {
     SendFailed = "send_failed",
     /// The receive queue is full.
     QueueFull = "queue_full",
+    /// The traffic of channels exceeds the rate that is relayed; its sender slows down.
+    OverRate = "over_rate",
 }
 
 /// A member with a live, authenticated, direct connection to us.
@@ -114,6 +121,8 @@ struct NeighbourEntry {
     neighbour: Neighbour,
     send_budget: Budget,
     receive_budget: Budget,
+    /// Made at its first use, which most neighbours never have.
+    trunk_budget: Option<Box<Budget>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -138,6 +147,8 @@ pub(in super::super) enum Incoming {
     Forward(Hop),
     /// Deliver its inner part locally, as coming from this virtual address.
     Deliver(SocketAddr),
+    /// Its inner part is a datagram of a trunk.
+    Trunk { relay: MemberId, from: MemberId },
 }
 
 /// The reason why a member cannot be dialled through a relay.
@@ -171,6 +182,10 @@ pub(super) struct Table {
     /// Remaining budgets of disconnected members, so that reconnecting does not refill them.
     retained_budgets: BTreeMap<MemberId, (Budget, Budget)>,
     next_sweep: BootTime,
+    /// Bytes of trunks that are relayed for one member in a second.
+    trunk_rate: u64,
+    /// The budget of all trunks together.
+    trunks_budget: Option<Budget>,
 }
 
 impl Table {
@@ -184,11 +199,17 @@ impl Table {
             peers: BTreeMap::new(),
             retained_budgets: BTreeMap::new(),
             next_sweep: BootTime(0),
+            trunk_rate: TRUNK_RATE_DEFAULT,
+            trunks_budget: None,
         }
     }
 
     pub(super) fn set_serves(&mut self, serves: bool) {
         self.serves = serves;
+    }
+
+    pub(super) fn set_trunk_rate(&mut self, bytes_per_second: u64) {
+        self.trunk_rate = bytes_per_second;
     }
 
     pub(super) fn peers(&self) -> usize {
@@ -214,7 +235,7 @@ impl Table {
                 let retained = self.retained_budgets.remove(&member);
                 let (send_budget, receive_budget) =
                     retained.unwrap_or_else(|| (Budget::new(now), Budget::new(now)));
-                let entry = NeighbourEntry { neighbour, send_budget, receive_budget };
+                let entry = NeighbourEntry { neighbour, send_budget, receive_budget, trunk_budget: None };
                 self.neighbours.insert(member, entry);
             }
         }
@@ -322,6 +343,12 @@ impl Table {
         Ok(Hop { to: address, source, header: header(Kind::To, send_tag, peer.member) })
     }
 
+    /// Routes a datagram of a trunk to `member` through `relay`, if that is connected and one of our relays.
+    pub(super) fn trunk_hop(&self, relay: MemberId, member: MemberId) -> Option<Hop> {
+        let Neighbour { address, source, send_tag, relays, .. } = self.neighbours.get(&relay)?.neighbour;
+        relays.then(|| Hop { to: address, source, header: header(Kind::TrunkTo, send_tag, member) })
+    }
+
     /// Routes a packet received from `from`.
     pub(super) fn incoming(
         &mut self,
@@ -338,13 +365,31 @@ impl Table {
         // `From`: a relay passes us a packet of `frame.member`. `To`: a neighbour asks us to forward one to
         // it.
         match frame.kind {
-            Kind::From if !sender_entry.neighbour.relays => Err(RelayDrop::NotARelay),
+            Kind::From | Kind::TrunkFrom if !sender_entry.neighbour.relays => Err(RelayDrop::NotARelay),
             Kind::From if frame.member == self.own || frame.member == sender => Err(RelayDrop::Malformed),
             Kind::From => {
                 let address = self.set_route(now, frame.member, sender, PEERS_PER_RELAY_MAX);
                 address.map(Incoming::Deliver).ok_or(RelayDrop::TooManyPeers)
             }
-            Kind::To if !self.serves => Err(RelayDrop::NotServing),
+            Kind::TrunkFrom => Ok(Incoming::Trunk { relay: sender, from: frame.member }),
+            Kind::To | Kind::TrunkTo if !self.serves => Err(RelayDrop::NotServing),
+            Kind::TrunkTo => {
+                let (rate, len) = (self.trunk_rate, datagram.len());
+                let own =
+                    sender_entry.trunk_budget.get_or_insert_with(|| Budget::for_trunks(rate, now).into());
+                let rate_of_all = rate.saturating_mul(TRUNK_RATES_MAX);
+                let all = self.trunks_budget.get_or_insert_with(|| Budget::for_trunks(rate_of_all, now));
+                if !own.allows(now, len) || !all.allows(now, len) {
+                    return Err(RelayDrop::OverRate);
+                }
+                own.charge(len);
+                all.charge(len);
+                let receiver = self.neighbours.get(&frame.member).filter(|_| frame.member != sender);
+                let Neighbour { address, source, send_tag, .. } =
+                    receiver.ok_or(RelayDrop::UnknownDestination)?.neighbour;
+                let header = header(Kind::TrunkFrom, send_tag, sender);
+                Ok(Incoming::Forward(Hop { to: address, source, header }))
+            }
             Kind::To => {
                 if !sender_entry.send_budget.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);

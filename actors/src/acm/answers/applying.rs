@@ -78,7 +78,7 @@ impl MemberFleet {
             let warning = "appEnergyLimit has no effect while no node knows its power: give agents --power-watts or Kepler";
             warnings.push(warning.to_owned());
         }
-        warnings.extend(self.infeasibility_warnings(app).await);
+        warnings.extend(self.check_feasibility(app).await?);
         let spec = app_spec(resolved, app, AppUid::random());
         self.ensure_allowed(&spec)?;
         let nodes = self.nodes_for(&spec);

@@ -9,9 +9,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    ActorView, AppView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView, ErrorBody,
-    ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark, ModelView, NodeView,
-    PlanView, ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView, codes,
+    ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
+    ErrorBody, ErrorCode, EventView, ExecStep, ExecView, FleetRules, LinkView, List, LogMark, ModelView,
+    NodeView, PlanView, ReplicaView, RevisionView, RevokedView, Selector, SelectorError, ShadowView,
+    TrafficView, codes,
 };
 use codeco_protocol::ids::{
     AppName, ClusterName, Identity, MemberId, Namespace, NodeName, Role, ServiceName,
@@ -31,6 +32,7 @@ use crate::acm::home::HomeRef;
 use crate::clock::{boot_now, wall_now};
 use crate::fabric::{InspectRequest, inspect};
 use crate::mdm::is_selected;
+use crate::netma::alto::Network;
 use crate::process::{Faults, Member, RelayStatus};
 use crate::swm::actor::ask;
 
@@ -537,6 +539,20 @@ impl Fleet for MemberFleet {
         let (mut links, warnings) = self.links_now(&filter).await;
         keep_newest(&mut links, filter.limit, false);
         Ok(list_with_warnings("Link", links, warnings))
+    }
+
+    async fn channels(&self, filter: Filter) -> Result<List<TrafficView>, ApiError> {
+        let (mut channels, warnings) = self.traffic_now(&filter).await;
+        keep_newest(&mut channels, filter.limit, false);
+        Ok(list_with_warnings("Channel", channels, warnings))
+    }
+
+    async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError> {
+        self.measure_now(&from, &to).await
+    }
+
+    async fn network(&self) -> Arc<Network> {
+        self.network_now().await
     }
 
     async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError> {

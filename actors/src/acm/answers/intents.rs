@@ -128,7 +128,7 @@ pub(super) fn without_effect(app: &CodecoApp, resolved: &ResolvedApp) -> Vec<Str
     let mut warnings = app.warnings();
     if let Some(channel) = resolved.channels.iter().find(|channel| channel.to_app.is_some()) {
         warnings.push(format!(
-            "channel {} leads to another application: it counts for nothing in placement yet",
+            "channel {} leads to another application: it is carried as BESTEFFORT, and counts for nothing in placement",
             channel.name
         ));
     }
@@ -183,7 +183,9 @@ mod tests {
         let warnings = without_effect(&apps[0], &apps[0].resolve(1).unwrap());
         assert_eq!(
             warnings,
-            ["channel web-x leads to another application: it counts for nothing in placement yet"]
+            [
+                "channel web-x leads to another application: it is carried as BESTEFFORT, and counts for nothing in placement"
+            ]
         );
     }
 

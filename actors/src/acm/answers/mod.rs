@@ -30,6 +30,7 @@ mod homes;
 mod intents;
 mod listing;
 mod naming;
+mod network;
 mod node_views;
 mod planning;
 mod rebalancing;

@@ -2,7 +2,7 @@
 //! of many clusters side by side.
 
 use codeco_membership::View;
-use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, LinkView};
+use codeco_protocol::api::{ActorView, DecisionLevel, DecisionView, EventView, LinkView, TrafficView};
 use codeco_protocol::ids::ClusterName;
 
 /// Returns the display name of a member: `CLUSTER/NODE`, or the name of a hub.
@@ -26,6 +26,12 @@ impl QualifyNames for ActorView {
 impl QualifyNames for LinkView {
     fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
         self.from = format!("{cluster}/{node}");
+    }
+}
+
+impl QualifyNames for TrafficView {
+    fn qualify_names(&mut self, cluster: &ClusterName, node: &str) {
+        self.node = format!("{cluster}/{node}");
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codeco_placement::home::{ApplyError, Plan, PlanAction, PlanEntry};
 use codeco_placement::ledger::Maintenance;
+use codeco_placement::ranking::feasibility::names_full_link;
 use codeco_placement::spec::app_spec;
 use codeco_protocol::api::{
     CodecoApp, EventType, PlanView, PlannedAction, PlannedReplica, codes, differences,
@@ -85,17 +86,22 @@ impl MemberFleet {
     }
 
     /// Returns a warning for each service of `app` that no node can take. Empty if no plan can be made now.
-    pub(super) async fn infeasibility_warnings(&self, app: &CodecoApp) -> Vec<String> {
-        let Ok(plan) = self.plan_one(app).await else { return Vec::new() };
+    /// Refuses a new or changed application whose ASSURED channels a link has no room for.
+    pub(super) async fn check_feasibility(&self, app: &CodecoApp) -> Result<Vec<String>, ApiError> {
+        let Ok(plan) = self.plan_one(app).await else { return Ok(Vec::new()) };
         let mut warnings: Vec<String> = Vec::new();
         for replica in plan.replicas.iter().filter(|r| r.action == PlannedAction::Wait) {
             let sentence =
                 format!("service {}: no node can take it now: {}", replica.service, replica.reason);
+            if plan.changes && names_full_link(&replica.reason) {
+                let next = "lower the channel's bandwidth, make it BESTEFFORT, or free the link; nothing was changed";
+                return Err(error(409, codes::LINK_FULL, Some(format!("app/{}", plan.app)), sentence, next));
+            }
             if !warnings.contains(&sentence) {
                 warnings.push(sentence);
             }
         }
-        warnings
+        Ok(warnings)
     }
 
     pub(super) async fn set_maintenance(

@@ -75,10 +75,11 @@ pub fn needed_role(method: &Method, path: &str) -> ApiRole {
         ApiRole::Operator
     } else if path == "/api/v1/tokens" || path == "/api/v1/audit" {
         ApiRole::Admin
-    } else if matches!(*method, Method::GET | Method::HEAD) {
+    } else if only_reads(method, path) {
         ApiRole::Viewer
     } else if path == "/api/v1/apps"
         || path == "/api/v1/plan"
+        || path == "/api/v1/measure"
         || path.starts_with("/api/v1/apps/")
         || (path.starts_with("/api/v1/nodes/") && path.ends_with("/forget"))
         || (path.starts_with("/api/v1/clusters/")
@@ -145,7 +146,12 @@ fn refusal(error: ApiError) -> Response {
 }
 
 fn is_read(request: &Request) -> bool {
-    matches!(*request.method(), Method::GET | Method::HEAD)
+    only_reads(request.method(), request.uri().path())
+}
+
+fn only_reads(method: &Method, path: &str) -> bool {
+    // ALTO's questions come by POST.
+    matches!(*method, Method::GET | Method::HEAD) || path.starts_with("/api/v1/alto/")
 }
 
 fn path_below_version(request: &Request) -> &str {

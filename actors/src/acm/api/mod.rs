@@ -21,6 +21,7 @@
 //! | `refusals` | refusal counters and rate-limited reports |
 //! | `reply` | error responses with stable codes |
 
+mod alto_routes;
 mod audit;
 mod caller;
 mod guard;
@@ -45,9 +46,9 @@ pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
 pub use requests::{
     ApiTokenRequest, BrakeView, ElectorateRequest, EndpointView, FILE_NAME_HEADER, FaultPeers, FaultRequest,
     FaultSpec, ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX,
-    MaintenanceMode, MaintenanceRequest, MoveView, NewApiToken, PanicRequest, PodSecurity, RebalanceQuery,
-    RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX, TTL_SECONDS_MIN, TailQuery,
-    TermView, TokenRequest, TokenView, VersionView,
+    MaintenanceMode, MaintenanceRequest, MeasureRequest, MoveView, NewApiToken, PanicRequest, PodSecurity,
+    RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX,
+    TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest, TokenView, VersionView,
 };
 pub use rules_routes::{RulesRequest, RulesView};
 pub use scope::{NAMESPACES_MAX, TokenScope};

@@ -347,3 +347,13 @@ pub struct RevokeRequest {
     /// A node as `CLUSTER/NODE`, a member's id, or a certificate's serial number.
     pub target: String,
 }
+
+/// Body of `POST /api/v1/measure`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MeasureRequest {
+    /// The node that measures.
+    pub from: String,
+    /// The other node.
+    pub to: String,
+}

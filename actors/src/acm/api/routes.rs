@@ -10,8 +10,8 @@ use axum::routing::{delete, get, post};
 use axum::{Extension, Json, Router, middleware};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
-    CaView, CodecoApp, DoctorView, EventView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView,
-    codes, load_manifests,
+    BandwidthView, CaView, CodecoApp, DoctorView, EventView, ExecStep, ExecView, List, PlanView,
+    RevisionView, RevokedView, codes, load_manifests,
 };
 use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
 use codeco_protocol::text;
@@ -23,11 +23,11 @@ use super::guard::{guard, peer_of};
 use super::refusals::{RefusalReason, RefusalReport};
 use super::requests::{
     BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest, ForgetRequest, ForgetResponse, LostView,
-    MOVES_DEFAULT, MOVES_MAX, MaintenanceMode, MaintenanceRequest, PanicRequest, RebalanceQuery,
-    RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TailQuery, VersionView,
+    MOVES_DEFAULT, MOVES_MAX, MaintenanceMode, MaintenanceRequest, MeasureRequest, PanicRequest,
+    RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TailQuery, VersionView,
 };
 use super::server::Shared;
-use super::{rules_routes, sign_in, token_routes};
+use super::{alto_routes, rules_routes, sign_in, token_routes};
 use crate::acm::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
 
 /// Default number of log bytes in a response.
@@ -71,6 +71,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         "/api/v1/decisions" => decisions,
         "/api/v1/actors" => actors,
         "/api/v1/links" => links,
+        "/api/v1/channels" => channels,
         "/api/v1/certs" => certs,
         "/api/v1/models" => models,
         "/api/v1/shadows" => shadows,
@@ -105,6 +106,10 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/faults/panic", post(panic))
         .route("/api/v1/faults", post(fault))
         .route("/api/v1/doctor", get(doctor))
+        .route("/api/v1/measure", post(measure))
+        .route("/api/v1/alto/directory", get(alto_routes::show_directory))
+        .route("/api/v1/alto/updates", post(alto_routes::updates))
+        .route("/api/v1/alto/{resource}", get(alto_routes::answer).post(alto_routes::answer))
         .route("/api/v1/certs/revoke", post(revoke))
         .route("/api/v1/ca", get(ca))
         .route("/api/v1/ca/rotate", post(rotate_ca))
@@ -198,6 +203,11 @@ async fn node_maintenance(
     };
     shared.fleet.node_maintenance(cluster, node, maintenance).await?;
     Ok(Json(serde_json::json!({})))
+}
+
+async fn measure(State(shared): State<Arc<Shared>>, request: Request) -> Reply<BandwidthView> {
+    let MeasureRequest { from, to } = read_json(&shared, request).await?;
+    Ok(Json(shared.fleet.measure(from, to).await?))
 }
 
 async fn forget(
@@ -468,13 +478,13 @@ async fn rotate_ca(State(shared): State<Arc<Shared>>) -> Reply<CaView> {
     Ok(Json(shared.fleet.rotate_ca().await?))
 }
 
-async fn no_route(request: Request) -> ApiError {
+pub(super) async fn no_route(request: Request) -> ApiError {
     let message = format!("there is no {}", request.uri().path());
     ApiError::new(StatusCode::NOT_FOUND, codes::NO_SUCH_ROUTE, message)
         .next("compare the versions of both sides: `codeco version`")
 }
 
-async fn no_method(request: Request) -> ApiError {
+pub(super) async fn no_method(request: Request) -> ApiError {
     let message = format!("{} does not take {}", request.uri().path(), request.method());
     ApiError::new(StatusCode::METHOD_NOT_ALLOWED, codes::METHOD_NOT_ALLOWED, message)
 }
@@ -486,7 +496,7 @@ pub(super) async fn read_json<T: DeserializeOwned>(shared: &Shared, request: Req
 
 /// Reads the whole body, unless it is too large or too slow. An excessive `Content-Length` is refused before
 /// any byte is read.
-async fn read_body(shared: &Shared, request: Request) -> Result<Bytes, ApiError> {
+pub(super) async fn read_body(shared: &Shared, request: Request) -> Result<Bytes, ApiError> {
     let max = shared.limits.body_bytes_max;
     let peer = peer_of(&request);
     let route = format!("{} {}", request.method(), request.uri().path());

@@ -67,7 +67,9 @@ impl TokenScope {
             // The handlers of `events`, `apps` and `plan` look at each object.
             (true, ["version" | "endpoints" | "nodes" | "clusters" | "events" | "rules"])
             | (false, ["apps" | "plan"]) => Ok(()),
-            (true, ["apps" | "manifests" | "replicas" | "decisions"]) => self.check_namespace(queried),
+            (true, ["apps" | "manifests" | "replicas" | "decisions" | "channels"]) => {
+                self.check_namespace(queried)
+            }
             (_, ["apps" | "history" | "logs", namespace, _, ..]) => self.check_namespace(Some(namespace)),
             _ => self.check_namespace(None),
         }

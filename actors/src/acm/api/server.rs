@@ -70,6 +70,7 @@ pub(super) struct Shared {
     pub(super) access: Access,
     pub(super) refusals: Arc<Refusals>,
     pub(super) limits: Limits,
+    pub(super) alto_streams: Arc<tokio::sync::Semaphore>,
     /// Name of the member that answers.
     pub(super) member: String,
 }
@@ -92,7 +93,8 @@ impl ApiServer {
         limits: Limits,
         member: String,
     ) -> Self {
-        let shared = Arc::new(Shared { fleet, access, refusals, limits, member });
+        let alto_streams = super::alto_routes::stream_permits();
+        let shared = Arc::new(Shared { fleet, access, refusals, limits, alto_streams, member });
         Self { tls: TlsAcceptor::from(tls), shared }
     }
 

@@ -20,6 +20,11 @@ spec:
         scope: "*"
         {{- /* The lead preempts pods of others on every node. */}}
         operations: [CREATE, UPDATE{{ if not .Values.pods.place }}, DELETE{{ end }}]
+      - apiGroups: [discovery.k8s.io]
+        apiVersions: [v1]
+        resources: [endpointslices]
+        scope: "*"
+        operations: [CREATE, UPDATE, DELETE]
   matchConditions:
     - name: agent
       expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:{{ .Chart.Name }}'
@@ -27,12 +32,18 @@ spec:
       expression: has(request.userInfo.extra) && 'authentication.kubernetes.io/node-name' in request.userInfo.extra
   variables:
     - name: pod
-      expression: "request.operation == 'CREATE' ? object : oldObject"
+      expression: "request.operation == 'CREATE' ? dyn(object) : dyn(oldObject)"
   validations:
     - expression: >-
-        has(variables.pod.spec.nodeName) &&
+        request.resource.resource != 'pods' || has(variables.pod.spec.nodeName) &&
         variables.pod.spec.nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name']
       message: an agent may change pods on its own node only
+      reason: Forbidden
+    - expression: >-
+        request.resource.resource != 'endpointslices' || [dyn(object), dyn(oldObject)].all(slice, slice == null ||
+        slice.endpoints.size() == 1 && has(slice.endpoints[0].nodeName) &&
+        slice.endpoints[0].nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name'])
+      message: an agent may change the endpoints of its own node only
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

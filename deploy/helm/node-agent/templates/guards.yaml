@@ -58,7 +58,18 @@ spec:
       ports:
         - port: http
           protocol: TCP
+    # Channels: the agent checks each caller.
+    - from:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/managed-by: codeco
   egress:
+    - to:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/managed-by: codeco
     # Hubs and other members, at whatever port they are seen, and DNS. A range would need `endPort`, which some plugins ignore.
     - ports:
         - protocol: UDP

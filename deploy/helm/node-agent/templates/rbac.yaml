@@ -31,6 +31,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
+  # The way from a pod to its agent, for channels to other clusters.
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [create, patch, delete]
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [list, watch, create, patch, delete]
@@ -97,6 +101,10 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
+  # The measured network, for qos-scheduler.
+  - apiGroups: [qos-scheduler.siemens.com]
+    resources: [networktopologies]
+    verbs: [create, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

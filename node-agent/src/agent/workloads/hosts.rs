@@ -14,6 +14,7 @@ use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 
 use super::Workloads;
+use crate::agent::channels::loopback_address;
 
 /// Refresh interval while a replica with peers is running. Its peers are the services to which it has
 /// channels.
@@ -37,11 +38,17 @@ impl Workloads {
     pub(super) async fn write_hosts(&self) -> bool {
         let Some(folder) = self.runtime.hosts_folder() else { return false };
         let mut written = self.hosts.lock().await;
-        let apps: BTreeSet<AppUid> = {
-            let runs = self.runs();
-            runs.iter().filter(|(_, run)| run.has_peers).map(|(replica, _)| replica.app).collect()
+        let mut apps: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
+        for (replica, run) in self.runs().iter().filter(|(_, run)| !run.peers.is_empty()) {
+            apps.entry(replica.app).or_default().extend(run.peers.iter().cloned());
+        }
+        let lines_of = |app: AppUid, peers: BTreeSet<String>| {
+            let entrance = |peer: &String| loopback_address(&self.member.shared_state.own, app, peer);
+            peers.iter().fold(self.addresses(app), |lines, peer| {
+                format!("{lines}{}\t{peer}.channel\n", entrance(peer))
+            })
         };
-        let lines: HostsByApp = apps.into_iter().map(|app| (app, self.addresses(app))).collect();
+        let lines: HostsByApp = apps.into_iter().map(|(app, peers)| (app, lines_of(app, peers))).collect();
         if lines != *written {
             let (before, after) = (written.clone(), lines.clone());
             match tokio::task::spawn_blocking(move || write_all(&folder, &before, &after)).await {

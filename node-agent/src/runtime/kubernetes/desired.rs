@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use codeco_protocol::channels::Outlet;
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use kube::Client;
 use tokio::sync::watch;
@@ -26,6 +27,8 @@ pub struct DesiredService {
     pub pod_spec: String,
     /// Number of ready pods that evictions must leave in this cluster.
     pub min_available: u32,
+    /// The channels that begin at it.
+    pub outlets: Vec<Outlet>,
 }
 
 /// All services with replicas in this cluster.

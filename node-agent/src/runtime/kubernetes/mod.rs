@@ -18,6 +18,7 @@
 //! | `unready` | the reason why a pod is not ready |
 //! | `desired` | the services of the cluster, whose objects the lead maintains |
 //! | `names` | their Kubernetes Services |
+//! | `slices` | the endpoints of Services whose receivers are in other clusters |
 //! | `budgets` | their disruption budgets |
 //! | `fenced` | replicas that must run at most once, and their guard |
 
@@ -29,6 +30,7 @@ mod names;
 mod node;
 mod pod_watch;
 mod pods;
+mod slices;
 mod unready;
 mod volumes;
 
@@ -57,6 +59,8 @@ use crate::runtime::{EVENT_QUEUE_LEN, LOG_TAIL_BYTES_MAX, Runtime};
 use pod_watch::{PodRun, State};
 
 pub use desired::{DesiredService, DesiredServices};
+pub use pods::PodIdentity;
+pub use slices::{ChannelSlice, ChannelSlices};
 
 pub use fenced::GuardSettings;
 use fenced::{Guard, GuardedReplicas};
@@ -181,6 +185,27 @@ impl KubernetesRuntime {
     /// Maintains a Kubernetes Service and a disruption budget for each wanted service while this agent is the lead.
     pub fn maintain_services(&self, wanted: watch::Receiver<Option<DesiredServices>>) {
         tokio::spawn(desired::maintain(self.shared.client.clone(), wanted));
+    }
+
+    /// Maintains this node's `EndpointSlice`s as the result is told.
+    #[must_use]
+    pub fn maintain_slices(&self) -> watch::Sender<ChannelSlices> {
+        let (sender, wanted) = watch::channel(ChannelSlices::new());
+        tokio::spawn(slices::maintain(self.client(), self.shared.node.clone(), wanted));
+        sender
+    }
+
+    /// Returns the pod of a run, once the API server has reported it.
+    #[must_use]
+    pub fn pod_of(&self, replica: &ReplicaId, token: Token) -> Option<PodIdentity> {
+        let state = self.shared.state();
+        state.runs.get(replica).filter(|run| run.replica.workload.token == token)?.identity.clone()
+    }
+
+    /// Returns the node's address.
+    #[must_use]
+    pub fn node_address(&self) -> Option<IpAddr> {
+        self.shared.state().node_address
     }
 
     /// Returns the client for the API server.

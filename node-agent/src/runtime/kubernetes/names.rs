@@ -1,5 +1,6 @@
 //! Network names for services: one Kubernetes `Service` for each, with the ports of its pod spec, or headless
-//! if there are none. Agents only create pods that match the selector.
+//! if there are none. Agents only create pods that match the selector. A receiver of channels that has no copy
+//! in this cluster gets a Service without a selector, which leads each pod to its node's agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::DesiredServices;
 use super::pods::{APP, MANAGED_BY, MANAGER, SERVICE};
+use super::slices::channel_ports;
 use crate::kubernetes::call::{CallError, call};
 
 /// Annotation with the spec that a Service was created from. The live spec cannot be compared, because the
@@ -86,16 +88,12 @@ async fn create(client: &Client, service: &Value, warned: &mut BTreeSet<String>)
 
 async fn update(client: &Client, service: &Value) -> Result<(), CallError> {
     let name = service["metadata"]["name"].as_str().unwrap_or_default();
-    let namespace = service["metadata"]["namespace"].as_str().unwrap_or_default();
-    let parameters = PatchParams::apply(MANAGER).force();
-    match call(api(client, service).patch(name, &parameters, &Patch::Apply(service))).await {
-        // Changing to or from a headless Service is refused as invalid (422), and requires recreating it.
-        Err(CallError::Refused(422, _)) => {
-            remove(client, namespace, name, None).await?;
-            create(client, service, &mut BTreeSet::new()).await
-        }
-        other => other.map(drop),
+    // A merge patch replaces lists whole, and removes a field that is null (RFC 7386).
+    let mut patch = service.clone();
+    for field in ["selector", "internalTrafficPolicy", "ports"] {
+        patch["spec"][field] = service["spec"][field].clone();
     }
+    call(api(client, service).patch(name, &PatchParams::default(), &Patch::Merge(patch))).await.map(drop)
 }
 
 async fn remove(client: &Client, namespace: &str, name: &str, uid: Option<String>) -> Result<(), CallError> {
@@ -108,67 +106,81 @@ async fn remove(client: &Client, namespace: &str, name: &str, uid: Option<String
     }
 }
 
+/// Returns the spec of each Service that the cluster needs.
+fn specs(names: &DesiredServices) -> BTreeMap<(&Namespace, &AppName, &ServiceName), Value> {
+    let (mut specs, mut abroad) = (BTreeMap::new(), BTreeMap::<_, (&AppName, BTreeSet<u16>)>::new());
+    let local: BTreeSet<_> = names.keys().map(|(namespace, _, name)| (namespace, name)).collect();
+    for ((namespace, app, name), desired) in names {
+        let (selector, ports) = (labels_of(app, name), ports_of(&desired.pod_spec));
+        let spec = if ports.is_empty() {
+            json!({ "selector": selector, "clusterIP": "None" })
+        } else {
+            json!({ "selector": selector, "ports": ports })
+        };
+        specs.insert((namespace, app, name), spec);
+        for outlet in desired.outlets.iter().filter(|outlet| !local.contains(&(namespace, &outlet.to))) {
+            let app = outlet.app.as_ref().unwrap_or(app);
+            abroad.entry((namespace, &outlet.to)).or_insert((app, BTreeSet::new())).1.insert(outlet.port);
+        }
+    }
+    for ((namespace, name), (app, ports)) in abroad {
+        let ports: Vec<_> =
+            ports.iter().flat_map(|port| channel_ports(*port, (*port, *port))).take(PORTS_MAX).collect();
+        specs.insert((namespace, app, name), json!({ "ports": ports, "internalTrafficPolicy": "Local" }));
+    }
+    specs
+}
+
 /// Returns the steps that turn the `existing` Services into the desired ones.
 fn steps(existing: &[Service], names: &DesiredServices) -> Vec<Step> {
-    let mut steps = Vec::new();
-    let label = |service: &Service, key: &str| service.labels().get(key).cloned().unwrap_or_default();
-    let wanted: BTreeSet<_> = names.keys().map(|(n, a, s)| (n.as_str(), a.as_str(), s.as_str())).collect();
-    let is_wanted = |service: &Service| {
-        let namespace = service.namespace().unwrap_or_default();
-        wanted.contains(&(namespace.as_str(), label(service, APP).as_str(), service.name_any().as_str()))
-    };
-    // The application that owns each namespace and name.
-    let mut owners: BTreeMap<(String, String), String> = BTreeMap::new();
+    let (mut steps, specs) = (Vec::new(), specs(names));
+    let app_of = |service: &Service| service.labels().get(APP).cloned().unwrap_or_default();
+    let is_headless =
+        |service: &Service| service.spec.as_ref().and_then(|it| it.cluster_ip.as_deref()) == Some("None");
+    // A Service cannot become headless, or cease to be, so it is made anew then.
+    let wanted: BTreeSet<_> = specs
+        .iter()
+        .map(|((n, a, s), spec)| (n.as_str(), a.as_str(), s.as_str(), spec["clusterIP"] == "None"))
+        .collect();
+    // The application that owns each namespace and name, and the spec that it was made from.
+    let mut owners = BTreeMap::new();
     for service in existing {
-        let (namespace, name) = (service.namespace().unwrap_or_default(), service.name_any());
-        if is_wanted(service) {
-            owners.insert((namespace, name), label(service, APP));
+        let (namespace, app, name) =
+            (service.namespace().unwrap_or_default(), app_of(service), service.name_any());
+        if wanted.contains(&(namespace.as_str(), app.as_str(), name.as_str(), is_headless(service))) {
+            owners.insert((namespace, name), (app, service.annotations().get(MADE_FROM).cloned()));
         } else {
             steps.push(Step::Remove { namespace, name, uid: service.uid() });
         }
     }
-    for ((namespace, app, name), desired) in names {
+    for ((namespace, app, name), spec) in &specs {
         let key = (namespace.to_string(), name.to_string());
-        // The name belongs to another application, to this one (its Service is updated if the spec differs),
-        // or to none.
-        let owner = owners.get(&key).cloned();
-        let wanted = service_of(namespace, app, name, &desired.pod_spec);
-        match owner {
-            Some(by) if by != app.as_str() => steps.push(Step::Taken { name: key.1, by }),
-            Some(_) => {
-                let made_from = existing
-                    .iter()
-                    .find(|s| (s.namespace().unwrap_or_default(), s.name_any()) == key)
-                    .and_then(|service| service.annotations().get(MADE_FROM));
-                if made_from.map(String::as_str) != wanted["metadata"]["annotations"][MADE_FROM].as_str() {
-                    steps.push(Step::Update(wanted));
-                }
-            }
+        let service = || service_of(namespace, app, name, spec);
+        match owners.get(&key).cloned() {
+            Some((by, _)) if by != app.as_str() => steps.push(Step::Taken { name: key.1, by }),
+            Some((_, made_from)) if made_from == Some(spec.to_string()) => {}
+            Some(_) => steps.push(Step::Update(service())),
             None => {
-                owners.insert(key, app.to_string());
-                steps.push(Step::Create(wanted));
+                owners.insert(key, (app.to_string(), None));
+                steps.push(Step::Create(service()));
             }
         }
     }
     steps
 }
 
-fn service_of(namespace: &Namespace, app: &AppName, name: &ServiceName, pod_spec: &str) -> Value {
-    let ports = ports_of(pod_spec);
-    let labels = json!({ MANAGED_BY: MANAGER, APP: app.as_str(), SERVICE: name.as_str() });
-    let mut spec = json!({ "selector": labels });
-    if ports.is_empty() {
-        spec["clusterIP"] = "None".into();
-    } else {
-        spec["ports"] = ports.into();
-    }
+fn labels_of(app: &AppName, name: &ServiceName) -> Value {
+    json!({ MANAGED_BY: MANAGER, APP: app.as_str(), SERVICE: name.as_str() })
+}
+
+fn service_of(namespace: &Namespace, app: &AppName, name: &ServiceName, spec: &Value) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {
             "name": name.as_str(),
             "namespace": namespace.as_str(),
-            "labels": labels,
+            "labels": labels_of(app, name),
             "annotations": { MADE_FROM: spec.to_string() },
         },
         "spec": spec,
@@ -240,6 +252,9 @@ mod tests {
         let same = names(&[("shop", "front", pod), ("shop", "back", "{}")]);
         assert_eq!(steps(&existing, &same), []);
         let changed = steps(&existing, &names(&[("shop", "front", pod), ("shop", "back", pod)]));
+        assert!(matches!(&changed[..], [Step::Remove { .. }, Step::Create(_)]), "{changed:?}");
+        let other_port = pod.replace("53", "54");
+        let changed = steps(&existing, &names(&[("shop", "front", &other_port), ("shop", "back", "{}")]));
         assert!(matches!(&changed[..], [Step::Update(_)]), "{changed:?}");
         let gone = steps(&existing, &names(&[("shop", "front", pod)]));
         assert!(matches!(&gone[..], [Step::Remove { name, .. }] if name == "back"), "{gone:?}");

@@ -68,6 +68,8 @@ pub(super) struct PodRun {
     pub(super) pod: String,
     /// Uid of the pod, once it is known.
     pub(super) uid: Option<String>,
+    /// The pod as channels know it.
+    pub(super) identity: Option<pods::PodIdentity>,
     /// True if the API server has confirmed that the pod exists. A stop must also search for a pod whose
     /// creation was not confirmed.
     pub(super) pod_confirmed: bool,
@@ -117,6 +119,7 @@ impl PodRun {
             replica,
             pod,
             uid: None,
+            identity: None,
             pod_confirmed: false,
             may_have_pod: false,
             volumes: VolumeBinding::default(),
@@ -296,6 +299,7 @@ impl Shared {
             *run = fresh();
         }
         (run.uid, run.pod_confirmed) = (Some(uid), true);
+        run.identity = pods::identity_of(pod, &run.replica.workload).or(run.identity.take());
         let (previous_phase, has_restarted) = (run.replica.phase.clone(), restarts > run.replica.restarts);
         (run.replica.phase, run.replica.restarts) = (phase.clone(), restarts);
         // The kubelet has rejected the pod. It is deleted once, and `remove_run` then reports the rejection.

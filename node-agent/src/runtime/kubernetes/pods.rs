@@ -191,6 +191,32 @@ pub(super) fn claims_of(workload: &Workload) -> Vec<String> {
     names.filter(is_name).map(str::to_owned).collect()
 }
 
+/// The pod of a run, as channels know it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PodIdentity {
+    /// Its name.
+    pub name: String,
+    /// Its uid.
+    pub uid: String,
+    /// Its addresses. A pod that has ended has none, because they go to other pods.
+    pub addresses: Vec<IpAddr>,
+    /// True if those are the node's addresses.
+    pub is_in_host_network: bool,
+}
+
+/// Returns `None` for a pod that only has the labels and annotations of the run.
+pub(super) fn identity_of(pod: &Pod, workload: &Workload) -> Option<PodIdentity> {
+    let name = pod.metadata.name.clone().filter(|name| *name == name_of(workload))?;
+    let status = pod.status.as_ref().filter(|_| !has_ended(pod));
+    let addresses = status.into_iter().flat_map(|status| status.pod_ips.iter().flatten());
+    (pod.metadata.namespace.as_deref() == Some(workload.spec.namespace.as_str())).then(|| PodIdentity {
+        name,
+        uid: pod.metadata.uid.clone().unwrap_or_default(),
+        addresses: addresses.filter_map(|address| address.ip.parse().ok()).collect(),
+        is_in_host_network: pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)),
+    })
+}
+
 /// Returns the address of a running pod of Kepler's DaemonSet, or `None` for any other pod.
 pub(super) fn kepler_address(pod: &Pod) -> Option<IpAddr> {
     let is_kepler = KEPLER_NAMES.contains(&pod.metadata.labels.as_ref()?.get(APP)?.as_str())

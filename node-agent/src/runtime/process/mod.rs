@@ -1,6 +1,7 @@
 //! The process runtime: runs the commands of containers as plain processes, through the
 //! [`guard`](crate::guard).
 
+pub(crate) mod callers;
 mod confine;
 mod launch;
 mod link;

@@ -15,6 +15,7 @@ mod output;
 mod plan;
 mod rollout;
 mod shadow;
+mod traffic;
 
 pub use app::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, IntentView, ReplicaPhase,
@@ -39,3 +40,4 @@ pub use output::{ExecStep, ExecView, LogMark};
 pub use plan::{PlanView, PlannedAction, PlannedReplica};
 pub use rollout::{RolloutPhase, RolloutView, SiteState, SiteView};
 pub use shadow::{Dissent, ShadowReport, ShadowView};
+pub use traffic::{BandwidthView, ReceiverView, TrafficStatus, TrafficView};

@@ -1,0 +1,288 @@
+//! Finds the nodes that run a service. A member knows those of its own cluster from gossip, and a hub knows all.
+//! An agent subscribes to the others at its hubs. Without a hub it asks its lead, and that the leads it is
+//! connected to.
+//!
+//! A list may be out of date: the agent at the other end decides, and a trunk notices a dead node by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use codeco_membership::{Liveness, View};
+use codeco_protocol::channels::{Host, NODES_LISTED_MAX, ServiceKey, Serving};
+use codeco_protocol::gossip::{Fact, FactKey, ReplicaFact};
+use codeco_protocol::ids::{ClusterName, Identity, MemberId};
+use codeco_protocol::messages::HeldPhase;
+use codeco_transport::{PROTOCOL_CHANNELS, PeerConnection};
+use tokio::sync::{Notify, watch};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::subscription::subscribe;
+use crate::clock::boot_now;
+use crate::fabric::SharedState;
+use crate::swm::actor::ask;
+
+/// The shortest pause between two rounds. A slow round is followed by a pause of ten times its length.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// Interval between rounds without a change.
+const INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// The hosts of a service as they change; `None` until the first round.
+pub(super) type Hosts = watch::Receiver<Latest>;
+type Latest = Option<Arc<[Host]>>;
+type Lists = BTreeMap<ServiceKey, Vec<Host>>;
+
+/// The sources of a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reach {
+    /// This member's own views. Leads answer each other so, or their subscriptions would keep each other alive.
+    Views,
+    /// Those, and the answers of other members.
+    Fleet,
+}
+
+#[derive(Default)]
+struct State {
+    watched: BTreeMap<(ServiceKey, Reach), watch::Sender<Latest>>,
+    /// The latest answers of each source. Those of a lost one stay until a hub answers again.
+    answers: BTreeMap<Identity, Lists>,
+    is_running: bool,
+}
+
+/// The services whose hosts this member follows. It costs nothing while there are none.
+#[derive(Default)]
+pub(crate) struct Finder {
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl Finder {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that copies have changed in a view.
+    pub(crate) fn notify(&self) {
+        self.changed.notify_one();
+    }
+
+    pub(super) fn on_answer(&self, source: &Identity, key: ServiceKey, hosts: Vec<Host>) {
+        let mut state = self.state();
+        if state.watched.contains_key(&(key.clone(), Reach::Fleet)) {
+            state.answers.entry(source.clone()).or_default().insert(key, hosts);
+            self.notify();
+        }
+    }
+}
+
+/// Follows the hosts of a service for as long as the result lives.
+pub(super) fn watch_hosts(shared_state: &Arc<SharedState>, key: ServiceKey, reach: Reach) -> Hosts {
+    let mut state = shared_state.finder.state();
+    let hosts = state.watched.entry((key, reach)).or_default().subscribe();
+    if !std::mem::replace(&mut state.is_running, true) {
+        tokio::spawn(run(Arc::clone(shared_state)));
+    }
+    if hosts.borrow().is_none() {
+        shared_state.finder.notify();
+    }
+    hosts
+}
+
+async fn run(shared_state: Arc<SharedState>) {
+    let (mut fleet, mut own) = (shared_state.subscribe_fleet_changes(), shared_state.subscribe_own_facts());
+    let wanted = watch::Sender::new(BTreeSet::new());
+    // The subscriptions, by the id of their connection.
+    let mut tasks: BTreeMap<usize, AbortOnDropHandle<()>> = BTreeMap::new();
+    loop {
+        let keys: Vec<(ServiceKey, Reach)> = {
+            let mut state = shared_state.finder.state();
+            state.watched.retain(|_, sender| !sender.is_closed());
+            if state.watched.is_empty() {
+                *state = State::default();
+                return;
+            }
+            state.watched.keys().cloned().collect()
+        };
+        let asked: BTreeSet<_> =
+            keys.iter().filter(|it| it.1 == Reach::Fleet).map(|it| it.0.clone()).collect();
+        let sources = if asked.is_empty() { Vec::new() } else { sources(&shared_state) };
+        wanted.send_if_modified(|wanted| std::mem::replace(wanted, asked) != *wanted);
+        tasks.retain(|id, task| !task.is_finished() && sources.iter().any(|it| it.stable_id() == *id));
+        for source in &sources {
+            tasks.entry(source.stable_id()).or_insert_with(|| {
+                let task = subscribe(Arc::clone(&shared_state), Arc::clone(source), wanted.subscribe());
+                AbortOnDropHandle::new(tokio::spawn(task))
+            });
+        }
+        let began = Instant::now();
+        let mut seen = scan(&shared_state, keys.into_iter().map(|(key, _)| (key, Vec::new())).collect());
+        let pause = (began.elapsed() * 10).max(PAUSE_MIN);
+        drop_unmandated(&shared_state, &mut seen).await;
+        let sources: Vec<Identity> = sources.iter().map(|source| source.identity().clone()).collect();
+        shared_state.finder.state().publish(&shared_state.own, &seen, &sources);
+        tokio::time::sleep(pause).await;
+        // The senders live as long as the shared state, so `changed` never fails.
+        tokio::select! {
+            () = shared_state.finder.changed.notified() => {}
+            _ = fleet.changed() => {}
+            _ = own.changed() => {}
+            () = tokio::time::sleep(INTERVAL_MAX) => {}
+        }
+    }
+}
+
+/// Returns the connections on which to ask for the hosts of other clusters.
+fn sources(shared_state: &SharedState) -> Vec<Arc<PeerConnection>> {
+    let Some(Fact::Member(own)) = shared_state.own_fact(&FactKey::Member) else { return Vec::new() };
+    let links = shared_state.links();
+    let connected = |is_wanted: &dyn Fn(&Identity) -> bool| -> Vec<_> {
+        let all = links.values().map(|linked| &linked.connection);
+        all.filter(|it| it.protocol() >= PROTOCOL_CHANNELS && is_wanted(it.identity())).cloned().collect()
+    };
+    let hubs = connected(&Identity::is_hub);
+    if !hubs.is_empty() {
+        hubs
+    } else if own.lead == Some(shared_state.own.id) {
+        connected(&|peer| peer.cluster() != shared_state.own.cluster())
+    } else {
+        connected(&|peer| own.lead == Some(peer.id))
+    }
+}
+
+/// Fills the lists from the views.
+fn scan(shared_state: &SharedState, mut lists: Lists) -> Lists {
+    let own = &shared_state.own;
+    let own_view = (!own.is_hub()).then(|| shared_state.own_view(boot_now()));
+    shared_state.with_views(|views| {
+        let known = views.iter().filter(|view| own.is_hub() || view.identity.cluster() == own.cluster());
+        for view in known.chain(&own_view) {
+            add_copies(shared_state, view, &mut lists);
+        }
+    });
+    lists
+}
+
+fn add_copies(shared_state: &SharedState, view: &View, lists: &mut Lists) {
+    let id = view.identity.id;
+    for fact in view.replicas().filter(|fact| fact.state.held != HeldPhase::Reserved) {
+        let ReplicaFact { namespace, app, replica, state, .. } = fact;
+        let key =
+            ServiceKey { namespace: namespace.clone(), app: app.clone(), service: replica.service.clone() };
+        let Some(hosts) = lists.get_mut(&key) else { continue };
+        let is_heard = id == shared_state.own.id || shared_state.liveness(id) == Some(Liveness::Alive);
+        let serving =
+            Serving::of(state.held, state.run).max(if is_heard { Serving::Ready } else { Serving::Unheard });
+        if let Some(host) = hosts.last_mut().filter(|host| host.agent.identity.id == id) {
+            host.serving = host.serving.min(serving);
+        } else if hosts.len() < NODES_LISTED_MAX {
+            hosts.extend(shared_state.agent_of(view).map(|agent| Host { agent, serving }));
+        }
+    }
+}
+
+/// Drops the copies that nodes claim in clusters without a mandate, if this hub is the home.
+async fn drop_unmandated(shared_state: &SharedState, lists: &mut Lists) {
+    let Some(home) = shared_state.router.home().filter(|_| shared_state.own.is_hub()) else { return };
+    let keys: Vec<ServiceKey> = lists.keys().cloned().collect();
+    let mandated = ask(&home, move |home, _, _| {
+        let clusters = |key: &ServiceKey| -> Option<BTreeSet<ClusterName>> {
+            let (_, app) = home.find(&key.namespace, &key.app)?;
+            let replicas = app.replicas.range((key.service.clone(), 0)..=(key.service.clone(), u32::MAX));
+            let mandates = replicas.flat_map(|(_, replica)| replica.mandate.iter().chain(&replica.lost));
+            Some(mandates.map(|mandate| mandate.cluster.clone()).collect())
+        };
+        keys.iter().map(clusters).collect::<Vec<_>>()
+    });
+    for (hosts, clusters) in lists.values_mut().zip(mandated.await.unwrap_or_default()) {
+        let Some(clusters) = clusters else { continue };
+        hosts.retain(|host| host.agent.identity.cluster().is_some_and(|cluster| clusters.contains(cluster)));
+    }
+}
+
+impl State {
+    fn publish(&mut self, own: &Identity, seen: &Lists, sources: &[Identity]) {
+        if self.answers.keys().any(|source| source.is_hub() && sources.contains(source)) {
+            self.answers.retain(|source, _| sources.contains(source));
+        }
+        for lists in self.answers.values_mut() {
+            lists.retain(|key, _| self.watched.contains_key(&(key.clone(), Reach::Fleet)));
+        }
+        self.answers.retain(|_, lists| !lists.is_empty());
+        for ((key, reach), sender) in &self.watched {
+            let Some(seen) = seen.get(key) else { continue };
+            let hosts = match reach {
+                Reach::Views => seen.clone(),
+                Reach::Fleet => {
+                    let answers =
+                        self.answers.iter().filter_map(|(source, lists)| Some((source, lists.get(key)?)));
+                    merge(own, seen, answers, sender.borrow().as_deref().unwrap_or_default())
+                }
+            };
+            if sender.borrow().as_deref() != Some(&hosts) {
+                sender.send_replace(Some(hosts.into()));
+            }
+        }
+    }
+}
+
+/// Adds the hosts of other clusters to those `seen` in the own one.
+fn merge<'a>(
+    own: &Identity,
+    seen: &[Host],
+    answers: impl Iterator<Item = (&'a Identity, &'a Vec<Host>)>,
+    before: &[Host],
+) -> Vec<Host> {
+    let is_foreign = |host: &&Host| host.agent.identity.cluster() != own.cluster();
+    let mut foreign: BTreeMap<MemberId, Host> = BTreeMap::new();
+    for (source, hosts) in answers {
+        // A member of another cluster speaks for that cluster only.
+        let is_trusted = source.is_hub() || source.cluster() == own.cluster();
+        let may_name = |host: &&Host| is_trusted || host.agent.identity.cluster() == source.cluster();
+        for host in hosts.iter().filter(is_foreign).filter(may_name) {
+            let known = foreign.entry(host.agent.identity.id).or_insert_with(|| host.clone());
+            if host.serving < known.serving {
+                known.clone_from(host);
+            }
+        }
+    }
+    if seen.is_empty() && foreign.is_empty() {
+        // A hub that has just restarted knows no node yet.
+        let unheard = |host: &Host| Host { serving: host.serving.max(Serving::Unheard), ..host.clone() };
+        return before.iter().filter(is_foreign).map(unheard).collect();
+    }
+    seen.iter().cloned().chain(foreign.into_values()).take(NODES_LISTED_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::channels::Agent;
+    use codeco_protocol::ids::Role;
+
+    use super::*;
+
+    fn node(cluster: &str, id: u128) -> Identity {
+        Identity { role: Role::Node(cluster.parse().unwrap()), id: MemberId(id) }
+    }
+
+    fn host(cluster: &str, id: u128, serving: Serving) -> Host {
+        let agent =
+            Agent { identity: node(cluster, id), name: String::new(), address: None, is_public: true };
+        Host { agent, serving }
+    }
+
+    #[test]
+    fn lead_of_another_cluster_names_only_its_own_nodes() {
+        let claims =
+            vec![host("a", 2, Serving::Ready), host("b", 3, Serving::Ready), host("c", 4, Serving::Ready)];
+        let from = |source: Identity| merge(&node("a", 1), &[], [(&source, &claims)].into_iter(), &[]);
+        assert_eq!(from(node("b", 9)), claims[1..2]);
+        assert_eq!(from(Identity { role: Role::Hub, id: MemberId(9) }), claims[1..]);
+    }
+
+    #[test]
+    fn last_known_hosts_stay_until_there_is_another() {
+        let (before, next) = ([host("b", 3, Serving::Ready)], [host("a", 2, Serving::Unready)]);
+        assert_eq!(merge(&node("a", 1), &[], [].into_iter(), &before), [host("b", 3, Serving::Unheard)]);
+        assert_eq!(merge(&node("a", 1), &next, [].into_iter(), &before), next);
+    }
+}

@@ -1,0 +1,156 @@
+//! A line: a trunk with the flows that use it and the rate that it may send at.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use codeco_protocol::channels::{Agent, Datagram, Part, ServiceKey};
+use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
+use codeco_transport::Trunk;
+use tokio::sync::mpsc;
+
+use super::shares::Pace;
+use crate::clock::boot_now;
+
+/// Silence after which the node at the other end counts as down.
+const DOWN_AFTER: Micros = Micros::from_millis(2_000);
+/// Maximum number of parts of datagrams that wait for one UDP flow.
+const PARTS_QUEUED_MAX: usize = 256;
+
+/// The identity of a channel with a reservation: sender, receiver and port.
+pub(super) type Reservation = (ServiceKey, ServiceKey, u16);
+
+/// Bytes in both directions.
+#[derive(Debug, Default)]
+pub(super) struct Volume {
+    pub(super) sent: AtomicU64,
+    pub(super) received: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LineState {
+    pub(super) flows: u32,
+    /// The channel that the open flows belong to, and its rate, if it has a reservation.
+    pub(super) reserved: Option<(Reservation, BitsPerSecond)>,
+    /// The agent at the other end, if its address is known.
+    pub(super) agent: Option<Agent>,
+    /// The rate that the other end allows.
+    pub(super) allowed: Option<BitsPerSecond>,
+    pub(super) pace: Pace,
+    /// The last time at which it had a flow.
+    pub(super) used_at: BootTime,
+    /// The last time at which bytes moved, or no path answered.
+    pub(super) busy_at: BootTime,
+    pub(super) probed_at: BootTime,
+    udp: BTreeMap<u32, mpsc::Sender<(Part, Bytes)>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Line {
+    pub(super) trunk: Trunk,
+    /// The bytes since the last tick.
+    pub(super) volume: Volume,
+    began: BootTime,
+    state: Mutex<LineState>,
+}
+
+impl Line {
+    pub(super) fn new(trunk: Trunk, agent: Option<Agent>) -> Arc<Self> {
+        let now = boot_now();
+        let state = Mutex::new(LineState { agent, used_at: now, busy_at: now, ..LineState::default() });
+        Arc::new(Self { trunk, volume: Volume::default(), began: now, state })
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, LineState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the time since the other end last answered, or since the handshake.
+    pub(super) fn silence(&self) -> Micros {
+        let status = self.trunk.status();
+        // The first answer takes a round trip more.
+        let round_trip = Micros::from(self.trunk.quic().rtt());
+        status.silent_for.unwrap_or_else(|| boot_now().since(self.began + round_trip))
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        self.silence() >= DOWN_AFTER || self.trunk.quic().close_reason().is_some()
+    }
+
+    /// Returns `true` if a path answers, or none could have yet.
+    pub(super) fn is_usable(&self) -> bool {
+        let status = self.trunk.status();
+        !self.is_down() && (status.current.is_some() || status.silent_for.is_none())
+    }
+
+    /// Counts a flow for as long as the result lives. `counted` gets its bytes too.
+    pub(super) fn enter(self: &Arc<Self>, counted: Option<Arc<Volume>>) -> Flow {
+        let mut state = self.state();
+        (state.flows, state.busy_at) = (state.flows + 1, boot_now());
+        Flow { line: Arc::clone(self), counted, udp: None }
+    }
+
+    /// Passes the trunk's datagrams on until it closes.
+    pub(super) async fn read_datagrams(&self) {
+        while let Ok(bytes) = self.trunk.quic().read_datagram().await {
+            match Datagram::read(&bytes) {
+                Some(Datagram::Allowance(rate)) => self.state().allowed = rate,
+                Some(Datagram::Part(part, payload)) => {
+                    if let Some(flow) = self.state().udp.get(&part.flow) {
+                        // The copy frees the buffer of a whole batch. A full queue drops, as a socket's does.
+                        let _ = flow.try_send((part, Bytes::copy_from_slice(payload)));
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+/// One flow's use of a line.
+#[derive(Debug)]
+pub(super) struct Flow {
+    pub(super) line: Arc<Line>,
+    counted: Option<Arc<Volume>>,
+    udp: Option<u32>,
+}
+
+impl Flow {
+    /// Returns the queue of the datagrams that arrive for the flow with this index.
+    pub(super) fn receive_datagrams(&mut self, index: u32) -> mpsc::Receiver<(Part, Bytes)> {
+        let (sender, receiver) = mpsc::channel(PARTS_QUEUED_MAX);
+        self.line.state().udp.insert(index, sender);
+        self.udp = Some(index);
+        receiver
+    }
+
+    fn count(&self, bytes: usize, direction: fn(&Volume) -> &AtomicU64) {
+        for volume in self.counted.as_deref().into_iter().chain([&self.line.volume]) {
+            direction(volume).fetch_add(bytes as u64, Relaxed);
+        }
+    }
+
+    pub(super) fn count_received(&self, bytes: usize) {
+        self.count(bytes, |volume| &volume.received);
+    }
+
+    /// Waits until the line's rate allows these bytes, and counts them.
+    pub(super) async fn admit(&self, bytes: usize) {
+        let wait = self.line.state().pace.admit(boot_now(), bytes);
+        if wait > Micros::ZERO {
+            tokio::time::sleep(wait.to_duration()).await;
+        }
+        self.count(bytes, |volume| &volume.sent);
+    }
+}
+
+impl Drop for Flow {
+    fn drop(&mut self) {
+        let mut state = self.line.state();
+        (state.flows, state.used_at) = (state.flows - 1, boot_now());
+        if let Some(index) = self.udp {
+            state.udp.remove(&index);
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Carries the traffic of channels between agents. A *flow* is one TCP connection, or the datagrams of one UDP
+//! socket. A *line* is a trunk ([`codeco_transport::Trunk`]) with its flows.
+//!
+//! | file | concept |
+//! |---|---|
+//! | `finder`, `subscription` | the nodes that run a service |
+//! | `sending`, `receiving` | both ends of a flow's opening |
+//! | `tcp`, `udp` | the bytes of a flow |
+//! | `line`, `upkeep` | lines, and the periodic work on them |
+//! | `shares` | the division of a link |
+//! | `measuring` | bandwidth |
+
+mod finder;
+mod line;
+mod measuring;
+mod receiving;
+mod sending;
+mod shares;
+mod subscription;
+mod tcp;
+mod udp;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use codeco_protocol::api::{EventType, ReceiverView, TrafficStatus};
+use codeco_protocol::channels::{Agent, Host, ServiceKey, Serving};
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::units::BitsPerSecond;
+use codeco_transport::{ConnectError, Path, Trunk};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use crate::evidence::NewEvent;
+use crate::fabric::SharedState;
+use crate::process::Member;
+pub(crate) use finder::Finder;
+use line::{Line, Reservation};
+pub use receiving::Receivers;
+pub use sending::Route;
+pub(crate) use subscription::serve as serve_subscription;
+pub use udp::{UdpEnd, receive_datagram};
+
+/// Maximum number of flows of one agent.
+const FLOWS_MAX: u64 = 8_192;
+/// Number of file descriptors that flows leave to journals and the API.
+const DESCRIPTORS_KEPT: u64 = 384;
+/// Maximum number of lines of one agent, in each direction.
+const LINES_MAX: usize = 4_096;
+/// Time for which a failed dial is not repeated.
+const REDIAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// The declared capacities that channels share.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Capacities {
+    /// Of this node's link.
+    pub link: Option<BitsPerSecond>,
+    /// Of its cluster's uplink.
+    pub uplink: Option<BitsPerSecond>,
+}
+
+/// The state of a line that this agent dials.
+#[derive(Debug, Clone)]
+enum Dial {
+    Pending,
+    Done(Arc<Line>),
+    Failed(String),
+}
+
+#[derive(Default)]
+struct Lines {
+    dialled: BTreeMap<(MemberId, Option<Reservation>), Dial>,
+    /// All open lines, by the id of their connection.
+    open: BTreeMap<usize, Arc<Line>>,
+    has_upkeep: bool,
+}
+
+/// An agent's lines to other agents. Without flows it has no timer and sends nothing.
+pub struct Channels {
+    member: Arc<Member>,
+    receivers: Arc<dyn Receivers>,
+    capacities: Capacities,
+    lines: Mutex<Lines>,
+    /// Marked when a dial has ended.
+    dialled: watch::Sender<()>,
+    flows: Arc<Semaphore>,
+    measurement: Mutex<Option<measuring::Measurement>>,
+}
+
+/// Raises the soft limit of open files, often 1,024, towards `wanted`. Returns the limit.
+fn raise_descriptor_limit(wanted: u64) -> u64 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let (current, raised) = (current.unwrap_or(u64::MAX), wanted.min(maximum.unwrap_or(u64::MAX)));
+    let is_raised =
+        raised > current && setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).is_ok();
+    if is_raised { raised } else { current }
+}
+
+impl Channels {
+    /// Begins to accept the lines of other agents.
+    #[must_use]
+    pub fn start(member: Arc<Member>, receivers: Arc<dyn Receivers>, capacities: Capacities) -> Arc<Self> {
+        // A flow between two copies on this node takes two descriptors.
+        let descriptors = raise_descriptor_limit(2 * FLOWS_MAX + DESCRIPTORS_KEPT);
+        let flows = (descriptors.saturating_sub(DESCRIPTORS_KEPT) / 2).min(FLOWS_MAX);
+        let mut trunks = member.shared_state.transport.accept_trunks();
+        let channels = Arc::new(Self {
+            member,
+            receivers,
+            capacities,
+            lines: Mutex::default(),
+            dialled: watch::Sender::new(()),
+            flows: Arc::new(Semaphore::new(usize::try_from(flows).unwrap_or(0))),
+            measurement: Mutex::default(),
+        });
+        let accepting = Arc::clone(&channels);
+        tokio::spawn(async move {
+            while let Some(trunk) = trunks.recv().await {
+                if accepting.lines().open.len() < 2 * LINES_MAX {
+                    tokio::spawn(Arc::clone(&accepting).run_accepted(trunk));
+                }
+            }
+        });
+        channels
+    }
+
+    /// Takes the place of one flow.
+    ///
+    /// # Errors
+    /// All are taken.
+    pub fn permit(&self) -> Result<OwnedSemaphorePermit, String> {
+        let full =
+            "the agent carries as many connections as it can; its limit of open files may be the cause";
+        Arc::clone(&self.flows).try_acquire_owned().map_err(|_| full.to_owned())
+    }
+
+    /// Records a warning about a service's channels.
+    pub fn report(&self, reason: &'static str, service: &ServiceKey, message: &str) {
+        let (object, message) = (service.app.to_string(), format!("service {}: {message}", service.service));
+        self.member.events.record(NewEvent {
+            kind: EventType::Warning,
+            reason,
+            object_kind: "App",
+            object,
+            message,
+        });
+    }
+
+    fn shared_state(&self) -> &Arc<SharedState> {
+        &self.member.shared_state
+    }
+
+    fn lines(&self) -> MutexGuard<'_, Lines> {
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the open lines, or `None` if the upkeep must end for want of any.
+    fn lines_or_rest(&self) -> Option<Vec<Arc<Line>>> {
+        let mut lines = self.lines();
+        lines.has_upkeep = !lines.open.is_empty();
+        lines.has_upkeep.then(|| lines.open.values().cloned().collect())
+    }
+
+    /// Returns the paths that may lead to a peer: its address, and the relays of this member.
+    fn paths_to(&self, peer: &Identity, agent: Option<&Agent>) -> Vec<Path> {
+        let is_near = peer.cluster() == self.shared_state().own.cluster();
+        let address = agent.filter(|agent| is_near || agent.is_public).and_then(|agent| agent.address);
+        let relays = self.shared_state().relays().into_iter().filter(|relay| *relay != peer.id);
+        let direct = address.map(|to| Path::Direct { to, source: None });
+        direct.into_iter().chain(relays.map(|relay| Path::Relayed { relay, to: peer.id })).collect()
+    }
+
+    /// Returns the line to `agent`, and dials it if there is none.
+    fn line_to(self: &Arc<Self>, agent: &Agent, reservation: Option<Reservation>) -> Dial {
+        let (key, mut lines) = ((agent.identity.id, reservation), self.lines());
+        if let Some(dial) = lines.dialled.get(&key) {
+            return match dial {
+                // The line is about to be forgotten, and then dialled again.
+                Dial::Done(line) if line.trunk.quic().close_reason().is_some() => Dial::Pending,
+                other => other.clone(),
+            };
+        }
+        if lines.dialled.len() >= LINES_MAX {
+            return Dial::Failed(format!("this agent sends to {LINES_MAX} nodes already"));
+        }
+        lines.dialled.insert(key.clone(), Dial::Pending);
+        let (channels, agent) = (Arc::clone(self), agent.clone());
+        tokio::spawn(async move {
+            let set = |dial: Option<Dial>| {
+                match dial {
+                    Some(dial) => channels.lines().dialled.insert(key.clone(), dial),
+                    None => channels.lines().dialled.remove(&key),
+                };
+                channels.dialled.send_replace(());
+            };
+            match channels.dial(&agent).await {
+                Ok(trunk) => {
+                    let line = Line::new(trunk, Some(agent));
+                    set(Some(Dial::Done(Arc::clone(&line))));
+                    channels.run(&line, std::future::pending()).await;
+                    if line.trunk.status().silent_for.is_none() {
+                        set(Some(Dial::Failed("it has refused the connection".to_owned())));
+                        tokio::time::sleep(REDIAL_PAUSE).await;
+                    }
+                }
+                Err(why) => {
+                    set(Some(Dial::Failed(why)));
+                    tokio::time::sleep(REDIAL_PAUSE).await;
+                }
+            }
+            set(None);
+        });
+        Dial::Pending
+    }
+
+    async fn dial(&self, agent: &Agent) -> Result<Trunk, String> {
+        let paths = self.paths_to(&agent.identity, Some(agent));
+        if paths.is_empty() {
+            return Err("it cannot be dialled, and no relay is connected".to_owned());
+        }
+        let dialled = self.shared_state().transport.dial_trunk(agent.identity.clone(), &paths).await;
+        // The errors' own texts name an address that means nothing outside this process.
+        dialled.map_err(|error| match error {
+            ConnectError::Timeout { .. } => {
+                "it does not answer, or runs a version without channels".to_owned()
+            }
+            ConnectError::Local { detail, .. }
+            | ConnectError::NotTrusted { detail, .. }
+            | ConnectError::Refused { detail, .. }
+            | ConnectError::Broken { detail, .. } => detail,
+        })
+    }
+
+    async fn run_accepted(self: Arc<Self>, trunk: Trunk) {
+        let line = Line::new(trunk, None);
+        self.run(&line, self.serve(&line)).await;
+    }
+
+    /// Keeps a line up until it closes, beside `work`.
+    async fn run(self: &Arc<Self>, line: &Arc<Line>, work: impl Future<Output = ()>) {
+        let id = line.trunk.quic().stable_id();
+        line.trunk.probe();
+        {
+            let mut lines = self.lines();
+            lines.open.insert(id, Arc::clone(line));
+            if !std::mem::replace(&mut lines.has_upkeep, true) {
+                tokio::spawn(Arc::clone(self).keep_up());
+            }
+        }
+        tokio::select! {
+            () = line.read_datagrams() => {}
+            () = work => {}
+        }
+        self.lines().open.remove(&id);
+    }
+
+    fn receiver_view(&self, host: &Host, reservation: Option<Reservation>) -> ReceiverView {
+        let id = host.agent.identity.id;
+        let dial = self.lines().dialled.get(&(id, reservation)).cloned();
+        let (status, path) = match &dial {
+            _ if id == self.shared_state().own.id => (TrafficStatus::Up, None),
+            Some(Dial::Done(line)) if !line.is_down() => (TrafficStatus::Up, Some(line.trunk.status())),
+            Some(Dial::Done(_) | Dial::Failed(_)) => (TrafficStatus::Down, None),
+            _ if host.serving == Serving::Unheard => (TrafficStatus::Down, None),
+            _ => (TrafficStatus::Idle, None),
+        };
+        let via = match path.and_then(|path| path.current) {
+            Some(Path::Relayed { relay, .. }) => Some(super::name_of(self.shared_state(), relay)),
+            _ => None,
+        };
+        let rtt_us = path.and_then(|path| path.round_trip).map(|span| span.0);
+        ReceiverView { node: host.agent.name.clone(), status, via, rtt_us }
+    }
+}

@@ -1,0 +1,303 @@
+//! The sender's side of a channel: chooses a receiver for each flow, and tries the next if one fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use codeco_protocol::api::{TrafficStatus, TrafficView};
+use codeco_protocol::channels::{Answer, FlowKind, FlowRequest, Host, Opening, Outlet, ServiceKey, Serving};
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::units::{Bytes, Micros};
+use codeco_transport::{read_frame, write_frame};
+use quinn::{RecvStream, SendStream};
+use tokio::net::TcpStream;
+
+use super::finder::{Hosts, Reach, watch_hosts};
+use super::line::{Flow, Line, Reservation, Volume};
+use super::receiving::Receiver;
+use super::{Channels, Dial, UdpEnd, tcp, udp};
+
+/// The longest wait for a receiver. A `fence` receiver that moves has no copy for a moment.
+const OPEN_DEADLINE: Duration = Duration::from_secs(15);
+/// The longest wait for a node that is not heard and has no line.
+const UNHEARD_DEADLINE: Duration = Duration::from_secs(1);
+/// Pause before receivers that have refused are asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Time for which a receiver that has refused is tried after all others.
+const SHUNNED_FOR: Duration = Duration::from_secs(1);
+/// Silence after which a flow that a node has not accepted yet goes to another.
+const ABANDON_AFTER: Micros = Micros::from_secs(1);
+/// Maximum number of nodes that one channel uses at a time.
+const RECEIVERS_MAX: usize = 8;
+
+/// A channel that begins on this node.
+#[derive(Debug)]
+pub struct Route {
+    /// The sender.
+    pub from: ServiceKey,
+    /// The channel.
+    pub outlet: Outlet,
+    /// The nodes of the receiver.
+    hosts: Hosts,
+    volume: Arc<Volume>,
+    failed: AtomicU64,
+    turn: AtomicUsize,
+    /// The nodes that have refused lately.
+    shunned: Mutex<BTreeMap<MemberId, Instant>>,
+    problem: Mutex<Option<String>>,
+    /// Each open flow holds a clone.
+    open: Arc<()>,
+}
+
+impl Route {
+    /// Returns `true` if a receiver is known in another cluster than that of `own`.
+    #[must_use]
+    pub fn leaves_cluster_of(&self, own: &Identity) -> bool {
+        let hosts = self.hosts.borrow();
+        hosts.iter().flat_map(|hosts| hosts.iter()).any(|host| host.agent.identity.cluster() != own.cluster())
+    }
+
+    fn request(&self, kind: FlowKind) -> FlowRequest {
+        let Outlet { port, rate, .. } = self.outlet;
+        FlowRequest { kind, from: self.from.clone(), to: self.from.receiver(&self.outlet), port, rate }
+    }
+
+    /// A channel with a reservation has lines of its own, so it never waits behind other traffic.
+    fn reservation(&self) -> Option<Reservation> {
+        self.outlet.rate.map(|_| (self.from.clone(), self.from.receiver(&self.outlet), self.outlet.port))
+    }
+
+    fn shunned(&self) -> std::sync::MutexGuard<'_, BTreeMap<MemberId, Instant>> {
+        let mut shunned = self.shunned.lock().unwrap_or_else(PoisonError::into_inner);
+        shunned.retain(|_, since| since.elapsed() < SHUNNED_FOR);
+        shunned
+    }
+}
+
+/// A flow that has reached a receiver.
+enum Reached {
+    Here(Receiver),
+    There(Flow, SendStream, RecvStream),
+}
+
+/// The next step towards a receiver.
+enum Choice {
+    Here,
+    There(Arc<Line>),
+    /// A receiver may yet be reached.
+    Wait,
+    /// None can, for this reason.
+    None(String),
+}
+
+impl Channels {
+    /// Begins to follow the receivers of a channel of `from`.
+    #[must_use]
+    pub fn route(&self, from: ServiceKey, outlet: Outlet) -> Route {
+        Route {
+            hosts: watch_hosts(self.shared_state(), from.receiver(&outlet), Reach::Fleet),
+            from,
+            outlet,
+            volume: Arc::default(),
+            failed: 0.into(),
+            turn: 0.into(),
+            shunned: Mutex::default(),
+            problem: Mutex::default(),
+            open: Arc::default(),
+        }
+    }
+
+    /// Carries a sender's connection to its end. It is reset if no receiver can be reached.
+    pub async fn carry_tcp(self: &Arc<Self>, route: &Route, connection: TcpStream) {
+        tcp::prepare(&connection);
+        let _open = Arc::clone(&route.open);
+        match self.reach(route, FlowKind::Tcp).await {
+            Some(Reached::Here(Receiver::Tcp(receiver))) => {
+                tcp::join(connection, receiver, &route.volume).await;
+            }
+            Some(Reached::There(flow, send, receive)) => tcp::carry(connection, flow, send, receive).await,
+            _ => {}
+        }
+    }
+
+    /// Carries the datagrams of a sender's socket until they pause or their receiver is gone.
+    pub async fn carry_udp(self: &Arc<Self>, route: &Route, end: UdpEnd) {
+        let _open = Arc::clone(&route.open);
+        match self.reach(route, FlowKind::Udp).await {
+            Some(Reached::Here(Receiver::Udp(receiver))) => udp::join(end, receiver, &route.volume).await,
+            Some(Reached::There(mut flow, send, receive)) => {
+                let parts = flow.receive_datagrams(udp::index_of(&send));
+                udp::carry(end, flow, parts, (send, receive)).await;
+            }
+            _ => {}
+        }
+    }
+
+    async fn reach(self: &Arc<Self>, route: &Route, kind: FlowKind) -> Option<Reached> {
+        let mut why = format!("no node with a copy of {} answers", route.from.receiver(&route.outlet));
+        let reached = tokio::time::timeout(OPEN_DEADLINE, self.try_receivers(route, kind, &mut why)).await;
+        let reached = reached.ok().flatten();
+        let problem = reached.is_none().then_some(why);
+        if let Some(why) = &problem {
+            route.failed.fetch_add(1, Relaxed);
+            self.report("ChannelFailed", &route.from, &format!("channel {}: {why}", route.outlet.name));
+        }
+        *route.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem;
+        reached
+    }
+
+    /// Tries the receivers in turn. `why` gets the latest reason for a failure.
+    async fn try_receivers(
+        self: &Arc<Self>,
+        route: &Route,
+        kind: FlowKind,
+        why: &mut String,
+    ) -> Option<Reached> {
+        let (request, began) = (route.request(kind), Instant::now());
+        let (mut hosts, mut dialled) = (route.hosts.clone(), self.dialled.subscribe());
+        let mut tried = BTreeSet::new();
+        loop {
+            let (node, attempt) = match self.choose(route, &tried, began.elapsed(), why) {
+                Choice::Here => {
+                    (self.shared_state().own.id, self.connect_here(&request).await.map(Reached::Here))
+                }
+                Choice::There(line) => (line.trunk.peer().id, open(&line, route, &request).await),
+                Choice::None(reason) => {
+                    *why = reason;
+                    return None;
+                }
+                Choice::Wait => {
+                    // The pause grows, so that many waiting connections do not flood a receiver that starts.
+                    tokio::select! {
+                        _ = hosts.changed() => {}
+                        _ = dialled.changed() => {}
+                        () = tokio::time::sleep(RETRY_PAUSE.max(began.elapsed() / 8)) => tried.clear(),
+                    }
+                    continue;
+                }
+            };
+            match attempt {
+                Ok(reached) => return Some(reached),
+                Err(reason) => *why = reason,
+            }
+            tried.insert(node);
+            route.shunned().insert(node, Instant::now());
+        }
+    }
+
+    /// Returns the nodes to use: ready ones first, then the nearer. Each sender prefers others among equals.
+    fn candidates(&self, route: &Route) -> Vec<Host> {
+        let own = &self.shared_state().own;
+        let hosts = route.hosts.borrow().clone().unwrap_or_default();
+        let mut hosts: Vec<&Host> = hosts.iter().filter(|host| host.serving != Serving::Stopping).collect();
+        hosts.sort_by_key(|host| (self.rank(host), host.agent.identity.id.0 ^ own.id.0));
+        hosts.into_iter().take(RECEIVERS_MAX).cloned().collect()
+    }
+
+    fn rank(&self, host: &Host) -> (Serving, bool, bool) {
+        let (own, identity) = (&self.shared_state().own, &host.agent.identity);
+        (host.serving, identity.cluster() != own.cluster(), identity != own)
+    }
+
+    fn choose(
+        self: &Arc<Self>,
+        route: &Route,
+        tried: &BTreeSet<MemberId>,
+        waited: Duration,
+        why: &mut String,
+    ) -> Choice {
+        let (candidates, shunned) = (self.candidates(route), route.shunned().clone());
+        if candidates.is_empty() {
+            *why = format!("no copy of {} is known", route.from.receiver(&route.outlet));
+            return Choice::Wait;
+        }
+        // Each usable node with its rank and its line; this node has none.
+        let (mut usable, mut down) = (Vec::new(), Vec::new());
+        for host in &candidates {
+            let id = host.agent.identity.id;
+            let rank = (shunned.contains_key(&id), self.rank(host));
+            // No line is dialled to a node that would not be chosen.
+            if tried.contains(&id) || usable.iter().any(|(best, _)| *best < rank) {
+                continue;
+            }
+            if id == self.shared_state().own.id {
+                usable.push((rank, None));
+                continue;
+            }
+            match self.line_to(&host.agent, route.reservation()) {
+                Dial::Done(line) if line.is_usable() => usable.push((rank, Some(line))),
+                Dial::Done(line) if line.is_down() => {
+                    down.push(format!("{} does not answer", host.agent.name));
+                }
+                Dial::Failed(why) => down.push(format!("{}: {why}", host.agent.name)),
+                Dial::Pending if host.serving == Serving::Unheard && waited >= UNHEARD_DEADLINE => {
+                    down.push(format!("{} is not heard", host.agent.name));
+                }
+                Dial::Done(_) | Dial::Pending => {}
+            }
+        }
+        let Some(best) = usable.iter().map(|(rank, _)| *rank).min() else {
+            return if down.len() == candidates.len() { Choice::None(down.join("; ")) } else { Choice::Wait };
+        };
+        // Among equals, flows go in turn to those that are not much farther than the nearest.
+        let distance = |line: &Option<Arc<Line>>| line.as_ref()?.trunk.status().round_trip;
+        usable.retain(|(rank, _)| *rank == best);
+        let nearest = usable.iter().filter_map(|(_, line)| distance(line)).min().unwrap_or_default();
+        usable.retain(|(_, line)| {
+            distance(line).is_none_or(|it| it <= nearest + nearest + Micros::from_millis(5))
+        });
+        let turn = route.turn.fetch_add(1, Relaxed) % usable.len();
+        usable.swap_remove(turn).1.map_or(Choice::Here, Choice::There)
+    }
+
+    /// Returns the state and the counts of a channel.
+    #[must_use]
+    pub fn view(&self, route: &Route) -> TrafficView {
+        let receivers: Vec<_> =
+            self.candidates(route).iter().map(|host| self.receiver_view(host, route.reservation())).collect();
+        let ServiceKey { namespace, app, service } = route.from.clone();
+        TrafficView {
+            namespace,
+            app,
+            name: route.outlet.name.clone(),
+            from: service,
+            node: self.member.full_name(),
+            to: format!("{}:{}", route.from.receiver(&route.outlet), route.outlet.port),
+            assured: route.outlet.rate,
+            status: receivers.iter().map(|it| it.status).min().unwrap_or(TrafficStatus::NoReceiver),
+            receivers,
+            connections: Arc::strong_count(&route.open) as u64 - 1,
+            failed: route.failed.load(Relaxed),
+            sent: Bytes(route.volume.sent.load(Relaxed)),
+            received: Bytes(route.volume.received.load(Relaxed)),
+            problem: route.problem.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+        }
+    }
+}
+
+/// Asks the node at the other end of `line` for a flow. No byte is sent before it agrees, so a failure is harmless.
+async fn open(line: &Arc<Line>, route: &Route, request: &FlowRequest) -> Result<Reached, String> {
+    let flow = line.enter(Some(Arc::clone(&route.volume)));
+    line.state().reserved = route.reservation().zip(request.rate);
+    let exchange = async {
+        let (mut send, mut receive) = line.trunk.quic().open_bi().await.map_err(|e| e.to_string())?;
+        write_frame(&mut send, &Opening::Flow(request.clone()), OPEN_DEADLINE)
+            .await
+            .map_err(|e| e.to_string())?;
+        match read_frame(&mut receive, OPEN_DEADLINE).await.map_err(|e| e.to_string())? {
+            Answer::Accepted => Ok(Reached::There(flow, send, receive)),
+            Answer::Refused(why) => Err(why),
+            Answer::Train(_) => Err("it gave the answer to another request".to_owned()),
+        }
+    };
+    let silence = async {
+        while line.silence() < ABANDON_AFTER {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    let result =
+        tokio::select! { result = exchange => result, () = silence => Err("it does not answer".to_owned()) };
+    let name = || line.state().agent.as_ref().map(|agent| agent.name.clone()).unwrap_or_default();
+    result.map_err(|why| format!("{}: {why}", name()))
+}

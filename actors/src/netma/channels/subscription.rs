@@ -1,0 +1,82 @@
+//! Both ends of a subscription to the hosts of services, on one stream of a connection between members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_protocol::channels::{HostList, SERVICES_WATCHED_MAX, ServiceKey, Subscription};
+use codeco_transport::{PeerConnection, RecvStream, SendStream, StreamKind, read_frame, write_frame};
+use tokio::sync::{Mutex, watch};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::finder::{Reach, watch_hosts};
+use crate::fabric::SharedState;
+
+/// Deadline for writing one message.
+const WRITE_DEADLINE: Duration = Duration::from_secs(30);
+/// Deadline for the next message. A subscription is silent at rest, and the connection notices a dead peer.
+const SILENCE_MAX: Duration = Duration::from_secs(400 * 86_400);
+/// Pause before a subscription that has failed is made again.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Subscribes to the `wanted` services at `source`, and passes its answers to the finder.
+pub(super) async fn subscribe(
+    shared_state: Arc<SharedState>,
+    source: Arc<PeerConnection>,
+    mut wanted: watch::Receiver<BTreeSet<ServiceKey>>,
+) {
+    if let Ok((mut send, mut receive)) = source.open_bi(StreamKind::Copies).await {
+        let ask = async {
+            loop {
+                let keys = wanted.borrow_and_update().iter().take(SERVICES_WATCHED_MAX).cloned().collect();
+                write_frame(&mut send, &Subscription(keys), WRITE_DEADLINE).await.ok()?;
+                wanted.changed().await.ok()?;
+            }
+        };
+        let listen = async {
+            while let Ok(HostList(key, hosts)) = read_frame(&mut receive, SILENCE_MAX).await {
+                shared_state.finder.on_answer(source.identity(), key, hosts);
+            }
+            None
+        };
+        let _: Option<Infallible> = tokio::select! { ended = ask => ended, ended = listen => ended };
+    }
+    tokio::time::sleep(RETRY_PAUSE).await;
+    shared_state.finder.notify();
+}
+
+/// Serves the subscription of a peer.
+pub(crate) async fn serve(
+    shared_state: &Arc<SharedState>,
+    peer: &PeerConnection,
+    send: SendStream,
+    mut receive: RecvStream,
+) {
+    let is_of_cluster = !shared_state.own.is_hub() && peer.identity().cluster() == shared_state.own.cluster();
+    let reach = if is_of_cluster { Reach::Fleet } else { Reach::Views };
+    let (send, mut tasks) = (Arc::new(Mutex::new(send)), BTreeMap::new());
+    while let Ok(Subscription(keys)) = read_frame(&mut receive, SILENCE_MAX).await {
+        tasks.retain(|key, _| keys.contains(key));
+        for key in keys.into_iter().take(SERVICES_WATCHED_MAX) {
+            tasks.entry(key.clone()).or_insert_with(|| {
+                let (mut hosts, send) = (watch_hosts(shared_state, key.clone(), reach), Arc::clone(&send));
+                hosts.mark_changed();
+                AbortOnDropHandle::new(tokio::spawn(async move {
+                    while hosts.changed().await.is_ok() {
+                        let mut send = Arc::clone(&send).lock_owned().await;
+                        let Some(list) = hosts.borrow_and_update().clone() else { continue };
+                        let list = HostList(key.clone(), list.to_vec());
+                        // A task of its own finishes the message, even if this service is dropped meanwhile.
+                        let write = tokio::spawn(async move {
+                            if write_frame(&mut send, &list, WRITE_DEADLINE).await.is_err() {
+                                let _ = send.reset(0_u32.into());
+                            }
+                        });
+                        let _ = write.await;
+                    }
+                }))
+            });
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The copies that the ledger holds, with the ends of their channels, and the rule for who may reach them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use codeco_actors::netma::channels::Receivers;
+use codeco_protocol::channels::{ChannelEnds, FlowRequest, Outlet, ServiceKey, Serving};
+use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::token::Token;
+use codeco_protocol::workload::WorkloadSpec;
+
+use super::Ground;
+
+#[derive(Debug)]
+pub(super) struct LocalCopy {
+    pub(super) token: Token,
+    pub(super) service: ServiceKey,
+    ends: ChannelEnds,
+    /// The ports of its pod spec, which are open to the namespace as those of a Kubernetes Service are.
+    declared: BTreeSet<u16>,
+    serving: Serving,
+}
+
+impl LocalCopy {
+    fn new(replica: &ReplicaId, token: Token, spec: &WorkloadSpec) -> Self {
+        let (namespace, app, service) = (spec.namespace.clone(), spec.app.clone(), replica.service.clone());
+        Self {
+            token,
+            service: ServiceKey { namespace, app, service },
+            ends: spec.channel_ends(),
+            declared: spec.container_ports(),
+            serving: Serving::Unready,
+        }
+    }
+
+    fn is_open_to(&self, FlowRequest { from, port, .. }: &FlowRequest) -> bool {
+        let is_own_channel = from.app == self.service.app && self.ends.ports.contains(port);
+        from.namespace == self.service.namespace && (is_own_channel || self.declared.contains(port))
+    }
+}
+
+pub(super) struct Copies {
+    ground: Arc<Ground>,
+    all: Mutex<BTreeMap<ReplicaId, LocalCopy>>,
+    turn: AtomicUsize,
+}
+
+impl Copies {
+    pub(super) fn new(ground: Arc<Ground>) -> Self {
+        Self { ground, all: Mutex::default(), turn: 0.into() }
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, LocalCopy>> {
+        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a copy, unless it is known. Returns `true` if that changes the senders.
+    pub(super) fn add(&self, replica: &ReplicaId, token: Token, spec: &WorkloadSpec) -> bool {
+        let mut all = self.all();
+        if all.get(replica).is_some_and(|copy| copy.token == token) {
+            return false;
+        }
+        let (copy, sends) =
+            (LocalCopy::new(replica, token, spec), |copy: &LocalCopy| !copy.ends.outlets.is_empty());
+        sends(&copy) | all.insert(replica.clone(), copy).as_ref().is_some_and(sends)
+    }
+
+    /// Replaces all copies. Returns `true` if that changes the senders.
+    pub(super) fn replace<'a>(
+        &self,
+        held: impl Iterator<Item = (&'a ReplicaId, Token, &'a WorkloadSpec, Serving)>,
+    ) -> bool {
+        let (mut has_changed, mut states) = (false, BTreeMap::new());
+        for (replica, token, spec, serving) in held {
+            has_changed |= self.add(replica, token, spec);
+            states.insert(replica, serving);
+        }
+        self.all().retain(|replica, copy| {
+            let serving = states.get(replica).inspect(|serving| copy.serving = **serving);
+            has_changed |= serving.is_none() && !copy.ends.outlets.is_empty();
+            serving.is_some()
+        });
+        has_changed
+    }
+
+    /// Visits each channel that begins at a copy, with its position among those of the copy.
+    pub(super) fn for_each_outlet(&self, mut visit: impl FnMut(&ReplicaId, &LocalCopy, usize, &Outlet)) {
+        for (replica, copy) in self.all().iter() {
+            copy.ends
+                .outlets
+                .iter()
+                .enumerate()
+                .for_each(|(index, outlet)| visit(replica, copy, index, outlet));
+        }
+    }
+}
+
+impl Receivers for Copies {
+    fn addresses(&self, request: &FlowRequest) -> Result<Vec<SocketAddr>, String> {
+        let mut copies: Vec<_> = {
+            let all = self.all();
+            let copies = all
+                .iter()
+                .filter(|(_, copy)| copy.service == request.to && copy.serving != Serving::Stopping);
+            copies
+                .map(|(replica, copy)| (copy.is_open_to(request), copy.serving, replica.clone(), copy.token))
+                .collect()
+        };
+        if copies.is_empty() {
+            return Err(format!("no copy of {} runs here", request.to));
+        }
+        copies.retain(|(is_open, ..)| *is_open);
+        let Some(turn) = self.turn.fetch_add(1, Relaxed).checked_rem(copies.len()) else {
+            let FlowRequest { from, to, port, .. } = request;
+            return Err(format!("port {port} of {to} is closed to {from}: declare it as a containerPort"));
+        };
+        copies.rotate_left(turn);
+        copies.sort_by_key(|(_, serving, ..)| *serving);
+        let addresses =
+            self.ground.addresses_of(copies.iter().map(|(_, _, replica, token)| (replica, *token)));
+        if addresses.is_empty() {
+            return Err(format!("{} has no address yet", request.to));
+        }
+        Ok(addresses.into_iter().map(|ip| SocketAddr::new(ip, request.port)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::channels::FlowKind;
+
+    use super::*;
+
+    fn service(name: &str) -> ServiceKey {
+        let [namespace, app, service] = name.split('/').collect::<Vec<_>>()[..] else { panic!("{name}") };
+        ServiceKey {
+            namespace: namespace.parse().unwrap(),
+            app: app.parse().unwrap(),
+            service: service.parse().unwrap(),
+        }
+    }
+
+    #[test]
+    fn other_applications_reach_declared_ports_and_other_namespaces_none() {
+        let copy = LocalCopy {
+            token: Token::default(),
+            service: service("shop/web/db"),
+            ends: ChannelEnds { outlets: Vec::new(), ports: [1].into() },
+            declared: [2].into(),
+            serving: Serving::Ready,
+        };
+        let open = |from: &str| {
+            let request = |port| FlowRequest {
+                kind: FlowKind::Tcp,
+                from: service(from),
+                to: copy.service.clone(),
+                port,
+                rate: None,
+            };
+            [1, 2, 3].map(|port| copy.is_open_to(&request(port)))
+        };
+        assert_eq!(open("shop/web/front"), [true, true, false]);
+        assert_eq!(open("shop/till/front"), [false, true, false]);
+        assert_eq!(open("bank/web/front"), [false; 3]);
+    }
+}

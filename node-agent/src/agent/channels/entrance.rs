@@ -1,0 +1,130 @@
+//! Accepts the connections and datagrams of local senders. Connections outlive their entrance.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_actors::netma::channels::{UdpEnd, receive_datagram};
+use codeco_protocol::channels::FlowKind;
+use tokio::net::{TcpListener, TcpSocket, UdpSocket};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::task::JoinSet;
+
+use super::{Carrier, Door, Sender};
+
+/// Number of connections that the kernel keeps until they are accepted.
+const BACKLOG: u32 = 4_096;
+/// Pause after a failed accept, whose usual cause is a lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum number of datagrams that wait for one flow.
+const DATAGRAMS_QUEUED_MAX: usize = 256;
+/// Maximum number of sockets that send to one entrance.
+const UDP_FLOWS_MAX: usize = 1_024;
+/// Time for which the datagrams of a socket that was refused, or has found no receiver, are dropped.
+const UDP_RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The sockets of a door. Dropping it closes them.
+pub(super) struct Entrance {
+    pub(super) ip: IpAddr,
+    /// The ports for TCP and for UDP.
+    pub(super) ports: (u16, u16),
+    _tasks: JoinSet<()>,
+}
+
+impl Entrance {
+    pub(super) fn open(carrier: &Arc<Carrier>, door: &Door, address: SocketAddr) -> Result<Self, String> {
+        let open = || -> io::Result<Self> {
+            let tcp = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            tcp.set_reuseaddr(true)?;
+            tcp.bind(address)?;
+            let (tcp, udp) = (tcp.listen(BACKLOG)?, std::net::UdpSocket::bind(address)?);
+            udp.set_nonblocking(true)?;
+            let (tcp_at, udp_at) = (tcp.local_addr()?, udp.local_addr()?);
+            let mut tasks = JoinSet::new();
+            tasks.spawn(accept(Arc::clone(carrier), door.clone(), tcp, tcp_at));
+            tasks.spawn(receive(
+                Arc::clone(carrier),
+                door.clone(),
+                Arc::new(UdpSocket::from_std(udp)?),
+                udp_at,
+            ));
+            Ok(Self { ip: address.ip(), ports: (tcp_at.port(), udp_at.port()), _tasks: tasks })
+        };
+        open().map_err(|error| format!("cannot listen on {address}: {error}"))
+    }
+}
+
+impl Carrier {
+    /// Returns the sender that has come from the first of `ends`, or records why it is refused.
+    async fn admit(
+        &self,
+        door: &Door,
+        kind: FlowKind,
+        ends: (SocketAddr, SocketAddr),
+    ) -> Option<(Sender, OwnedSemaphorePermit)> {
+        let senders = || self.state().senders.get(door).cloned().unwrap_or_default();
+        let admitted = async {
+            let permit = self.channels.permit()?;
+            Ok((self.ground.identify(senders, kind, ends).await?, permit))
+        };
+        let report = |why: &String| {
+            for Sender { route, .. } in senders().iter().take(1) {
+                let message = format!("channel {}: refused {}: {why}", route.outlet.name, ends.0.ip());
+                self.channels.report("ChannelRefused", &route.from, &message);
+            }
+        };
+        admitted.await.inspect_err(report).ok()
+    }
+}
+
+async fn accept(carrier: Arc<Carrier>, door: Door, listener: TcpListener, local: SocketAddr) {
+    loop {
+        let Ok((connection, peer)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let (carrier, door) = (Arc::clone(&carrier), door.clone());
+        tokio::spawn(async move {
+            // A refusal is a reset, which no client takes for an empty answer.
+            let _ = rustix::net::sockopt::set_socket_linger(&connection, Some(Duration::ZERO));
+            if let Some((sender, _permit)) = carrier.admit(&door, FlowKind::Tcp, (peer, local)).await {
+                carrier.channels.carry_tcp(&sender.route, connection).await;
+            }
+        });
+    }
+}
+
+async fn receive(carrier: Arc<Carrier>, door: Door, socket: Arc<UdpSocket>, local: SocketAddr) {
+    let (mut queues, mut flows) = (BTreeMap::new(), JoinSet::new());
+    loop {
+        let (payload, peer) = tokio::select! {
+            Some(ended) = flows.join_next() => {
+                ended.iter().for_each(|peer| drop(queues.remove(peer)));
+                continue;
+            }
+            received = receive_datagram(&socket) => match received {
+                Ok(received) => received,
+                Err(_) => continue,
+            },
+        };
+        if !queues.contains_key(&peer) && queues.len() < UDP_FLOWS_MAX {
+            let (sender, queue) = mpsc::channel(DATAGRAMS_QUEUED_MAX);
+            queues.insert(peer, sender);
+            let (carrier, door, socket) = (Arc::clone(&carrier), door.clone(), Arc::clone(&socket));
+            flows.spawn(async move {
+                let earliest_end = tokio::time::sleep(UDP_RETRY_PAUSE);
+                if let Some((sender, _permit)) = carrier.admit(&door, FlowKind::Udp, (peer, local)).await {
+                    carrier.channels.carry_udp(&sender.route, UdpEnd::Shared { socket, peer, queue }).await;
+                }
+                earliest_end.await;
+                peer
+            });
+        }
+        if let Some(queue) = queues.get(&peer) {
+            // A full queue drops, as a socket's does.
+            let _ = queue.try_send(payload);
+        }
+    }
+}

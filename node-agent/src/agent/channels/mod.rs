@@ -1,0 +1,197 @@
+//! Connects the copies on this node to their channels. [`codeco_actors::netma::channels`] carries the bytes
+//! between agents. An *entrance* is a pair of sockets, TCP and UDP, at which local copies reach a receiver.
+//!
+//! | file | concept |
+//! |---|---|
+//! | `mod` | follows the ledger, and opens and closes entrances |
+//! | `copies` | the copies of this node, as receivers |
+//! | `entrance` | accepts connections and datagrams |
+//! | `ground` | the differences between processes and pods |
+//! | `metrics` | counts for Prometheus |
+
+mod copies;
+mod entrance;
+mod ground;
+mod metrics;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use codeco_actors::netma::channels::{Capacities, Channels, Route};
+use codeco_actors::process::Member;
+use codeco_placement::ledger::Ledger;
+use codeco_protocol::api::TrafficView;
+use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
+use codeco_protocol::ids::{Identity, ReplicaId};
+use codeco_protocol::messages::HeldPhase;
+use codeco_protocol::token::Token;
+use codeco_protocol::workload::WorkloadSpec;
+use tokio::sync::Notify;
+
+use crate::runtime::{ChannelSlice, ChannelSlices};
+use copies::Copies;
+use entrance::Entrance;
+use ground::Door;
+pub(super) use ground::{Ground, loopback_address};
+
+/// Interval between attempts to open the entrances that are still closed.
+const OPEN_INTERVAL: Duration = Duration::from_millis(100);
+/// That interval while only copies in this cluster receive, so that pods need no entrance.
+const OPEN_INTERVAL_IDLE: Duration = Duration::from_millis(500);
+
+/// A copy that may use an entrance, and the channel that it gets there.
+#[derive(Debug, Clone)]
+struct Sender {
+    replica: ReplicaId,
+    token: Token,
+    route: Arc<Route>,
+}
+
+#[derive(Default)]
+struct State {
+    routes: BTreeMap<(ServiceKey, Outlet), Arc<Route>>,
+    senders: BTreeMap<Door, Vec<Sender>>,
+    entrances: BTreeMap<Door, Entrance>,
+}
+
+/// The channels that begin or end on this node.
+pub(super) struct Carrier {
+    pub(super) channels: Arc<Channels>,
+    own: Identity,
+    ground: Arc<Ground>,
+    copies: Arc<Copies>,
+    state: Mutex<State>,
+    /// Notified when the senders have changed.
+    changed: Notify,
+}
+
+impl Carrier {
+    pub(super) fn start(member: &Arc<Member>, ground: Ground, capacities: Capacities) -> Arc<Self> {
+        let ground = Arc::new(ground);
+        let copies = Arc::new(Copies::new(Arc::clone(&ground)));
+        let carrier = Arc::new(Self {
+            channels: Channels::start(Arc::clone(member), Arc::clone(&copies) as _, capacities),
+            own: member.shared_state.own.clone(),
+            ground,
+            copies,
+            state: Mutex::default(),
+            changed: Notify::new(),
+        });
+        tokio::spawn(Arc::clone(&carrier).keep_open());
+        carrier
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes over the copies that the ledger holds.
+    pub(super) fn follow(self: &Arc<Self>, ledger: &Ledger) {
+        let held = ledger.entries().filter_map(|(replica, entry)| {
+            let (token, phase) = entry.slot.held.filter(|(_, phase)| *phase != HeldPhase::Reserved)?;
+            Some((replica, token, entry.spec.as_ref()?, Serving::of(phase, entry.run)))
+        });
+        if self.copies.replace(held) {
+            self.find_senders();
+        }
+    }
+
+    /// Opens the entrances of a copy before it starts.
+    pub(super) fn prepare(self: &Arc<Self>, replica: &ReplicaId, token: Token, spec: &WorkloadSpec) {
+        if self.copies.add(replica, token, spec) {
+            self.find_senders();
+        }
+    }
+
+    fn find_senders(self: &Arc<Self>) {
+        let mut state = self.state();
+        let known = std::mem::take(&mut state.routes);
+        state.senders.clear();
+        self.copies.for_each_outlet(|replica, copy, index, outlet| {
+            let Some(door) = self.ground.door(&self.own, replica, &copy.service, index, outlet) else {
+                return;
+            };
+            let key = (copy.service.clone(), outlet.clone());
+            let new_route = || Arc::new(self.channels.route(copy.service.clone(), outlet.clone()));
+            let route = state.routes.get(&key).or_else(|| known.get(&key)).cloned().unwrap_or_else(new_route);
+            state.routes.insert(key, Arc::clone(&route));
+            let sender = Sender { replica: replica.clone(), token: copy.token, route };
+            state.senders.entry(door).or_default().push(sender);
+        });
+        drop(state);
+        self.open_entrances();
+        self.changed.notify_one();
+    }
+
+    /// Returns `true` if all doors have their entrances.
+    fn open_entrances(self: &Arc<Self>) -> bool {
+        let State { senders, entrances, .. } = &mut *self.state();
+        entrances.retain(|door, _| senders.contains_key(door));
+        for (door, senders) in senders.iter() {
+            // Pods of one cluster reach each other without an agent.
+            if entrances.contains_key(door)
+                || (matches!(door, Door::Service(..))
+                    && !senders.iter().any(|it| it.route.leaves_cluster_of(&self.own)))
+            {
+                continue;
+            }
+            match self.ground.address(door).and_then(|address| Entrance::open(self, door, address)) {
+                Ok(entrance) => drop(entrances.insert(door.clone(), entrance)),
+                Err(why) => senders.iter().take(1).for_each(|Sender { route, .. }| {
+                    self.channels.report(
+                        "ChannelFailed",
+                        &route.from,
+                        &format!("channel {}: {why}", route.outlet.name),
+                    );
+                }),
+            }
+        }
+        entrances.len() == senders.len()
+    }
+
+    /// Opens the entrances that are needed later, and announces those of pods. Never returns.
+    async fn keep_open(self: Arc<Self>) {
+        loop {
+            let (are_open, is_announced) = (self.open_entrances(), self.announce());
+            let pause = if is_announced { OPEN_INTERVAL_IDLE } else { OPEN_INTERVAL };
+            tokio::select! {
+                () = self.changed.notified() => {}
+                () = tokio::time::sleep(pause), if !(are_open && is_announced) => {}
+            }
+        }
+    }
+
+    /// Points Services at the entrances of pods. Returns `false` while the pod of a sender is not created yet.
+    fn announce(&self) -> bool {
+        let Ground::Pods { runtime, slices, .. } = &*self.ground else { return true };
+        let (state, mut wanted, mut is_complete) = (self.state(), ChannelSlices::new(), true);
+        for (door, entrance) in &state.entrances {
+            let Door::Service(namespace, name, port) = door else { continue };
+            let slice =
+                wanted.entry((namespace.clone(), name.clone())).or_insert(ChannelSlice::at(entrance.ip));
+            slice.ports.insert(*port, entrance.ports);
+            for sender in state.senders.get(door).into_iter().flatten() {
+                match runtime.pod_of(&sender.replica, sender.token) {
+                    Some(pod) => drop(slice.owners.insert(pod.name, pod.uid)),
+                    None => is_complete = false,
+                }
+            }
+        }
+        wanted.retain(|_, slice| !slice.owners.is_empty());
+        slices.send_if_modified(|slices| std::mem::replace(slices, wanted) != *slices);
+        is_complete
+    }
+
+    /// Returns the channels that begin here and that this agent carries.
+    pub(super) fn views(&self) -> Vec<TrafficView> {
+        let routes: BTreeMap<_, _> = {
+            let state = self.state();
+            let senders = state.entrances.keys().filter_map(|door| state.senders.get(door)).flatten();
+            senders
+                .map(|Sender { route, .. }| ((route.from.clone(), route.outlet.clone()), Arc::clone(route)))
+                .collect()
+        };
+        routes.values().map(|route| self.channels.view(route)).collect()
+    }
+}

@@ -1,0 +1,113 @@
+//! The `EndpointSlice`s that lead the pods of this node to their agent, for receivers in other clusters. The
+//! lead makes the Service (see `names`). Its ports have these slices' names only while the cluster has no copy
+//! of the receiver, and kube-proxy matches ports by name (pkg/proxy/endpointslicecache.go).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use codeco_protocol::ids::{Namespace, ServiceName};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::Client;
+use kube::api::{Api, DeleteParams};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+
+use crate::kubernetes::call::{CallError, call, patch_or_create};
+
+/// Interval after which slices are written again, in case one was deleted.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+/// Retry delay after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The agent's entrances for one receiver.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChannelSlice {
+    /// The agent's address.
+    pub address: IpAddr,
+    /// The agent's ports for TCP and UDP, by the receiver's port.
+    pub ports: BTreeMap<u16, (u16, u16)>,
+    /// The names and uids of the senders' pods. Kubernetes deletes the slice with the last, even without an agent.
+    pub owners: BTreeMap<String, String>,
+}
+
+impl ChannelSlice {
+    /// Returns a slice without ports.
+    #[must_use]
+    pub fn at(address: IpAddr) -> Self {
+        Self { address, ports: BTreeMap::new(), owners: BTreeMap::new() }
+    }
+}
+
+/// The slices of this node, by the Service that they belong to.
+pub type ChannelSlices = BTreeMap<(Namespace, ServiceName), ChannelSlice>;
+
+/// Returns the ports that stand for one port of a receiver. `numbers` are those for TCP and UDP.
+pub(super) fn channel_ports(port: u16, numbers: (u16, u16)) -> [Value; 2] {
+    [("TCP", numbers.0), ("UDP", numbers.1)].map(|(protocol, number)| {
+        json!({ "name": format!("channel-{}-{port}", protocol.to_lowercase()), "protocol": protocol, "port": number })
+    })
+}
+
+fn name_of(service: &ServiceName, node: &str) -> String {
+    format!("{service}-{node:.150}-{:08x}", crc32fast::hash(node.as_bytes())).replace('.', "-")
+}
+
+fn object_of(service: &ServiceName, node: &str, slice: &ChannelSlice) -> Value {
+    let owner = |(name, uid)| json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
+    json!({
+        "metadata": {
+            "name": name_of(service, node),
+            "labels": {
+                "kubernetes.io/service-name": service.as_str(),
+                "endpointslice.kubernetes.io/managed-by": "codeco.he-codeco.eu",
+            },
+            "ownerReferences": slice.owners.iter().map(owner).collect::<Vec<_>>(),
+        },
+        "addressType": if slice.address.is_ipv4() { "IPv4" } else { "IPv6" },
+        "endpoints": [{ "addresses": [slice.address], "nodeName": node, "conditions": { "ready": true } }],
+        "ports": slice.ports.iter().flat_map(|(port, numbers)| channel_ports(*port, *numbers)).collect::<Vec<_>>(),
+    })
+}
+
+async fn write(api: &Api<EndpointSlice>, name: &str, object: Option<Value>) -> Result<(), CallError> {
+    let Some(object) = object else {
+        let deleted = call(api.delete(name, &DeleteParams::default())).await.map(drop);
+        return deleted.or_else(|error| if error.is_missing() { Ok(()) } else { Err(error) });
+    };
+    patch_or_create(api, name, object).await
+}
+
+/// Keeps the slices of `node` as `wanted` until its sender is dropped.
+pub(super) async fn maintain(client: Client, node: String, mut wanted: watch::Receiver<ChannelSlices>) {
+    // The slices that may exist, each with its content if that is certain.
+    let (mut written, mut has_warned) = (BTreeMap::<_, Option<ChannelSlice>>::new(), false);
+    loop {
+        let slices = wanted.borrow_and_update().clone();
+        for key in slices.keys() {
+            written.entry(key.clone()).or_default();
+        }
+        for (key, known) in written.clone() {
+            let ((namespace, service), slice) = (&key, slices.get(&key));
+            if known.is_some() && known.as_ref() == slice {
+                continue;
+            }
+            let api = Api::namespaced(client.clone(), namespace.as_str());
+            let result =
+                write(&api, &name_of(service, &node), slice.map(|it| object_of(service, &node, it))).await;
+            if let (Err(error), false) = (&result, std::mem::replace(&mut has_warned, result.is_err())) {
+                tracing::warn!(%namespace, %service, %error, "the EndpointSlice of a channel was not written; trying again");
+            }
+            match (result, slice) {
+                (Ok(()), None) => written.remove(&key),
+                (result, _) => written.insert(key, result.ok().and(slice.cloned())),
+            };
+        }
+        let wait = if written.values().any(Option::is_none) { RETRY } else { RESYNC_INTERVAL };
+        match tokio::time::timeout(wait, wanted.changed()).await {
+            Ok(Err(_)) => return,
+            Err(_) if wait == RESYNC_INTERVAL => written.values_mut().for_each(|known| *known = None),
+            _ => {}
+        }
+    }
+}

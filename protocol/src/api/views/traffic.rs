@@ -1,0 +1,87 @@
+//! The traffic of channels, and the measured bandwidth between nodes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{AppName, Namespace, ServiceName};
+use crate::units::{BitsPerSecond, Bytes};
+
+/// The state of the way to a channel's receivers, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TrafficStatus {
+    /// A receiver's node answers.
+    Up,
+    /// A receiver is known, and no connection has needed it lately.
+    Idle,
+    /// No receiver's node answers.
+    Down,
+    /// No copy of the receiver is known.
+    NoReceiver,
+}
+
+/// A node with copies of a channel's receiver.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReceiverView {
+    /// The node, as `CLUSTER/NODE`.
+    pub node: String,
+    /// The state of the way there.
+    pub status: TrafficStatus,
+    /// The member that relays the encrypted packets. Absent for a direct path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
+    /// The round trip in microseconds. Absent if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rtt_us: Option<u64>,
+}
+
+/// A channel, as the agent of one of its senders carries it. Counts begin when the agent starts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TrafficView {
+    /// Namespace of the application.
+    pub namespace: Namespace,
+    /// The sender's application.
+    pub app: AppName,
+    /// The channel.
+    pub name: String,
+    /// The sender.
+    pub from: ServiceName,
+    /// The sender's node, as `CLUSTER/NODE`.
+    pub node: String,
+    /// The receiver, as `APP/SERVICE:PORT`.
+    pub to: String,
+    /// The reserved bandwidth in bit/s. Absent for best effort.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assured: Option<BitsPerSecond>,
+    /// The best state among the receivers.
+    pub status: TrafficStatus,
+    /// The nearest receivers.
+    pub receivers: Vec<ReceiverView>,
+    /// Open connections and UDP flows.
+    pub connections: u64,
+    /// Connections that reached no receiver.
+    pub failed: u64,
+    /// Bytes towards the receivers.
+    pub sent: Bytes,
+    /// Bytes back from them.
+    pub received: Bytes,
+    /// The reason why the latest connection failed, if it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+/// A measurement of the path that channels take between two nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BandwidthView {
+    /// The node that measured, as `CLUSTER/NODE`.
+    pub from: String,
+    /// The other node.
+    pub to: ReceiverView,
+    /// Bit/s towards the other node. Absent if no train arrived.
+    pub forward: Option<BitsPerSecond>,
+    /// Bit/s back.
+    pub backward: Option<BitsPerSecond>,
+    /// Bytes that the measurement has sent in both directions.
+    pub spent: Bytes,
+}

@@ -1,0 +1,267 @@
+//! The traffic of channels: the ends that a copy has, and the messages of the agents that carry it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::SocketAddr;
+
+use bincode::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{AppName, Identity, Namespace, ServiceName};
+use crate::messages::{HeldPhase, RunPhase};
+use crate::units::BitsPerSecond;
+use crate::wire::WireMessage;
+use crate::workload::ChannelSpec;
+
+/// Maximum number of services in one subscription.
+pub const SERVICES_WATCHED_MAX: usize = 4_096;
+/// Maximum number of nodes listed for one service.
+pub const NODES_LISTED_MAX: usize = 4_096;
+
+/// A channel as its sender uses it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Outlet {
+    /// The channel's name.
+    pub name: String,
+    /// The receiver's application, if it is another one of the namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<AppName>,
+    /// The receiver.
+    pub to: ServiceName,
+    /// The receiver's port.
+    pub port: u16,
+    /// The reserved bandwidth.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rate: Option<BitsPerSecond>,
+}
+
+/// The channels that begin or end at a service. Those without a port carry nothing and are left out.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChannelEnds {
+    /// The channels that begin here.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outlets: Vec<Outlet>,
+    /// The ports at which channels of the same application end.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub ports: BTreeSet<u16>,
+}
+
+impl ChannelEnds {
+    /// Picks the ends of `service` from the channels of its application.
+    #[must_use]
+    pub fn of(service: &ServiceName, channels: &[ChannelSpec]) -> Self {
+        let outlet = |channel: &ChannelSpec| {
+            Some(Outlet {
+                name: channel.name.clone(),
+                app: channel.to_app.clone(),
+                to: channel.to.clone(),
+                port: channel.port?,
+                // Placement reserves nothing for a channel to another application.
+                rate: channel.reserved_bandwidth().filter(|_| channel.to_app.is_none()),
+            })
+        };
+        let ends_here = |channel: &&ChannelSpec| channel.to == *service && channel.to_app.is_none();
+        Self {
+            outlets: channels.iter().filter(|channel| channel.from == *service).filter_map(outlet).collect(),
+            ports: channels.iter().filter(ends_here).filter_map(|channel| channel.port).collect(),
+        }
+    }
+}
+
+/// The fleet-wide name of a service.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct ServiceKey {
+    /// Namespace.
+    pub namespace: Namespace,
+    /// Application.
+    pub app: AppName,
+    /// Service.
+    pub service: ServiceName,
+}
+
+impl ServiceKey {
+    /// Returns the receiver of one of this service's channels.
+    #[must_use]
+    pub fn receiver(&self, outlet: &Outlet) -> Self {
+        let app = outlet.app.as_ref().unwrap_or(&self.app).clone();
+        Self { namespace: self.namespace.clone(), app, service: outlet.to.clone() }
+    }
+}
+
+impl fmt::Display for ServiceKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.app, self.service)
+    }
+}
+
+/// An agent, and the way to reach it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Agent {
+    /// Its identity.
+    pub identity: Identity,
+    /// Its name, as `CLUSTER/NODE`.
+    pub name: String,
+    /// Its address within its cluster, if known.
+    pub address: Option<SocketAddr>,
+    /// True if other clusters can dial that address too.
+    pub is_public: bool,
+}
+
+/// The state of a node's best copy of a service, the most useful first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub enum Serving {
+    /// It is ready.
+    Ready,
+    /// It is not ready yet, or no longer.
+    Unready,
+    /// It may be there, but the node is not heard.
+    Unheard,
+    /// It is being stopped. It may still send.
+    Stopping,
+}
+
+impl Serving {
+    /// Returns the state of a copy on a node that is heard.
+    #[must_use]
+    pub fn of(held: HeldPhase, run: RunPhase) -> Self {
+        match (held, run) {
+            (HeldPhase::Stopping, _) | (_, RunPhase::Finished | RunPhase::Leaving) => Self::Stopping,
+            (_, RunPhase::Ready) => Self::Ready,
+            _ => Self::Unready,
+        }
+    }
+}
+
+/// A node with copies of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Host {
+    /// The node's agent.
+    pub agent: Agent,
+    /// The state of its copies.
+    pub serving: Serving,
+}
+
+/// The services whose hosts the sender wants to know, now and at each change. It replaces the list before.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct Subscription(pub BTreeSet<ServiceKey>);
+
+/// The hosts of one service.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct HostList(pub ServiceKey, pub Vec<Host>);
+
+/// The transport protocol of a flow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub enum FlowKind {
+    /// A connection, whose bytes follow on the stream.
+    Tcp,
+    /// The datagrams of one socket, which last as long as the stream.
+    Udp,
+}
+
+/// A sender's request for a flow to a receiver.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct FlowRequest {
+    /// The protocol.
+    pub kind: FlowKind,
+    /// The sender.
+    pub from: ServiceKey,
+    /// The receiver.
+    pub to: ServiceKey,
+    /// The receiver's port.
+    pub port: u16,
+    /// The channel's reserved bandwidth.
+    pub rate: Option<BitsPerSecond>,
+}
+
+/// The first message on each stream of a trunk. New variants must be appended.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Opening {
+    /// Begins a flow.
+    Flow(FlowRequest),
+    /// Follows a train, and asks for one of this many datagrams.
+    Train(u8),
+}
+
+/// The answer to an [`Opening`]. New variants must be appended.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum Answer {
+    /// The receiver is connected.
+    Accepted,
+    /// The flow is refused, for this reason.
+    Refused(String),
+    /// The rate at which the train has arrived.
+    Train(Option<BitsPerSecond>),
+}
+
+macro_rules! wire_messages {
+    ($($name:ident = $kind:literal, $max:expr;)*) => {
+        $(impl WireMessage for $name {
+            const KIND: u16 = $kind;
+            const MAX_LEN: usize = $max;
+            crate::codec!();
+        })*
+    };
+}
+
+wire_messages! {
+    Subscription = 112, 1 << 20;
+    HostList = 113, 1 << 20;
+    Opening = 114, 1 << 10;
+    Answer = 115, 1 << 10;
+}
+
+/// A datagram of a trunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Datagram<'a> {
+    /// The rate at which the receiver of this datagram may send; `None` is any.
+    Allowance(Option<BitsPerSecond>),
+    /// A part of a UDP datagram.
+    Part(Part, &'a [u8]),
+}
+
+/// The place of a part among the datagrams of a trunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Part {
+    /// The index of the flow's stream.
+    pub flow: u32,
+    /// Counts the flow's datagrams.
+    pub number: u16,
+    /// The position of this part.
+    pub index: u8,
+    /// The number of parts.
+    pub count: u8,
+}
+
+impl<'a> Datagram<'a> {
+    /// Bytes before the payload of a part.
+    pub const PART_HEADER_LEN: usize = 9;
+
+    /// Returns `None` for a damaged datagram, or one of a later version.
+    #[must_use]
+    pub fn read(bytes: &'a [u8]) -> Option<Self> {
+        match *bytes {
+            [0] => Some(Self::Allowance(None)),
+            [0, ref rate @ ..] => {
+                Some(Self::Allowance(Some(BitsPerSecond(u64::from_be_bytes(rate.try_into().ok()?)))))
+            }
+            [1, a, b, c, d, e, f, index, count, ref payload @ ..] if index < count => {
+                let (flow, number) = (u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([e, f]));
+                Some(Self::Part(Part { flow, number, index, count }, payload))
+            }
+            _ => None,
+        }
+    }
+
+    /// Encodes the datagram.
+    #[must_use]
+    pub fn write(self) -> Vec<u8> {
+        match self {
+            Self::Allowance(None) => vec![0],
+            Self::Allowance(Some(rate)) => [&[0][..], &rate.0.to_be_bytes()].concat(),
+            Self::Part(Part { flow, number, index, count }, payload) => {
+                [&[1][..], &flow.to_be_bytes(), &number.to_be_bytes(), &[index, count], payload].concat()
+            }
+        }
+    }
+}

@@ -1,0 +1,199 @@
+"""Both ends of the channel in the stories. `peer.py server` listens on PORT. `peer.py client FOLDER` runs each job
+that appears in FOLDER as NAME.job, and keeps NAME.out up to date with its findings."""
+import base64, glob, hashlib, json, os, random, socket, struct, sys, threading, time, traceback
+
+PORT = 9000
+BLOCK = random.Random(1).randbytes(1 << 18)
+FRAME = 12_500
+
+
+def start(function, *arguments):
+    threading.Thread(target=function, args=arguments, daemon=True).start()
+
+
+def own_address():
+    """The machine's address in the lab. Connecting a UDP socket sends nothing."""
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.connect(("10.99.0.1", PORT))
+        return probe.getsockname()[0]
+
+
+def accept_key(key):
+    """RFC 6455, section 4.2.2."""
+    return base64.b64encode(hashlib.sha1(key + b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11").digest())
+
+
+def unmask(mask, payload):
+    return bytes(byte ^ mask[index % 4] for index, byte in enumerate(payload))
+
+
+def serve(connection):
+    with connection, connection.makefile("rb") as stream:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        word, *rest = stream.readline().split() or [b""]
+        if word == b"who":
+            connection.sendall(own_address().encode())
+        elif word == b"count":
+            connection.sendall(b"%d" % sum(map(len, iter(lambda: stream.read1(1 << 18), b""))))
+        elif word == b"reset":
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        elif word == b"file":
+            for number in range(int(rest[0])):
+                connection.sendall(struct.pack("Q", number) + BLOCK[8:])
+        elif word == b"frames":
+            arrivals = [(time.time(), struct.unpack_from("d", frame)[0]) for frame in iter(lambda: stream.read(FRAME), b"")]
+            arrivals = arrivals[len(arrivals) // 4:]
+            delays = sorted(at - sent for at, sent in arrivals)
+            rate = (len(arrivals) - 1) * FRAME * 8 / (arrivals[-1][0] - arrivals[0][0])
+            connection.sendall(json.dumps([rate, delays[len(delays) // 2], delays[len(delays) * 99 // 100]]).encode())
+        elif word == b"GET":
+            headers = dict(line.strip().split(b": ") for line in iter(stream.readline, b"\r\n"))
+            connection.sendall(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                               b"Sec-WebSocket-Accept: %s\r\n\r\n" % accept_key(headers[b"Sec-WebSocket-Key"]))
+            while frame := stream.read(14):
+                connection.sendall(b"\x82\x08" + unmask(frame[2:6], frame[6:]))
+
+
+def server():
+    datagrams = socket.socket(type=socket.SOCK_DGRAM)
+    datagrams.bind(("", PORT))
+    start(lambda: [datagrams.sendto(*datagrams.recvfrom(1 << 16)) for _ in iter(int, 1)])
+    listener = socket.create_server(("", PORT))
+    while True:
+        start(serve, listener.accept()[0])
+
+
+def entrance():
+    return os.environ["SERVER_CHANNEL_HOST"], int(os.environ["SERVER_CHANNEL_PORT"])
+
+
+def call(line, address=None):
+    connection = socket.create_connection(address or entrance())
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.sendall(line + b"\n")
+    return connection
+
+
+def answer(connection):
+    with connection:
+        return b"".join(iter(lambda: connection.recv(1 << 16), b"")).decode()
+
+
+def job_who(found, address=None):
+    found["entrance"] = os.environ.get("SERVER_CHANNEL_HOST") and entrance()
+    found["who"] = answer(call(b"who", address and tuple(address)))
+
+
+def job_who_again(found):
+    """Notes when each receiver has first and last answered, and the longest time without any answer."""
+    found.update(gap=0, failed=0, first={}, last={})
+    before = time.time()
+    while "stop" not in found:
+        try:
+            who = answer(call(b"who"))
+            now = time.time()
+            found["first"].setdefault(who, now)
+            found["last"][who], found["gap"], before = now, max(found["gap"], now - before), now
+        except OSError:
+            found["failed"] += 1
+        time.sleep(0.02)
+
+
+def job_basics(found):
+    found["byName"] = answer(call(b"who", ("server.channel", entrance()[1])))
+    connection = call(b"count")
+    connection.sendall(BLOCK)
+    connection.shutdown(socket.SHUT_WR)
+    found["afterHalfClose"] = int(answer(connection))
+    try:
+        answer(call(b"reset"))
+    except ConnectionResetError:
+        found["isReset"] = True
+    datagrams = socket.socket(type=socket.SOCK_DGRAM)
+    datagrams.settimeout(1)
+    found["echoed"] = []
+    for size in (0, 100, 20_000):
+        while True:
+            datagrams.sendto(BLOCK[:size], entrance())
+            try:
+                if datagrams.recv(1 << 16) == BLOCK[:size]:
+                    break
+            except TimeoutError:
+                pass
+        found["echoed"].append(size)
+
+
+def job_file(found, blocks, pause):
+    """Reads a block each `pause` seconds, and the rest at once when told to stop."""
+    found.update(gap=0, blocks=0)
+    stream = call(b"file %d" % blocks).makefile("rb")
+    for number in range(blocks):
+        began = time.time()
+        assert stream.read(len(BLOCK)) == struct.pack("Q", number) + BLOCK[8:], number
+        found.update(gap=max(found["gap"], number and time.time() - began), blocks=number + 1)
+        time.sleep(0 if "stop" in found else pause)
+    assert stream.read() == b""
+
+
+def job_websocket(found, pause):
+    """Sends the time in each message. `answered` is that of the latest message that has come back."""
+    key, mask = base64.b64encode(os.urandom(16)), os.urandom(4)
+    connection = call(b"GET / HTTP/1.1\r\nHost: server\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                      b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: %s\r\n\r" % key)
+    stream = connection.makefile("rb")
+    assert accept_key(key) in b"".join(iter(stream.readline, b"\r\n"))
+
+    def send():
+        while True:
+            connection.sendall(b"\x82\x88" + mask + unmask(mask, struct.pack("d", time.time())))
+            time.sleep(pause)
+
+    start(send)
+    found.update(gap=0, at=time.time())
+    while "stop" not in found:
+        sent, = struct.unpack("=2xd", stream.read(10))
+        found.update(gap=max(found["gap"], time.time() - found["at"]), at=time.time(), answered=sent)
+
+
+def job_frames(found, rate, seconds):
+    connection, began = call(b"frames"), time.time()
+    for number in range(int(rate * seconds / 8 / FRAME)):
+        time.sleep(max(0, began + number * FRAME * 8 / rate - time.time()))
+        connection.sendall(struct.pack("d", time.time()) + BLOCK[8:FRAME])
+    connection.shutdown(socket.SHUT_WR)
+    found["rate"], found["p50"], found["p99"] = json.loads(answer(connection))
+
+
+def job_flood(found):
+    found["bytes"], connection = 0, call(b"count")
+    while "stop" not in found:
+        found["bytes"] += connection.send(BLOCK)
+
+
+def run(found, kind, *arguments):
+    try:
+        globals()["job_" + kind](found, *arguments)
+    except Exception:
+        found["error"] = traceback.format_exc()
+    found["done"] = True
+
+
+def client(folder):
+    jobs = {}
+    while True:
+        for path in glob.glob(folder + "/*.job"):
+            with open(path) as file:
+                start(run, jobs.setdefault(path[:-4], {}), *json.load(file))
+            os.remove(path)
+        for name, found in list(jobs.items()):
+            if os.path.exists(name + ".stop"):
+                found["stop"] = True
+            if "done" in found:
+                del jobs[name]
+            with open(name + ".new", "w") as file:
+                file.write(json.dumps(found))
+            os.rename(name + ".new", name + ".out")
+        time.sleep(0.05)
+
+
+server() if sys.argv[1] == "server" else client(sys.argv[2])
