@@ -45,7 +45,8 @@ fn presets_meet_the_rules_of_their_platforms_by_chart_and_by_command() {
             assert_eq!(pod_of(&objects, "DaemonSet")["volumes"][1]["hostPath"]["path"], socket);
             // A plugin without `endPort` would open only the first port of a range.
             for policy in of_kind(&objects, "NetworkPolicy") {
-                assert_eq!(policy["spec"]["egress"][0]["ports"], json!([{ "protocol": "UDP" }]));
+                let rules = policy["spec"]["egress"].as_array().unwrap();
+                assert!(rules.contains(&json!({ "ports": [{ "protocol": "UDP" }] })), "{rules:?}");
             }
             match preset {
                 "gke" | "eks" => check_load_balancer(&objects, preset),
