@@ -4,6 +4,7 @@
 //! waits in front of a decision. quinn sees its peer at an address that stands for the trunk. The socket picks
 //! the path below that, so a trunk and its streams outlive any path.
 
+mod batch;
 mod congestion;
 pub(crate) mod frame;
 mod paths;

@@ -3,20 +3,23 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 use quinn::AsyncUdpSocket;
 use quinn::udp::Transmit;
 use subtle::ConstantTimeEq as _;
 
+use super::batch::{Batch, Envelope};
 use super::frame::{Frame, TrunkId};
 use super::paths::{Path, Paths};
 use crate::impair::Impairments;
-use crate::relay::{Relaying, Tag};
+use crate::relay::{self, Relaying, Tag};
 
 /// Maximum number of trunks that peers have begun and not yet authenticated. The oldest makes room.
 const STRANGERS_MAX: usize = 256;
+/// Pause before a batch is offered again to a socket that was full.
+const FULL_SOCKET_PAUSE: Duration = Duration::from_millis(1);
 /// Bytes of the IPv4 and UDP headers, which a link carries too.
 const IP_OVERHEAD: usize = 28;
 
@@ -53,6 +56,13 @@ pub(super) fn forget_oldest_stranger(entries: &mut BTreeMap<TrunkId, Entry>) {
     }
 }
 
+#[derive(Debug, Default)]
+struct Outbox {
+    batch: Batch,
+    /// True while a task is going to send the batch.
+    has_flusher: bool,
+}
+
 /// The paths of all trunks of an endpoint.
 #[derive(Debug)]
 pub(crate) struct Switch {
@@ -62,8 +72,7 @@ pub(crate) struct Switch {
     impairments: Arc<Impairments>,
     relaying: Relaying,
     began: Instant,
-    /// Space in which packets get their headers.
-    scratch: Mutex<Vec<u8>>,
+    outbox: Mutex<Outbox>,
 }
 
 impl Switch {
@@ -74,7 +83,7 @@ impl Switch {
             impairments,
             relaying,
             began: Instant::now(),
-            scratch: Mutex::default(),
+            outbox: Mutex::default(),
         })
     }
 
@@ -132,48 +141,94 @@ impl Switch {
     pub(super) fn send_frame(&self, path: Path, frame: &[u8]) {
         let destination = std::net::SocketAddr::from(([0; 4], 0));
         let transmit = Transmit { destination, ecn: None, contents: frame, segment_size: None, src_ip: None };
-        let _ = self.send_on(path, &[], &transmit);
+        self.send_at_once(path, &[], &transmit);
     }
 
     /// Sends quinn's packets for a trunk.
-    pub(crate) fn send(&self, id: TrunkId, transmit: &Transmit<'_>) -> io::Result<()> {
+    pub(crate) fn send(self: &Arc<Self>, id: TrunkId, transmit: &Transmit<'_>) -> io::Result<()> {
         let entries = self.entries();
         let Some(entry) = entries.get(&id) else { return Ok(()) };
         if let Some(path) = entry.paths.current() {
             drop(entries);
-            return self.send_on(path, &id.packet_header(), transmit);
+            return self.send_in_batch(path, &id.packet_header(), transmit);
         }
         let paths = entry.paths.all();
         drop(entries);
         for path in paths {
-            let _ = self.send_on(path, &id.packet_header(), transmit);
+            self.send_at_once(path, &id.packet_header(), transmit);
         }
         Ok(())
     }
 
-    /// Sends each datagram of `transmit` behind `header`.
-    fn send_on(&self, path: Path, header: &[u8], transmit: &Transmit<'_>) -> io::Result<()> {
-        let Some(socket) = self.socket.get().and_then(Weak::upgrade) else { return Ok(()) };
-        let (destination, src_ip, relay_header) = match path {
-            Path::Direct { to, source } => (self.relaying.to_socket_family(to), source, None),
-            Path::Relayed { to, .. } if self.impairments.drops_outbound(self.relaying.address_of(to)) => {
-                return Ok(());
+    fn send_at_once(&self, path: Path, header: &[u8], transmit: &Transmit<'_>) {
+        let Some((envelope, relay_header)) = self.first_hop(path, transmit) else { return };
+        let mut batch = Batch::default();
+        batch.add(envelope, [relay_header.as_ref().map_or(&[], |it| it), header], transmit);
+        let _ = self.flush(&mut batch);
+    }
+
+    /// Adds packets to the batch. It leaves when quinn has no more, at the latest once the runtime's other
+    /// tasks have had their turn.
+    fn send_in_batch(self: &Arc<Self>, path: Path, header: &[u8], transmit: &Transmit<'_>) -> io::Result<()> {
+        let Some((envelope, relay_header)) = self.first_hop(path, transmit) else { return Ok(()) };
+        let headers = [relay_header.as_ref().map_or(&[][..], |it| it), header];
+        let Outbox { batch, has_flusher } = &mut *self.outbox();
+        if !batch.takes(envelope, headers[0].len() + header.len(), transmit) {
+            // quinn keeps its packets while the socket is full.
+            self.flush(batch)?;
+        }
+        let is_left = batch.add(envelope, headers, transmit) || self.flush(batch).is_err();
+        if is_left && !std::mem::replace(has_flusher, true) {
+            let switch = Arc::clone(self);
+            tokio::spawn(async move {
+                tokio::task::yield_now().await;
+                while switch.flush_outbox() {
+                    tokio::time::sleep(FULL_SOCKET_PAUSE).await;
+                }
+            });
+        }
+        Ok(())
+    }
+
+    fn outbox(&self) -> MutexGuard<'_, Outbox> {
+        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `true` if it must be tried again.
+    fn flush_outbox(&self) -> bool {
+        let Outbox { batch, has_flusher } = &mut *self.outbox();
+        *has_flusher = self.flush(batch).is_err();
+        *has_flusher
+    }
+
+    /// Empties a batch, unless the socket is full. Any other failure is a loss.
+    fn flush(&self, batch: &mut Batch) -> io::Result<()> {
+        if let (Some(socket), Some(transmit)) = (self.socket.get().and_then(Weak::upgrade), batch.transmit())
+            && !self.impairments.intercept(&socket, &transmit)
+            && let Err(error) = socket.try_send(&transmit)
+            && error.kind() == io::ErrorKind::WouldBlock
+        {
+            return Err(error);
+        }
+        batch.clear();
+        Ok(())
+    }
+
+    /// Returns where a path begins, and the header for its relay. `None` if it leads nowhere now.
+    fn first_hop(
+        &self,
+        path: Path,
+        transmit: &Transmit<'_>,
+    ) -> Option<(Envelope, Option<[u8; relay::HEADER_LEN]>)> {
+        match path {
+            Path::Direct { to, source } => {
+                Some(((self.relaying.to_socket_family(to), source, transmit.ecn), None))
             }
-            Path::Relayed { relay, to } => match self.relaying.trunk_hop(relay, to) {
-                Some(hop) => (hop.to, hop.source, Some(hop.header)),
-                None => return Ok(()),
-            },
-        };
-        let relay_header = relay_header.as_ref().map_or(&[][..], |header| header);
-        let mut contents = self.scratch.lock().unwrap_or_else(PoisonError::into_inner);
-        contents.clear();
-        for packet in transmit.contents.chunks(transmit.segment_size.unwrap_or(usize::MAX).max(1)) {
-            for part in [relay_header, header, packet] {
-                contents.extend_from_slice(part);
+            Path::Relayed { to, .. } if self.impairments.drops_outbound(self.relaying.address_of(to)) => None,
+            Path::Relayed { relay, to } => {
+                let hop = self.relaying.trunk_hop(relay, to)?;
+                Some(((hop.to, hop.source, transmit.ecn), Some(hop.header)))
             }
         }
-        let segment_size = transmit.segment_size.map(|size| size + relay_header.len() + header.len());
-        let framed = Transmit { destination, ecn: transmit.ecn, contents: &contents, segment_size, src_ip };
-        if self.impairments.intercept(&socket, &framed) { Ok(()) } else { socket.try_send(&framed) }
     }
 }
