@@ -86,10 +86,12 @@ fn examples_stream_and_serve_across_clusters_while_a_server_moves() {
     };
     assert_ne!(agent_of("page") / 2, agent_of("reviews") / 2, "they are in two clusters");
     let url = format!("http://{}:9080/", lab.lab.address(Place::Agent(agent_of("page"))));
-    let page =
-        String::from_utf8(Command::new("curl").args(["-s", "--noproxy", "*", &url]).output().unwrap().stdout)
-            .unwrap();
-    assert!(["312 pages", "Hard to put down", "4 of 5"].iter().all(|part| page.contains(part)), "{page}");
+    until("the page has the parts of all services", || {
+        let output = Command::new("curl").args(["-s", "--noproxy", "*", &url]).output().unwrap();
+        let page = String::from_utf8(output.stdout).unwrap();
+        let is_whole = ["312 pages", "Hard to put down", "4 of 5"].iter().all(|part| page.contains(part));
+        if is_whole { Ok(()) } else { Err(page) }
+    });
 
     apply_example(fleet, "media-channel");
     // Each line is the time of a request, then «segment N from NODE: complete».

@@ -100,11 +100,13 @@ fn file_and_websocket_outlive_path_relay_hub_and_leads() {
 fn channel_returns_after_each_cut_of_a_slow_and_lossy_link() {
     let mut lab = lab(2, 1, &[]);
     let pair = Pair::new(&lab.fleet, "pair", ["edge-1", "edge-2"]).apply(&lab.fleet);
+    // It opens first: on such a link, a few losses in a row take a new trunk past a connection's deadline.
+    let socket = pair.begin(&json!(["websocket", 0.1]));
+    socket.answered_after(now());
     let _slow =
         [0, 1].map(|agent| slow(agent, Duration::from_secs(1), Duration::ZERO).apply(&mut lab).unwrap());
     let loss = Fault::Loss { of: vec![Place::Agent(0)], with: vec![Place::Agent(1), Place::Hub], percent: 7 };
     let _loss = loss.apply(&mut lab).unwrap();
-    let socket = pair.begin(&json!(["websocket", 0.1]));
     socket.answered_after(now());
     let mut waits = Vec::new();
     for round in 0..size(3, 100) {

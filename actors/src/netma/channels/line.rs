@@ -55,6 +55,12 @@ pub(super) struct Line {
     state: Mutex<LineState>,
 }
 
+/// Returns the time from which a new line's silence counts. The other end answers pings only once it has the last
+/// packet of the handshake. If that is lost, QUIC repeats it after three round trips (RFC 9002 §6.2.1).
+fn first_answer_due(began: BootTime, round_trip: Micros) -> BootTime {
+    began + Micros(round_trip.0.saturating_mul(5))
+}
+
 impl Line {
     pub(super) fn new(trunk: Trunk, agent: Option<Agent>) -> Arc<Self> {
         let now = boot_now();
@@ -68,10 +74,8 @@ impl Line {
 
     /// Returns the time since the other end last answered, or since the handshake.
     pub(super) fn silence(&self) -> Micros {
-        let status = self.trunk.status();
-        // The first answer takes a round trip more.
-        let round_trip = Micros::from(self.trunk.quic().rtt());
-        status.silent_for.unwrap_or_else(|| boot_now().since(self.began + round_trip))
+        let first_due = || first_answer_due(self.began, self.trunk.quic().rtt().into());
+        self.trunk.status().silent_for.unwrap_or_else(|| boot_now().since(first_due()))
     }
 
     pub(super) fn is_down(&self) -> bool {
@@ -152,5 +156,17 @@ impl Drop for Flow {
         if let Some(index) = self.udp {
             state.udp.remove(&index);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_line_outlasts_the_loss_of_its_last_handshake_packet() {
+        // At a round trip of 2 s the packet is repeated after 6 s, and the first ping is answered after 8 s.
+        let answered = BootTime(0) + Micros::from_secs(8);
+        assert_eq!(answered.since(first_answer_due(BootTime(0), Micros::from_secs(2))), Micros::ZERO);
     }
 }
