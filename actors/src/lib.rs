@@ -14,6 +14,7 @@ pub mod journal;
 pub mod kubernetes;
 pub mod mailbox;
 pub mod mdm;
+pub mod monitoring;
 pub mod netma;
 pub mod pdlc;
 pub mod process;

@@ -12,9 +12,10 @@
 
 use std::path::PathBuf;
 
-use codeco_workloads::energy::{Fleet, Totals, days, fleet, parse, run_policy};
+use codeco_protocol::messages::Profile;
+use codeco_workloads::energy::{Fleet, Server, Totals, days, fleet, parse, run_policy};
 use codeco_workloads::policies::{
-    BestFit, Curve, DotProduct, KubeScheduler, Nomad, Peaks, Policy, Scorer, Sparrow, TwoChoices, Watts,
+    BestFit, Curve, DotProduct, KubeScheduler, Lead, Nomad, Peaks, Policy, Scorer, Sparrow, TwoChoices,
 };
 
 use crate::bars::Bars;
@@ -55,12 +56,9 @@ pub(crate) struct Options {
 fn policies(fleet: &Fleet, seed: u64) -> Vec<Box<dyn Policy>> {
     let curves = fleet.curves();
     let models = curves.iter().map(Curve::model).collect();
-    let ours = |watts: Watts| -> Box<dyn Policy> {
-        Box::new(if fleet.is_always_on { watts.always_on() } else { watts })
-    };
     vec![
-        ours(Watts::moving(curves.clone())),
-        ours(Watts::new(curves)),
+        Box::new(Lead::new(Profile::Greenness, &curves).rebalancing()),
+        Box::new(Lead::new(Profile::Greenness, &curves)),
         Box::new(Peaks::new(models)),
         Box::new(KubeScheduler::new(Scorer::LeastAllocated, seed)),
         Box::new(KubeScheduler::new(Scorer::MostAllocated, seed)),
@@ -83,15 +81,19 @@ const METRICS: [Metric; 4] = [
     ("work beyond its node", "millionths", |totals| totals.overloaded * 1e6),
 ];
 
+/// Reads the SPECpower results in the folder of public data.
+pub(crate) fn servers(data: &std::path::Path) -> Result<Vec<Server>, String> {
+    let path = data.join("power/SPECpower-full-results.csv");
+    let bytes = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+    parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{}: {error}", path.display()))
+}
+
 /// Simulates every policy on every fleet.
 ///
 /// # Errors
 /// If the SPECpower results cannot be read.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
-    let path = options.data.join("power/SPECpower-full-results.csv");
-    let bytes = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let results =
-        parse(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{}: {error}", path.display()))?;
+    let results = servers(&options.data)?;
     let sleep_mode = if options.always_on { "always on" } else { "asleep when empty" };
     let setting = format!(
         "{} servers, {} boards, {sleep_mode}, {} days, {} moves an hour",

@@ -7,6 +7,7 @@
 mod actor_call;
 mod bars;
 mod burst;
+mod carbon;
 mod channel;
 mod churn;
 mod coordinates;
@@ -69,6 +70,8 @@ enum Bench {
     ActorCallProcess(actor_call::ProcessOptions),
     /// Create many CodecoApps at once on a real API server, in rounds, and measure the time until all are ready.
     Burst(burst::Options),
+    /// Simulate the carbon of three sites, against the policies of known schedulers, and repeat that on a real fleet.
+    Carbon(carbon::Options),
     /// Measure a channel through two agents, direct and relayed, against plain TCP and a raw quinn stream.
     Channel(channel::Options),
     /// Run an end of `channel` (internal).
@@ -159,6 +162,7 @@ fn run(arguments: &Arguments) -> Result<Option<Report>, Box<dyn std::error::Erro
             actor_call::run_process(options)?;
             Ok(None)
         }
+        Bench::Carbon(options) => Ok(Some(carbon::run(options, arguments.seed, bars)?)),
         Bench::Channel(options) => Ok(Some(channel::run(options, arguments.seed, bars)?)),
         Bench::ChannelEnd(options) => channel::run_end(options).map(|()| None),
         Bench::Coordinates(options) => Ok(Some(coordinates::run(options, arguments.seed, bars)?)),

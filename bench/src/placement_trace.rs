@@ -1,4 +1,4 @@
-//! `placement-trace`: the pods of a real GPU cluster, placed one by one by our policy and by those of known
+//! `placement-trace`: the pods of a real GPU cluster, placed one by one by a lead's score and by those of known
 //! schedulers.
 //!
 //! The traces are Alibaba's `cluster-trace-gpu-v2023`, read from the folder in `CODECO_DATA` (not in this
@@ -10,7 +10,7 @@
 use std::path::PathBuf;
 
 use codeco_workloads::policies::{
-    BestFit, DotProduct, Fgd, Foresight, KubeScheduler, Mix, Nomad, Policy, Scorer, Sparrow, TwoChoices,
+    BestFit, DotProduct, Fgd, KubeScheduler, Lead, Mix, Nomad, Policy, Scorer, Sparrow, TwoChoices,
 };
 use codeco_workloads::traces::{Trace, TraceStats, arrivals, read, run_trace};
 
@@ -40,7 +40,7 @@ pub(crate) struct Options {
 /// paper.
 fn policies(trace: &Trace, seed: u64) -> Vec<Box<dyn Policy>> {
     vec![
-        Box::new(Foresight::new(seed)),
+        Box::new(Lead::new(codeco_protocol::messages::Profile::Balanced, &[])),
         Box::new(Fgd::released(Mix::of(&trace.pods))),
         Box::new(Fgd::new(Mix::of(&trace.pods))),
         Box::new(BestFit::released()),

@@ -53,6 +53,16 @@ impl Testbed {
         polling: Polling,
         hub_args: Vec<OsString>,
     ) -> Result<Self, Error> {
+        Self::start_configured(shape, polling, hub_args, |_| Ok(()))
+    }
+
+    /// Like [`Self::start_with_hub_args`]; `configure` may give each agent its own arguments.
+    pub(crate) fn start_configured(
+        shape: FleetShape,
+        polling: Polling,
+        hub_args: Vec<OsString>,
+        configure: impl FnOnce(&mut LocalFleet) -> std::io::Result<()>,
+    ) -> Result<Self, Error> {
         let folder = tempfile::tempdir()?;
         let program = vec![std::env::current_exe()?.into_os_string(), crate::CODECO.into()];
         let mut fleet = LocalFleet::prepare(LocalOptions {
@@ -65,6 +75,7 @@ impl Testbed {
             agent_args: shape.agent_args,
             hub_args,
         })?;
+        configure(&mut fleet)?;
         fleet.start()?;
         let contexts = folder.path().join("contexts.yaml");
         let testbed = Self { program, contexts, polling, fleet, folder };

@@ -239,6 +239,10 @@ spec:
                     - ''
                     nullable: true
                     type: string
+                  followCarbon:
+                    description: True if running copies may move to a cluster with much cleaner electricity. Each stops before its successor starts. Needs the profile `Greenness`.
+                    nullable: true
+                    type: boolean
                   lostAfter:
                     description: Time for which an unreachable cluster keeps its right to run a replica. Defaults to no limit.
                     nullable: true
@@ -253,6 +257,10 @@ spec:
                     description: Labels a node must have, in addition to the pod spec's `nodeSelector`.
                     nullable: true
                     type: object
+                  ocmPlacement:
+                    description: Name of a `Placement` of Open Cluster Management, in the application's namespace, that selects the clusters.
+                    nullable: true
+                    type: string
                   onReconnect:
                     description: Selects the copy to keep if two exist after a partition.
                     enum:
@@ -349,6 +357,10 @@ spec:
                           - ''
                           nullable: true
                           type: string
+                        followCarbon:
+                          description: True if running copies may move to a cluster with much cleaner electricity. Each stops before its successor starts. Needs the profile `Greenness`.
+                          nullable: true
+                          type: boolean
                         lostAfter:
                           description: Time for which an unreachable cluster keeps its right to run a replica. Defaults to no limit.
                           nullable: true
@@ -363,6 +375,10 @@ spec:
                           description: Labels a node must have, in addition to the pod spec's `nodeSelector`.
                           nullable: true
                           type: object
+                        ocmPlacement:
+                          description: Name of a `Placement` of Open Cluster Management, in the application's namespace, that selects the clusters.
+                          nullable: true
+                          type: string
                         onReconnect:
                           description: Selects the copy to keep if two exist after a partition.
                           enum:
@@ -416,6 +432,10 @@ spec:
                               nullable: true
                               type: integer
                           type: object
+                        startWithin:
+                          description: Time for which a job may wait for cleaner electricity. Needs the profile `Greenness`.
+                          nullable: true
+                          type: string
                         values:
                           additionalProperties:
                             additionalProperties:
@@ -447,6 +467,10 @@ spec:
                         nullable: true
                         type: integer
                     type: object
+                  startWithin:
+                    description: Time for which a job may wait for cleaner electricity. Needs the profile `Greenness`.
+                    nullable: true
+                    type: string
                   values:
                     additionalProperties:
                       additionalProperties:
@@ -482,6 +506,10 @@ spec:
           status:
             description: Status of a `CodecoApp`.
             properties:
+              carbon:
+                description: Carbon dioxide equivalents of that energy, such as `1.10 g`. Absent if unknown.
+                nullable: true
+                type: string
               clusters:
                 default: ''
                 description: Comma-separated list of the clusters that run its replicas.

@@ -345,6 +345,12 @@ spec:
                     - ""
                     nullable: true
                     type: string
+                  followCarbon:
+                    description: True if running copies may move to a cluster with
+                      much cleaner electricity. Each stops before its successor starts.
+                      Needs the profile `Greenness`.
+                    nullable: true
+                    type: boolean
                   lostAfter:
                     description: Time for which an unreachable cluster keeps its right
                       to run a replica. Defaults to no limit.
@@ -363,6 +369,11 @@ spec:
                       `nodeSelector`.
                     nullable: true
                     type: object
+                  ocmPlacement:
+                    description: Name of a `Placement` of Open Cluster Management,
+                      in the application's namespace, that selects the clusters.
+                    nullable: true
+                    type: string
                   onReconnect:
                     description: Selects the copy to keep if two exist after a partition.
                     enum:
@@ -477,6 +488,12 @@ spec:
                           - ""
                           nullable: true
                           type: string
+                        followCarbon:
+                          description: True if running copies may move to a cluster
+                            with much cleaner electricity. Each stops before its successor
+                            starts. Needs the profile `Greenness`.
+                          nullable: true
+                          type: boolean
                         lostAfter:
                           description: Time for which an unreachable cluster keeps
                             its right to run a replica. Defaults to no limit.
@@ -495,6 +512,11 @@ spec:
                             pod spec's `nodeSelector`.
                           nullable: true
                           type: object
+                        ocmPlacement:
+                          description: Name of a `Placement` of Open Cluster Management,
+                            in the application's namespace, that selects the clusters.
+                          nullable: true
+                          type: string
                         onReconnect:
                           description: Selects the copy to keep if two exist after
                             a partition.
@@ -553,6 +575,11 @@ spec:
                               nullable: true
                               type: integer
                           type: object
+                        startWithin:
+                          description: Time for which a job may wait for cleaner electricity.
+                            Needs the profile `Greenness`.
+                          nullable: true
+                          type: string
                         values:
                           additionalProperties:
                             additionalProperties:
@@ -586,6 +613,11 @@ spec:
                         nullable: true
                         type: integer
                     type: object
+                  startWithin:
+                    description: Time for which a job may wait for cleaner electricity.
+                      Needs the profile `Greenness`.
+                    nullable: true
+                    type: string
                   values:
                     additionalProperties:
                       additionalProperties:
@@ -622,6 +654,11 @@ spec:
           status:
             description: Status of a `CodecoApp`.
             properties:
+              carbon:
+                description: Carbon dioxide equivalents of that energy, such as `1.10
+                  g`. Absent if unknown.
+                nullable: true
+                type: string
               clusters:
                 default: ""
                 description: Comma-separated list of the clusters that run its replicas.

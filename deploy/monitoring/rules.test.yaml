@@ -20,6 +20,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, cluster: edge-1, lost_node: node-2}
       exp_annotations:
+        runbook: docs/runbooks.md#codeconodelost
         summary: Node edge-1/node-2 does not answer.
         description: "Its replicas are placed elsewhere. Start it again; if it is gone for good: codeco node forget edge-1/node-2"
   - eval_time: 25m
@@ -45,6 +46,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, app_namespace: shop, app: db, app_replica: main-0, copies: on a and on b}
       exp_annotations:
+        runbook: docs/runbooks.md#codecorunstwice
         summary: Replica db/main-0 may run once only, and has run on a and on b.
         description: "Check what both have written. Whether it still does, and why: codeco get events"
   - eval_time: 5m
@@ -52,6 +54,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, cluster: edge-2}
       exp_annotations:
+        runbook: docs/runbooks.md#codecoclustersilent
         summary: No hub has heard the lead of cluster edge-2 for more than a minute.
         description: The cluster goes on by itself. Look at its uplink, and at the power of its site.
   - eval_time: 5m
@@ -59,6 +62,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: critical, cluster: edge-1}
       exp_annotations:
+        runbook: docs/runbooks.md#codecobrakeengaged
         summary: Most nodes of cluster edge-1 went missing at once, and their replicas wait for them.
         description: "They are not placed elsewhere until enough nodes are back, or somebody who knows that they are gone says: codeco brake release edge-1"
   - eval_time: 6m
@@ -66,6 +70,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, role: hub}
       exp_annotations:
+        runbook: docs/runbooks.md#codecohubsdown
         summary: No hub is scraped.
         description: Clusters go on by themselves, and agents listed in a context answer codeco. Only joining needs a hub.
 # Replicas, readiness, disks, certificates, energy.
@@ -106,6 +111,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, app_namespace: default, app: grid}
       exp_annotations:
+        runbook: docs/runbooks.md#codecoreplicasmissing
         summary: 2 replicas of default/grid do not run.
         description: codeco explain app/grid -n default says why.
   - eval_time: 10m
@@ -113,6 +119,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
+        runbook: docs/runbooks.md#codeconotready
         summary: The member at a is not ready.
         description: Its /readyz says why, and so does codeco doctor.
   - eval_time: 15m
@@ -120,6 +127,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
+        runbook: docs/runbooks.md#codecodiskalmostfull
         summary: The disk with the state of a has 5% left.
         description: A member that cannot write its journal promises nothing new.
   - eval_time: 5m
@@ -129,6 +137,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
+        runbook: docs/runbooks.md#codecocertificatenotrenewed
         summary: The certificate of a should have been renewed by now.
         description: codeco get certs says what stands in the way. An expired member may only renew its certificate.
   - eval_time: 15m
@@ -136,6 +145,7 @@ tests:
     exp_alerts:
     - exp_labels: {severity: info, instance: a}
       exp_annotations:
+        runbook: docs/runbooks.md#codecoenergyunread
         summary: The energy of a cannot be read.
         description: codeco describe node/NAME says why. Counts of Kepler go on meanwhile, and are made up for.
 # An application that uses 30 W on one node and 12 W on another; a node without a figure does not count as zero.
@@ -166,3 +176,21 @@ tests:
     exp_samples:
     - labels: cluster:codeco_node_power_watts:sum{cluster="edge-1"}
       value: 120
+# Samples that are sent raise no alert.
+- interval: 1m
+  input_series:
+  - series: codeco_remote_write_samples_total{result="sent", instance="a"}
+    values: 0+8x20
+  - series: codeco_remote_write_samples_total{result="refused", instance="a"}
+    values: 0x10 480x10
+  alert_rule_test:
+  - eval_time: 9m
+    alertname: CodecoSamplesRefused
+  - eval_time: 15m
+    alertname: CodecoSamplesRefused
+    exp_alerts:
+    - exp_labels: {severity: warning, result: refused, instance: a}
+      exp_annotations:
+        runbook: docs/runbooks.md#codecosamplesrefused
+        summary: Samples of a were refused, and are lost.
+        description: The agent's log has the receiver's answer. Its out-of-order window must cover the longest cut.

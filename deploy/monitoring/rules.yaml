@@ -21,6 +21,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codeconodelost
       summary: Node {{ $labels.cluster }}/{{ $labels.lost_node }} does not answer.
       description: >-
         Its replicas are placed elsewhere. Start it again; if it is gone for good:
@@ -31,6 +32,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codecoclustersilent
       summary: No hub has heard the lead of cluster {{ $labels.cluster }} for more than a minute.
       description: >-
         The cluster goes on by itself. Look at its uplink, and at the power of its site.
@@ -39,6 +41,7 @@ groups:
     labels:
       severity: critical
     annotations:
+      runbook: docs/runbooks.md#codecorunstwice
       summary: Replica {{ $labels.app }}/{{ $labels.app_replica }} may run once only, and has run {{ $labels.copies }}.
       description: >-
         Check what both have written. Whether it still does, and why: codeco get events
@@ -48,6 +51,7 @@ groups:
     labels:
       severity: critical
     annotations:
+      runbook: docs/runbooks.md#codecobrakeengaged
       summary: Most nodes of cluster {{ $labels.cluster }} went missing at once, and their replicas wait for them.
       description: >-
         They are not placed elsewhere until enough nodes are back, or somebody who knows that they are gone says:
@@ -60,6 +64,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codecoreplicasmissing
       summary: "{{ $value }} replicas of {{ $labels.app_namespace }}/{{ $labels.app }} do not run."
       description: >-
         codeco explain app/{{ $labels.app }} -n {{ $labels.app_namespace }} says why.
@@ -69,6 +74,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codeconotready
       summary: The member at {{ $labels.instance }} is not ready.
       description: >-
         Its /readyz says why, and so does codeco doctor.
@@ -78,6 +84,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codecohubsdown
       summary: No hub is scraped.
       description: >-
         Clusters go on by themselves, and agents listed in a context answer codeco. Only joining needs a hub.
@@ -87,6 +94,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codecodiskalmostfull
       summary: The disk with the state of {{ $labels.instance }} has {{ $value | humanizePercentage }} left.
       description: >-
         A member that cannot write its journal promises nothing new.
@@ -96,6 +104,7 @@ groups:
     labels:
       severity: warning
     annotations:
+      runbook: docs/runbooks.md#codecocertificatenotrenewed
       summary: The certificate of {{ $labels.instance }} should have been renewed by now.
       description: >-
         codeco get certs says what stands in the way. An expired member may only renew its certificate.
@@ -104,6 +113,16 @@ groups:
     labels:
       severity: info
     annotations:
+      runbook: docs/runbooks.md#codecoenergyunread
       summary: The energy of {{ $labels.instance }} cannot be read.
       description: >-
         codeco describe node/NAME says why. Counts of Kepler go on meanwhile, and are made up for.
+  - alert: CodecoSamplesRefused
+    expr: increase(codeco_remote_write_samples_total{result!="sent"}[1h]) > 0
+    labels:
+      severity: warning
+    annotations:
+      runbook: docs/runbooks.md#codecosamplesrefused
+      summary: Samples of {{ $labels.instance }} were {{ $labels.result }}, and are lost.
+      description: >-
+        The agent's log has the receiver's answer. Its out-of-order window must cover the longest cut.

@@ -5,6 +5,7 @@ pub use codeco_actors::acm::{api, fleet};
 
 pub mod kubernetes;
 pub mod learner;
+mod ocm;
 pub mod oidc;
 pub mod process;
 pub mod program;

@@ -1,4 +1,4 @@
-//! `codeco-agent give FOLDER USER`: changes the owner of a folder to a numeric user id. The kubelet creates
+//! `codeco-agent give FOLDER USER [--stay]`: changes the owner of a folder to a numeric user id. The kubelet creates
 //! the agent's folder as root, and an image without a shell has no `chown`.
 
 use std::ffi::OsString;
@@ -9,13 +9,24 @@ use std::process::ExitCode;
 /// Runs the command. Only the folder itself changes owner; its contents were created by that user.
 #[must_use]
 pub fn run(arguments: &[OsString]) -> ExitCode {
-    match give(arguments) {
+    let stays = arguments.last().is_some_and(|last| last == "--stay");
+    match give(&arguments[..arguments.len() - usize::from(stays)]) {
+        Ok(()) if stays => stay(),
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("codeco-agent give: {error}");
             ExitCode::FAILURE
         }
     }
+}
+
+/// Waits for `SIGTERM`. The kubelet would restart an ordinary container that ends.
+fn stay() -> ExitCode {
+    let wait = async {
+        tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).ok()?.recv().await
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
+    runtime.ok().and_then(|runtime| runtime.block_on(wait)).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
 fn give(arguments: &[OsString]) -> Result<(), String> {

@@ -8,6 +8,7 @@
 
 pub mod api;
 pub mod authority;
+pub mod carbon;
 pub mod channels;
 pub mod checkpoint;
 pub mod coordinate;
@@ -17,6 +18,7 @@ pub mod gossip;
 pub mod ids;
 pub mod journal;
 pub mod messages;
+pub mod ocm;
 pub mod path;
 pub mod resources;
 pub mod schedule;

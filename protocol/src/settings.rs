@@ -14,9 +14,11 @@ use crate::workload::{ChannelSpec, WorkloadSpec};
 
 const CHANNELS: &str = "CODECO_CHANNELS";
 pub(crate) const EACH: &str = "CODECO_EACH";
+pub(crate) const FOLLOW_CARBON: &str = "CODECO_FOLLOW_CARBON";
 const MAX_UNAVAILABLE: &str = "CODECO_MAX_UNAVAILABLE";
 pub(crate) const MIN_READY: &str = "CODECO_MIN_READY_US";
 pub(crate) const SCHEDULE: &str = "CODECO_SCHEDULE";
+pub(crate) const START_WITHIN: &str = "CODECO_START_WITHIN_US";
 pub(crate) const VALUES: &str = "CODECO_VALUES";
 /// Variable with the comma-separated services that this service has channels to.
 pub const ENV_PEERS: &str = "CODECO_PEERS";
@@ -66,6 +68,18 @@ impl WorkloadSpec {
     #[must_use]
     pub fn schedule(&self) -> Option<Schedule> {
         self.setting(SCHEDULE)?.parse().ok()
+    }
+
+    /// Returns the time for which the job may wait for cleaner electricity.
+    #[must_use]
+    pub fn start_within(&self) -> Option<Micros> {
+        self.setting(START_WITHIN)?.parse().ok().map(Micros)
+    }
+
+    /// Returns `true` if running copies may move to a cluster with cleaner electricity.
+    #[must_use]
+    pub fn follows_carbon(&self) -> bool {
+        self.setting(FOLLOW_CARBON) == Some("true")
     }
 
     /// Returns the time for which a copy must be healthy to count as ready. If unset, it is `default`, or

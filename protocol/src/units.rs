@@ -234,21 +234,45 @@ impl fmt::Display for BitsPerSecond {
 impl fmt::Display for MicroJoules {
     /// Three digits and the unit that fits: `840 mJ`, `12.3 kJ`, `1.50 MJ`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let joules = self.joules();
-        let (value, unit) = match joules {
-            amount if amount < 1.0 => (joules * 1e3, "mJ"),
-            amount if amount < 1e3 => (joules, "J"),
-            amount if amount < 1e6 => (joules / 1e3, "kJ"),
-            amount if amount < 1e9 => (joules / 1e6, "MJ"),
-            _ => (joules / 1e9, "GJ"),
-        };
-        let decimals = match value {
-            amount if self.0 == 0 || amount >= 100.0 => 0,
-            amount if amount >= 10.0 => 1,
-            _ => 2,
-        };
-        write!(f, "{value:.decimals$} {unit}")
+        write_amount(f, self.joules(), ["mJ", "J", "kJ", "MJ", "GJ"])
     }
+}
+
+amount!(
+    /// Carbon dioxide equivalents, in micrograms.
+    MicroGrams
+);
+
+impl MicroGrams {
+    /// The amount in grams.
+    #[must_use]
+    pub fn grams(self) -> f64 {
+        self.as_f64() / 1e6
+    }
+}
+
+impl fmt::Display for MicroGrams {
+    /// Three digits and the unit that fits: `840 mg`, `12.3 g`, `1.50 kg`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_amount(f, self.grams(), ["mg", "g", "kg", "t", "kt"])
+    }
+}
+
+/// Writes three digits. `units` are those for a thousandth, one, a thousand, a million and a billion.
+fn write_amount(f: &mut fmt::Formatter<'_>, amount: f64, units: [&str; 5]) -> fmt::Result {
+    let (value, unit) = match amount {
+        amount if amount < 1.0 => (amount * 1e3, units[0]),
+        amount if amount < 1e3 => (amount, units[1]),
+        amount if amount < 1e6 => (amount / 1e3, units[2]),
+        amount if amount < 1e9 => (amount / 1e6, units[3]),
+        _ => (amount / 1e9, units[4]),
+    };
+    let decimals = match value {
+        value if value <= 0.0 || value >= 100.0 => 0,
+        value if value >= 10.0 => 1,
+        _ => 2,
+    };
+    write!(f, "{value:.decimals$} {unit}")
 }
 
 impl fmt::Display for Micros {

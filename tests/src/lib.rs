@@ -20,6 +20,7 @@ mod lease_length;
 mod manifest;
 mod needs;
 pub mod netlab;
+mod outside;
 mod pods;
 mod polling;
 mod process_table;
@@ -38,9 +39,11 @@ pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use needs::{
-    CHANNELS, CONTAINERS, FAKETIME, KUBERNETES, KUBERNETES_AND_RELEASED_AGENT, KUBERNETES_IN_NETWORKS,
-    NETWORKS, POD_NETWORKS, PROMETHEUS, RELEASED_AGENT, ROOT,
+    CHANNELS, CONTAINERS, FAKETIME, KEPLER, KUBERNETES, KUBERNETES_AND_RELEASED_AGENT,
+    KUBERNETES_IN_NETWORKS, NETWORKS, OCM, OCM_DEFINITIONS, POD_NETWORKS, PROMETHEUS, RELEASED_AGENT, ROOT,
+    THANOS,
 };
+pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, thanos};
 pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};
 pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, processes_mentioning, workloads};

@@ -6,18 +6,18 @@ use codeco_console::kubernetes::Tools;
 
 use crate::netlab::{faketime, missing};
 use crate::real_node::{missing_for_containers, missing_for_pod_networks};
-use crate::released_build;
 use crate::story::Need;
+use crate::{outside, released_build};
 
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::without_preparation(missing);
 
 /// Network namespaces, and libfaketime to give a process its own wall clock.
-pub static FAKETIME: Need = Need::without_preparation(|| {
-    let missing_faketime =
-        || faketime().is_none().then(|| "libfaketime: apt-get install libfaketime".to_owned());
-    missing().or_else(missing_faketime)
-});
+pub static FAKETIME: Need = Need::without_preparation(|| missing().or_else(missing_faketime));
+
+fn missing_faketime() -> Option<String> {
+    faketime().is_none().then(|| "libfaketime: apt-get install libfaketime".to_owned())
+}
 
 /// Network namespaces, python3 for workloads that use channels, and curl.
 pub static CHANNELS: Need = Need::without_preparation(|| {
@@ -63,6 +63,24 @@ pub static PROMETHEUS: Need = Need::without_preparation(|| {
     let are_installed = ["prometheus", "promtool"].into_iter().all(is_installed);
     (!are_installed).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
 });
+
+/// Prometheus, Thanos, and libfaketime.
+pub static THANOS: Need = Need {
+    missing: || (PROMETHEUS.missing)().or_else(outside::missing_go).or_else(missing_faketime),
+    prepare: outside::build_thanos,
+};
+
+/// The Kubernetes binaries, and Go to fetch the definitions of Open Cluster Management.
+pub static OCM_DEFINITIONS: Need =
+    Need { missing: || Tools::missing().or_else(outside::missing_go), prepare: build };
+
+/// Those, and the controllers of Open Cluster Management.
+pub static OCM: Need =
+    Need { missing: || outside::missing_ocm().or_else(OCM_DEFINITIONS.missing), prepare: build };
+
+/// Containers, and Kepler's program.
+pub static KEPLER: Need =
+    Need { missing: || outside::missing_kepler().or_else(CONTAINERS.missing), prepare: build };
 
 /// The agent built from the commit of the last release, for stories with two versions.
 pub static RELEASED_AGENT: Need = Need { missing: released_build::missing, prepare: released_build::build };

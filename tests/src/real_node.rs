@@ -205,6 +205,21 @@ impl RealNode {
     /// # Errors
     /// [`TestError`].
     pub fn start(tools: &Tools, cluster: &Cluster, folder: &Path, name: &str) -> Result<Self, TestError> {
+        Self::start_with(tools, cluster, folder, name, false)
+    }
+
+    /// Does the same. With `has_pod_groups`, the kubelet makes the usual control groups below `kubepods`, which
+    /// stay on this machine.
+    ///
+    /// # Errors
+    /// [`TestError`].
+    pub fn start_with(
+        tools: &Tools,
+        cluster: &Cluster,
+        folder: &Path,
+        name: &str,
+        has_pod_groups: bool,
+    ) -> Result<Self, TestError> {
         let folder = folder.join(name);
         let containers = Containers::start(&folder)?;
         let root = folder.display();
@@ -214,7 +229,7 @@ impl RealNode {
             "kind": "KubeletConfiguration",
             "containerRuntimeEndpoint": format!("unix://{root}/cri.sock"),
             "cgroupDriver": "cgroupfs",
-            "cgroupsPerQOS": false,
+            "cgroupsPerQOS": has_pod_groups,
             "enforceNodeAllocatable": [],
             "failCgroupV1": false,
             "failSwapOn": false,

@@ -6,6 +6,7 @@ mod addresses;
 mod adoption;
 mod attacker;
 mod brake;
+mod carbon;
 mod changes;
 mod channels;
 mod console;
@@ -19,6 +20,7 @@ mod handover;
 mod hostile;
 mod hubless;
 mod identity;
+mod kepler;
 mod kinds;
 mod kubernetes;
 mod kubernetes_examples;
@@ -49,6 +51,7 @@ mod sign_in;
 mod sites;
 mod stage;
 mod supervision;
+mod thanos;
 mod traffic;
 mod walls;
 mod waves;
@@ -61,6 +64,8 @@ fn main() -> ExitCode {
         env!("CARGO_BIN_EXE_codeco-under-test"),
         &[
             changes::STORIES,
+            kubernetes_install::ocm::STORIES,
+            thanos::STORIES,
             channels::faults::STORIES,
             channels::links::STORIES,
             channels::everyday::STORIES,
@@ -87,6 +92,7 @@ fn main() -> ExitCode {
             kubernetes_guard::STORIES,
             kubernetes_scheduler::STORIES,
             kubernetes_hubs::STORIES,
+            kepler::STORIES,
             kubernetes::STORIES,
             crash::STORIES,
             partition::STORIES,
@@ -116,6 +122,7 @@ fn main() -> ExitCode {
             once::names::STORIES,
             monitoring::STORIES,
             energy::STORIES,
+            carbon::STORIES,
             leaving::STORIES,
             dev_command::STORIES,
             console::STORIES,

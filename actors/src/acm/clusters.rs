@@ -94,7 +94,8 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
 }
 
 /// Returns the nodes that are alive, with the facts that they report.
-pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
+#[must_use]
+pub fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
     let own_view = own_node_view(shared_state, boot_now());
     let reported_node = |view: &View| {
         let (cluster, facts) = (view.identity.cluster()?.clone(), view.member()?.node.as_ref()?);
@@ -113,6 +114,9 @@ pub(super) fn nodes(shared_state: &SharedState) -> Vec<ReportedNode> {
 pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFacts> {
     let own_view = own_node_view(shared_state, now);
     let mut clusters = shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now));
+    for facts in &mut clusters {
+        facts.taint = shared_state.managed_clusters.add_labels(&facts.name, &mut facts.labels);
+    }
     if let Some(rules) = shared_state.router.rules.get() {
         clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));
     }

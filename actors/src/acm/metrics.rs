@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_membership::View;
+use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, Home};
 use codeco_protocol::ids::ClusterName;
 use codeco_protocol::messages::RunPhase;
@@ -26,7 +26,24 @@ pub fn cluster_metrics(member: &Member) -> Vec<Metric> {
     let mut metrics = of_clusters([&shared_state.own_view(now)], now);
     // The time since the lead's last report is meaningless on the lead itself.
     metrics.retain(|metric| metric.spec != catalog::CLUSTER_HEARD_SECONDS);
+    metrics.push(catalog::CLUSTER_POWER_WATTS.with(power_of_own_cluster(member, now).into_iter().collect()));
     metrics
+}
+
+/// Returns the sample of the cluster's power, if this node leads and any node knows its own.
+fn power_of_own_cluster(member: &Member, now: BootTime) -> Option<(Vec<(&'static str, String)>, f64)> {
+    let shared_state = &member.shared_state;
+    let (cluster, own) =
+        (shared_state.own.cluster().filter(|_| member.is_lead())?, shared_state.own_view(now));
+    let is_alive = |view: &&View| {
+        view.identity.cluster() == Some(cluster)
+            && matches!(shared_state.liveness(view.identity.id), Some(Liveness::Alive | Liveness::Suspect))
+    };
+    let power = shared_state.with_views(|views| {
+        let known = views.iter().filter(is_alive).chain([&own]).filter_map(|view| view.energy()?.power);
+        known.reduce(|sum, power| sum + power)
+    })?;
+    Some((vec![("cluster", cluster.to_string())], power.as_f64() / 1e3))
 }
 
 /// Returns the metrics of each cluster whose lead is among `views`; only a lead publishes a cluster fact.
@@ -54,6 +71,15 @@ fn of_clusters<'a>(views: impl IntoIterator<Item = &'a View>, now: BootTime) -> 
         gauge(catalog::CLUSTER_NODES, |view, _| view.cluster().map_or(0.0, |fact| f64::from(fact.nodes))),
         gauge(catalog::CLUSTER_NODES_READY, |view, _| {
             view.cluster().map_or(0.0, |fact| f64::from(fact.nodes_ready))
+        }),
+        gauge(catalog::CLUSTER_REPLICAS, |view, _| {
+            view.cluster().map_or(0.0, |fact| f64::from(fact.mandates))
+        }),
+        gauge(catalog::CLUSTER_CPU_FREE_CORES, |view, _| {
+            view.cluster().map_or(0.0, |fact| fact.free.cpu.as_f64() / 1e3)
+        }),
+        gauge(catalog::CLUSTER_MEMORY_FREE_BYTES, |view, _| {
+            view.cluster().map_or(0.0, |fact| fact.free.memory.as_f64())
         }),
         gauge(catalog::CLUSTER_HEARD_SECONDS, |view, now| view.age(now).as_f64() / 1e6),
         gauge(catalog::CLUSTER_BRAKE_ENGAGED, |view, _| if view.brake().is_some() { 1.0 } else { 0.0 }),
@@ -103,7 +129,11 @@ fn counts(home: &Home) -> BTreeMap<(String, String), (u32, u32)> {
         .filter(|(_, app)| !app.deleting)
         .map(|(_, app)| {
             let context = &app.spec.context;
-            let wanted = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
+            let wanted: u32 = app.spec.services.iter().map(|service| app.count_wanted(service)).sum();
+            // A job that waits by choice is not missing.
+            let deferred =
+                app.replicas.values().filter(|replica| replica.waits_for_cleaner_electricity()).count();
+            let wanted = wanted.saturating_sub(u32::try_from(deferred).unwrap_or(u32::MAX));
             ((context.namespace.to_string(), context.name.to_string()), (wanted, ready(app)))
         })
         .collect()

@@ -61,6 +61,8 @@ pub struct MeteredReplica {
     pub app: AppUid,
     /// Namespace and name of the application.
     pub name: (String, String),
+    /// The replica's service.
+    pub service: String,
     /// The replica's CPU request.
     pub cpu: MilliCpu,
     /// The replica's pod, if the source has per-pod counters.
@@ -157,6 +159,15 @@ impl Meter {
     /// Records a reading and returns the node's power since the previous one, if known. Ignores a reading
     /// that is not newer than the last.
     pub fn record(&mut self, reading: &Reading) -> Option<MilliWatts> {
+        self.record_by_pod(reading, &mut BTreeMap::new())
+    }
+
+    /// Like [`Self::record`], and fills `by_pod` with the energy of each pod since the previous reading.
+    pub fn record_by_pod(
+        &mut self,
+        reading: &Reading,
+        by_pod: &mut BTreeMap<PodName, MicroJoules>,
+    ) -> Option<MilliWatts> {
         if self.last_read_at.is_some_and(|at| reading.at <= at) {
             return None;
         }
@@ -170,7 +181,7 @@ impl Meter {
         let (used, is_complete) = self.node_energy_used(&reading.node, span);
         *self.node.entry(reading.source).or_default() += used;
         self.track_pods(reading);
-        self.count_pods(reading);
+        self.count_pods(reading, by_pod);
         self.split_by_cpu_request(reading, used);
         self.evict_oldest();
         // Some virtual machines expose counters that never advance; zero power is not a measurement.
@@ -229,7 +240,7 @@ impl Meter {
 
     /// Credits pod counters to their applications. A pod's counters start at zero, so its first value counts
     /// in full.
-    fn count_pods(&mut self, reading: &Reading) {
+    fn count_pods(&mut self, reading: &Reading, by_pod: &mut BTreeMap<PodName, MicroJoules>) {
         let mut used = Vec::new();
         for (name, counts) in &reading.pods {
             let Some(pod) = self.pods.get_mut(name) else { continue };
@@ -238,6 +249,7 @@ impl Meter {
                 let last = pod.counts.insert(counter.clone(), *value).unwrap_or_default();
                 sum += increase(CounterKind::FromZero, last, *value).unwrap_or_default();
             }
+            by_pod.insert(name.clone(), sum);
             used.push((pod.app, pod.name.clone(), sum));
         }
         for (app, name, energy) in used {

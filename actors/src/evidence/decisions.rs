@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use codeco_placement::ranking::decision::{Decision, Level};
-use codeco_placement::ranking::score;
+use codeco_placement::ranking::{carbon, score};
 use codeco_protocol::api;
 use codeco_protocol::api::{
     Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ScorePart,
@@ -29,6 +29,8 @@ pub fn decision_view(decision: &Decision) -> DecisionView {
     // chosen.
     let others = decision.chosen.iter().flat_map(|chosen| feasible.iter().filter(move |c| c.name != *chosen));
     let runner_up = others.map(|candidate| candidate.name.clone()).next();
+    let chosen = feasible.iter().find(|candidate| Some(&candidate.name) == decision.chosen.as_ref());
+    let is_green = chosen.is_some() && decision.profile == Profile::Greenness;
     DecisionView {
         id: DecisionId::random(),
         at: wall_now(),
@@ -61,6 +63,10 @@ pub fn decision_view(decision: &Decision) -> DecisionView {
             })
             .collect(),
         intents: decision.intents.clone(),
+        footprint: chosen.and_then(|candidate| carbon::footprint(candidate)),
+        footprint_of_latency: is_green
+            .then(|| carbon::footprint(carbon::choice_of_latency(ranking)?))
+            .flatten(),
         filters: filters(&ranking.candidates),
         candidates: ranking
             .candidates

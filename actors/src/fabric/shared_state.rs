@@ -64,6 +64,8 @@ pub struct SharedState {
     pub inspector: OnceLock<Arc<dyn Inspector>>,
     /// Counters of the gossip sent to other members.
     pub sent: GossipCounters,
+    /// The clusters of Open Cluster Management.
+    pub managed_clusters: crate::acm::managed_clusters::ManagedClusters,
     // This member's own facts.
     state: Mutex<OwnState>,
     /// Latest version of this member's own facts.
@@ -164,6 +166,7 @@ impl SharedState {
             sessions,
             inspector: OnceLock::new(),
             sent: GossipCounters::default(),
+            managed_clusters: Default::default(),
             state: Mutex::new(OwnState::signed(life, signer)),
             written_version: watch::Sender::new(0),
             urgent_flush_pacing: Mutex::default(),

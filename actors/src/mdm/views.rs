@@ -36,6 +36,10 @@ pub fn fact_views(view: &View, now: BootTime) -> Vec<FactView> {
     for (name, value) in view.energy().into_iter().flat_map(energy_facts) {
         add(name, value, FactSource::Discovered, heartbeat_age_ms);
     }
+    if let Some(accounts) = view.accounts() {
+        add("energy-idle", accounts.idle.microjoules.to_string(), FactSource::Discovered, heartbeat_age_ms);
+        add("carbon", accounts.node.carbon_text(), FactSource::Discovered, heartbeat_age_ms);
+    }
     // The measured range is a pair: the idle power, if it was measured, and the power at full load.
     let measured = view.energy().and_then(|energy| energy.range);
     if let Some(node) = view.member().and_then(|member| member.node.as_ref()) {

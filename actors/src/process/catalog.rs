@@ -16,8 +16,8 @@ macro_rules! catalog {
             };
         )*
 
-        #[cfg(test)]
-        const ALL: &[MetricSpec] = &[$($constant),*];
+        /// All metrics.
+        pub const ALL: &[MetricSpec] = &[$($constant),*];
     };
 }
 
@@ -68,6 +68,14 @@ catalog! {
         "One sample for each node that does not answer its lead.";
     CLUSTER_BRAKE_ENGAGED: Gauge "cluster_brake_engaged" ["cluster"], "hubs, leads",
         "1 if failover is suspended because most nodes went missing at once.";
+    CLUSTER_REPLICAS: Gauge "cluster_replicas" ["cluster"], "hubs, leads",
+        "Replicas that a cluster is to run.";
+    CLUSTER_CPU_FREE_CORES: Gauge "cluster_cpu_free_cores" ["cluster"], "hubs, leads",
+        "CPU of a cluster's ready nodes that is not reserved.";
+    CLUSTER_MEMORY_FREE_BYTES: Gauge "cluster_memory_free_bytes" ["cluster"], "hubs, leads",
+        "Memory of a cluster's ready nodes that is not reserved.";
+    CLUSTER_POWER_WATTS: Gauge "cluster_power_watts" ["cluster"], "leads",
+        "Power of a cluster's living nodes that know theirs, as each has last published it.";
     CLUSTER_HEARD_SECONDS: Gauge "cluster_heard_seconds" ["cluster"], "hubs",
         "Time since the last sign of life from a cluster's lead.";
     APP_REPLICAS: Gauge "app_replicas" ["app_namespace", "app"], "homes",
@@ -84,6 +92,8 @@ catalog! {
         "Memory offered to replicas.";
     NODE_MEMORY_FREE_BYTES: Gauge "node_memory_free_bytes" [], "agents",
         "Memory not reserved by replicas.";
+    NODE_LOAD_RATIO: Gauge "node_load_ratio" ["resource"], "agents",
+        "Share of the machine's CPU and memory in use during the last load step.";
     CHANNEL_UP: Gauge "channel_up" ["app_namespace", "app", "channel"], "agents",
         "0 if no receiver of a channel is known, or none answers.";
     CHANNEL_CONNECTIONS: Gauge "channel_connections" ["app_namespace", "app", "channel"], "agents",
@@ -100,11 +110,44 @@ catalog! {
         "Energy used by the node.";
     APP_ENERGY_JOULES: Counter "app_energy_joules" ["app_namespace", "app", "source"], "agents",
         "Energy used by an application on this node.";
+    SERVICE_ENERGY_JOULES: Counter "service_energy_joules" ["app_namespace", "app", "app_service"], "agents",
+        "Energy used by a service on this node.";
+    NODE_IDLE_ENERGY_JOULES: Counter "node_idle_energy_joules" [], "agents",
+        "Energy of the node that no application has used.";
+    CARBON_INTENSITY: Gauge "carbon_intensity_grams_per_kwh" [], "agents",
+        "Carbon intensity of the node's electricity.";
+    NODE_CARBON_GRAMS: Counter "node_carbon_grams" [], "agents",
+        "Carbon dioxide equivalents of the node's energy, while the intensity was known.";
+    SERVICE_CARBON_GRAMS: Counter "service_carbon_grams" ["app_namespace", "app", "app_service"], "agents",
+        "The part of a service on this node.";
+    NODE_IDLE_CARBON_GRAMS: Counter "node_idle_carbon_grams" [], "agents",
+        "The part of no application.";
     ENERGY_READ_FAILURES: Counter "energy_read_failures" [], "agents",
         "Failed readings of the energy source.";
     ENERGY_GAPS: Counter "energy_gaps" [], "agents",
         "Intervals whose energy could not be counted.";
+    REMOTE_WRITE_SAMPLES: Counter "remote_write_samples" ["result"], "agents",
+        "Samples that were sent, refused by the receiver, or dropped from a full backlog.";
+    REMOTE_WRITE_FAILURES: Counter "remote_write_failures" [], "agents",
+        "Failed attempts to store or send samples; the log has the reason.";
+    REMOTE_WRITE_BACKLOG_SECONDS: Gauge "remote_write_backlog_seconds" [], "agents",
+        "Time covered by the samples that wait on disk.";
+    REMOTE_WRITE_SERIES_LEFT_OUT: Gauge "remote_write_series_left_out" [], "agents",
+        "Chosen series beyond the limit of fifty.";
 }
+
+/// The metrics that a lead sends by remote write, unless others are chosen.
+pub const OF_A_SITE: [MetricSpec; 9] = [
+    CLUSTER_NODES,
+    CLUSTER_NODES_READY,
+    CLUSTER_BRAKE_ENGAGED,
+    CLUSTER_REPLICAS,
+    CLUSTER_CPU_FREE_CORES,
+    CLUSTER_MEMORY_FREE_BYTES,
+    CLUSTER_POWER_WATTS,
+    CARBON_INTENSITY,
+    CLUSTER_NODE_LOST,
+];
 
 #[cfg(test)]
 mod tests {
@@ -115,10 +158,7 @@ mod tests {
 
     /// Name and type, as Prometheus stores them.
     fn exported(metric: &MetricSpec) -> (String, &'static str) {
-        match metric.kind {
-            MetricKind::Gauge => (format!("codeco_{}", metric.name), "gauge"),
-            MetricKind::Counter => (format!("codeco_{}_total", metric.name), "counter"),
-        }
+        (metric.exported_name(), if metric.kind == MetricKind::Gauge { "gauge" } else { "counter" })
     }
 
     #[test]
@@ -148,7 +188,9 @@ mod tests {
         assert_eq!(std::fs::read_to_string(path).unwrap(), page, "write it anew: {renew}");
         let rules = include_str!("../../../deploy/monitoring/rules.yaml");
         for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
-            assert!(page.contains(&format!("| `{alert}` |")), "{alert} is not on the page");
+            let runbook = format!("runbook: docs/runbooks.md#{}\n", alert.to_lowercase());
+            assert!(rules.contains(&runbook), "{alert} names no runbook");
+            assert!(include_str!("../../../docs/runbooks.md").contains(&format!("## {alert}\n")), "{alert}");
         }
     }
 }

@@ -107,6 +107,8 @@ pub struct Member {
     pub hubs: OnceLock<super::Hubs>,
     /// True if members of other clusters cannot dial this one.
     pub dial_out_only: bool,
+    /// The consumption of applications in the last day, if this hub reads a Prometheus.
+    pub last_day: crate::acm::history::LastDay,
     fact: Mutex<MemberFact>,
     names: Mutex<BTreeMap<AppUid, AppName>>,
 }
@@ -209,6 +211,7 @@ impl Member {
             decisions,
             audit,
             duplicates: Default::default(),
+            last_day: Default::default(),
             actors,
             readiness,
             fact: Mutex::new(fact),
@@ -329,6 +332,12 @@ impl Member {
     pub async fn leave(&self) {
         self.shared_state.sessions.stop().await;
         self.shared_state.transport.close_all(CloseReason::Shutdown).await;
+    }
+
+    /// Returns `true` while this member leads its cluster.
+    #[must_use]
+    pub fn is_lead(&self) -> bool {
+        self.shared_state.own_fact(&FactKey::Cluster).is_some()
     }
 
     /// Metrics every process has.

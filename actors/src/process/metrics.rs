@@ -36,6 +36,12 @@ pub struct MetricSpec {
 type Sample = (Vec<(&'static str, String)>, f64);
 
 impl MetricSpec {
+    /// Returns the name under which Prometheus stores the metric.
+    #[must_use]
+    pub fn exported_name(&self) -> String {
+        format!("codeco_{}{}", self.name, if self.kind == MetricKind::Counter { "_total" } else { "" })
+    }
+
     /// The metric with these samples.
     #[must_use]
     pub fn with(self, samples: Vec<Sample>) -> Metric {
@@ -61,6 +67,45 @@ pub struct Metric {
     pub spec: MetricSpec,
     /// A sample without labels is the only one.
     samples: Vec<Sample>,
+}
+
+impl Metric {
+    /// Returns the labels and value of each sample.
+    #[must_use]
+    pub fn samples(&self) -> &[Sample] {
+        &self.samples
+    }
+}
+
+/// Adds the labels `fleet` and, on a node, `cluster` to every sample that has none of that name.
+#[must_use]
+pub fn with_external_labels(samples: Samples, fleet: Option<String>, cluster: Option<String>) -> Samples {
+    let Some(fleet) = fleet else { return samples };
+    let external: Vec<_> =
+        [("fleet", fleet)].into_iter().chain(cluster.map(|name| ("cluster", name))).collect();
+    std::sync::Arc::new(move || {
+        let mut metrics = samples();
+        for metric in &mut metrics {
+            let missing = external.iter().filter(|(name, _)| !metric.spec.labels.contains(name));
+            metric.samples.iter_mut().for_each(|(labels, _)| labels.extend(missing.clone().cloned()));
+        }
+        metrics
+    })
+}
+
+/// Checks the value of `--fleet`. Label values are exported without escaping.
+///
+/// # Errors
+/// [`ConfigError::Value`](super::ConfigError::Value).
+pub fn fleet_name(text: Option<&str>) -> Result<Option<String>, super::ConfigError> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    match text {
+        Some(name) if !(1..=63).contains(&name.len()) || !name.chars().all(is_plain) => {
+            let expected = "1 to 63 letters, digits and the signs - _ .".to_owned();
+            Err(super::ConfigError::Value { field: "fleet", found: format!("{name:?}"), expected })
+        }
+        name => Ok(name.map(str::to_owned)),
+    }
 }
 
 /// Collects the current metrics when called.

@@ -29,7 +29,7 @@ pub use health::serve_health;
 pub use hubs::{HubAddress, Hubs};
 pub use identity::{IdentityState, TrustUpdater};
 pub use member::{Member, MemberConfig, MemberError, report_supervision};
-pub use metrics::{Metric, MetricKind, MetricSpec, Samples, render};
+pub use metrics::{Metric, MetricKind, MetricSpec, Samples, fleet_name, render, with_external_labels};
 pub use periodic::{IntervalBounds, PeriodicMessage, change_driven_child, periodic_child};
 pub use profile::MembershipProfile;
 pub use readiness::Readiness;

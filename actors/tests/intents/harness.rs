@@ -338,6 +338,8 @@ fn facts(id: MemberId, cluster: &Cluster) -> ClusterFacts {
         free = free.plus(&facts.free);
     }
     ClusterFacts {
+        carbon: None,
+        taint: None,
         name: cluster.name.clone(),
         lead: id,
         term: cluster.lead.term(),

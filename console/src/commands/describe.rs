@@ -3,9 +3,10 @@
 use clap::Args;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{
-    AppView, ClusterView, Condition, DecisionView, EnergyView, EventType, EventView, FactView, NodeView,
-    ReplicaView, rfc3339,
+    AppView, ClusterEnergy, ClusterView, Condition, DecisionView, EnergyView, EventType, EventView, FactView,
+    NodeView, ReplicaView, rfc3339,
 };
+use codeco_protocol::carbon::Consumption;
 use codeco_protocol::units::WallTime;
 use std::fmt::Write as _;
 
@@ -78,9 +79,11 @@ impl Describer {
         text.push_str("\nServices:\n");
         for service in &app.services {
             let (ready, wanted) = (service.replicas_ready, service.replicas_wanted);
+            let used = app.energy.services.get(service.name.as_str());
+            let used = used.map(|used| format!("; {}", consumption(used))).unwrap_or_default();
             let _ = writeln!(
                 text,
-                "  {}: {ready}/{wanted} ready, each {}, when cut off {}",
+                "  {}: {ready}/{wanted} ready, each {}, when cut off {}{used}",
                 service.name, service.resources, service.partition_policy
             );
         }
@@ -201,6 +204,31 @@ fn app_fields(app: &AppView, now: WallTime) -> Fields {
         .with("Durable on", format!("{} members", app.durable_on))
         .with("Created", format!("{} ({} ago)", rfc3339(app.created_at), since(app.created_at, now)))
         .with("Energy", energy(&app.energy))
+        .with("Carbon", app.energy.total().carbon_text())
+        .if_known("Last day", app.energy.last_day.as_ref().map(consumption))
+}
+
+/// Formats energy and carbon: `12.3 kJ, 1.09 g`.
+fn consumption(used: &Consumption) -> String {
+    let carbon = if used.carbon().is_some() { used.carbon_text() } else { "carbon unknown".to_owned() };
+    format!("{}, {carbon}", used.microjoules)
+}
+
+/// Formats a cluster's total, with the nodes that make it inexact. The errors are those of the straight line in
+/// `codeco-bench power`.
+fn cluster_energy(energy: &ClusterEnergy) -> String {
+    let mut text = consumption(&energy.total);
+    if energy.nodes_estimated > 0 {
+        let _ = write!(
+            text,
+            "; estimated on {} nodes, usually within 5 % and rarely beyond 13 %",
+            energy.nodes_estimated
+        );
+    }
+    if energy.nodes_unknown > 0 {
+        let _ = write!(text, "; unknown on {} nodes", energy.nodes_unknown);
+    }
+    text
 }
 
 /// Formats energy use by source of measurement, followed by the nodes (`CLUSTER/NODE`) that have no data:
@@ -272,6 +300,13 @@ fn cluster_fields(cluster: &ClusterView) -> Fields {
         .with("Capacity", &cluster.capacity)
         .with("Free", &cluster.free)
         .with("Replicas", cluster.replicas)
+        .with("Energy", cluster.energy.as_ref().map_or("unknown".to_owned(), cluster_energy))
+        .if_known("Applications", cluster.energy.as_ref().map(|energy| consumption(&energy.applications)))
+        .if_known("Idle", cluster.energy.as_ref().map(|energy| consumption(&energy.idle)))
+        .with(
+            "Intensity",
+            cluster.carbon_intensity.map_or("unknown".to_owned(), |grams| format!("{grams} g/kWh")),
+        )
         .with("Seen", format!("{} ago", age(cluster.age_ms)))
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use codeco_actors::process::HubAddress;
 use codeco_protocol::api::codes;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -158,6 +159,31 @@ impl Cluster {
         let slice =
             self.request("endpointslice", api.get("kubernetes")).map(|slice| slice.data).unwrap_or_default();
         slice["ports"].as_array().into_iter().flatten().filter_map(|port| port["port"].as_u64()).collect()
+    }
+
+    /// Waits for the address of the load balancer in front of the hub's UDP port.
+    pub(super) fn load_balancer(&self, namespace: &str, limit: Duration) -> Result<HubAddress, Failure> {
+        let api: Api<DynamicObject> =
+            Api::namespaced_with(self.client.clone(), namespace, &resource("v1", "Service"));
+        let began = Instant::now();
+        while began.elapsed() < limit {
+            // Some presets give UDP a Service of its own.
+            for name in ["codeco-hub-quic", "codeco-hub"] {
+                let service =
+                    self.request(name, api.get_opt(name))?.map(|service| service.data).unwrap_or_default();
+                let ingress = &service["status"]["loadBalancer"]["ingress"][0];
+                let host = ingress["ip"].as_str().or(ingress["hostname"].as_str());
+                let address = host.map(|host| {
+                    if host.contains(':') { format!("[{host}]:7300") } else { format!("{host}:7300") }
+                });
+                if let Some(address) = address.and_then(|address| address.parse().ok()) {
+                    return Ok(address);
+                }
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let message = format!("the hub's Service got no load balancer in {} s", limit.as_secs());
+        Err(failed(message).next("run the command again with --expose node-port --hub HOST:PORT"))
     }
 
     /// Returns the number of nodes.

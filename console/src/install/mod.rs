@@ -5,10 +5,13 @@
 //! | `mod` | the commands and their output |
 //! | `objects` | the pre-rendered objects of the Helm charts, patched with the user's options |
 //! | `preflight` | checks of the cluster before anything is installed |
+//! | `ocm`, `addon` | the add-on of Open Cluster Management: its command, and its objects |
 //! | `cluster` | the API server client: applies objects and waits for pods |
 
+mod addon;
 mod cluster;
 mod objects;
+mod ocm;
 mod preflight;
 
 use std::net::SocketAddr;
@@ -38,6 +41,9 @@ pub(crate) enum InstallCommand {
     /// Install an agent on each node, or update agents that were installed with this command. `codeco join`
     /// also creates their join token.
     Agent(AgentArgs),
+    /// Install a hub on the hub of Open Cluster Management, and agents on its managed clusters as an add-on; or
+    /// update both.
+    Ocm(ocm::OcmArgs),
 }
 
 /// Options shared by `install` and `join`.
@@ -102,6 +108,18 @@ enum Format {
     Json,
 }
 
+impl Format {
+    fn print(self, objects: &[serde_json::Value], session: &mut Session<'_>) -> Result<(), Failure> {
+        for object in objects {
+            if self == Self::Yaml {
+                writeln!(session.stdout, "---")?;
+            }
+            session.write_value(object, self == Self::Yaml)?;
+        }
+        Ok(())
+    }
+}
+
 /// Type of the hub's Service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Expose {
@@ -111,6 +129,17 @@ enum Expose {
     NodePort,
     /// Reachable at the address of an external load balancer.
     LoadBalancer,
+}
+
+impl Expose {
+    fn chart_value(self) -> String {
+        let service = match self {
+            Self::ClusterIp => "ClusterIP",
+            Self::NodePort => "NodePort",
+            Self::LoadBalancer => "LoadBalancer",
+        };
+        format!("service.type={service}")
+    }
 }
 
 /// Arguments of `install hub`.
@@ -165,6 +194,7 @@ impl InstallCommand {
         match self {
             Self::Hub(args) => args.run(session),
             Self::Agent(args) => args.run(session),
+            Self::Ocm(args) => args.run(session),
         }
     }
 }
@@ -177,11 +207,26 @@ impl TargetArgs {
                 .next("`codeco hub --help` and `codeco agent --help` list the names")),
         });
         let settings: Vec<(String, String)> = settings.collect::<Result<_, _>>()?;
-        let kepler = settings.iter().filter(|(name, _)| name == "CODECO_KEPLER_PORT");
-        let ports = kepler.filter_map(|(_, port)| port.parse().ok()).collect();
+        let ports = settings.iter().filter_map(|(name, value)| port_of(name, value)).collect();
         let values = format!("preset={},{values}", self.preset.map(Preset::name).unwrap_or_default());
         let (namespace, image) = (self.namespace.to_string(), self.image.clone());
-        Ok(InstallSettings { namespace, image, settings, values, ports, token: None })
+        Ok(InstallSettings { namespace, image, settings, values, ports, token: None, further: Vec::new() })
+    }
+
+    fn kubectl_context(&self) -> String {
+        self.kube_context.as_ref().map(|name| format!(" --context {name}")).unwrap_or_default()
+    }
+
+    /// Prints the commands that give access to the installed hub.
+    fn write_access(&self, session: &mut Session<'_>) -> Result<(), Failure> {
+        let (context, namespace) = (self.kubectl_context(), &self.namespace);
+        Ok(write!(
+            session.stdout,
+            "\nThe hub runs. Next, talk to it:\n  \
+             kubectl{context} -n {namespace} port-forward service/codeco-hub 7443 &\n  \
+             kubectl{context} -n {namespace} exec codeco-hub-0 -- /codeco-hub --print-access |\n    \
+             codeco context import - --server https://127.0.0.1:7443\n"
+        )?)
     }
 
     fn connect(&self) -> Result<Cluster, Failure> {
@@ -196,13 +241,7 @@ impl TargetArgs {
         session: &mut Session<'_>,
     ) -> Result<bool, Failure> {
         if let Some(output) = self.output {
-            let yaml = output == Format::Yaml;
-            for object in &objects::render(component, &settings)? {
-                if yaml {
-                    writeln!(session.stdout, "---")?;
-                }
-                session.write_value(object, yaml)?;
-            }
+            output.print(&objects::render(component, &settings)?, session)?;
             return Ok(false);
         }
         let cluster = self.connect()?;
@@ -229,6 +268,18 @@ impl TargetArgs {
     }
 }
 
+/// Returns the TCP port that a setting makes the program dial.
+fn port_of(name: &str, value: &str) -> Option<u64> {
+    match name {
+        "CODECO_KEPLER_PORT" => value.parse().ok(),
+        "CODECO_PROMETHEUS" | "CODECO_REMOTE_WRITE" => {
+            let url: ureq::http::Uri = value.parse().ok()?;
+            Some(url.port_u16().map_or(if url.scheme_str()? == "https" { 443 } else { 80 }, u64::from))
+        }
+        _ => None,
+    }
+}
+
 /// Rejects a `--context` that names no CODECO context (a saved hub and its credentials). A user who meant a
 /// kubeconfig context would otherwise install on the wrong cluster.
 fn check_context(session: &Session<'_>) -> Result<(), Failure> {
@@ -244,27 +295,14 @@ fn check_context(session: &Session<'_>) -> Result<(), Failure> {
 impl HubArgs {
     fn run(self, session: &mut Session<'_>) -> Result<(), Failure> {
         check_context(session)?;
-        let service = match self.expose {
-            Expose::ClusterIp => "ClusterIP",
-            Expose::NodePort => "NodePort",
-            Expose::LoadBalancer => "LoadBalancer",
-        };
-        let settings = self.target.install_settings(&format!("service.type={service}"))?;
-        if !self.target.install(InstallComponent::Hub, settings, session)? {
-            return Ok(());
+        let settings = self.target.install_settings(&self.expose.chart_value())?;
+        if self.target.install(InstallComponent::Hub, settings, session)? {
+            self.target.write_access(session)?;
+            writeln!(
+                session.stdout,
+                "and give it a cluster:\n  codeco join NAME --kube-context CONTEXT --hub HOST:7300"
+            )?;
         }
-        let namespace = &self.target.namespace;
-        let context = self.target.kube_context.as_ref();
-        let context = context.map(|name| format!(" --context {name}")).unwrap_or_default();
-        write!(
-            session.stdout,
-            "\nThe hub runs. Next, talk to it:\n  \
-             kubectl{context} -n {namespace} port-forward service/codeco-hub 7443 &\n  \
-             kubectl{context} -n {namespace} exec codeco-hub-0 -- /codeco-hub --print-access |\n    \
-             codeco context import - --server https://127.0.0.1:7443\n\
-             and give it a cluster:\n  \
-             codeco join NAME --kube-context CONTEXT --hub HOST:7300\n"
-        )?;
         Ok(())
     }
 }

@@ -48,6 +48,8 @@ pub(super) struct InstallSettings {
     pub(super) ports: Vec<u64>,
     /// Join token of the agents.
     pub(super) token: Option<String>,
+    /// Objects to apply before the chart's.
+    pub(super) further: Vec<Value>,
 }
 
 /// The objects that differ from a chart's defaults.
@@ -95,6 +97,7 @@ pub(super) fn render(component: InstallComponent, settings: &InstallSettings) ->
             "data": { "token": STANDARD.encode(token) },
         }));
     }
+    objects.extend(settings.further.iter().cloned());
     let chart = chart_objects(text, &settings.values);
     for mut object in chart.map_err(|error| Failure::new(ExitClass::Error, codes::INTERNAL, error))? {
         adapt(&mut object, settings);
@@ -116,8 +119,9 @@ fn adapt(object: &mut Value, settings: &InstallSettings) {
     if let Some(Value::String(condition)) = object.pointer_mut("/spec/matchConditions/0/expression") {
         *condition = condition.replace(":codeco:", &format!(":{}:", settings.namespace));
     }
-    // The second rule of a network policy lists its TCP ports.
-    if let Some(allowed) = object.pointer_mut("/spec/egress/1/ports").and_then(Value::as_array_mut) {
+    // The last rule of a network policy lists its TCP ports.
+    let last_rule = object.pointer_mut("/spec/egress").and_then(|rules| rules.as_array_mut()?.last_mut());
+    if let Some(allowed) = last_rule.and_then(|rule| rule["ports"].as_array_mut()) {
         for port in &settings.ports {
             if !allowed.iter().any(|known| known["port"] == *port) {
                 allowed.push(json!({ "port": port, "protocol": "TCP" }));
@@ -149,6 +153,7 @@ mod tests {
     #[test]
     fn settings_are_patched_into_the_chart_objects() {
         let settings = InstallSettings {
+            further: Vec::new(),
             namespace: "fleet".into(),
             image: Some("registry.example/agent:3".into()),
             settings: vec![("CODECO_HUBS".into(), "203.0.113.7:7300".into())],

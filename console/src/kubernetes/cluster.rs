@@ -126,6 +126,8 @@ pub struct Cluster {
     admission: Option<PathBuf>,
     /// True if pods get their service account's token, and so must wait until the account exists.
     mounts_tokens: bool,
+    /// Arguments besides the usual ones.
+    further: Vec<(KubernetesComponent, String)>,
     running: Vec<(KubernetesComponent, Process)>,
 }
 
@@ -175,6 +177,7 @@ impl Cluster {
             lease_s: LEASE_S,
             admission: None,
             mounts_tokens: false,
+            further: Vec::new(),
             running: Vec::new(),
         };
         let accounts_key = cluster.folder.join("accounts.key");
@@ -302,6 +305,7 @@ impl Cluster {
         // The child stays in this process group, so Ctrl-C at a terminal stops all components.
         let child = Command::new(&program)
             .args(self.arguments(component))
+            .args(self.further.iter().filter(|(of, _)| *of == component).map(|(_, argument)| argument))
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors)
@@ -330,6 +334,21 @@ impl Cluster {
         self.kill(KubernetesComponent::ApiServer);
         self.start_component(KubernetesComponent::ApiServer)?;
         self.wait_ready().map(|()| self.ports.api)
+    }
+
+    /// Restarts a component with further arguments, and waits for the API server.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn restart_with(
+        &mut self,
+        component: KubernetesComponent,
+        arguments: &[String],
+    ) -> Result<(), KubernetesError> {
+        self.further.extend(arguments.iter().map(|argument| (component, argument.clone())));
+        self.kill(component);
+        self.start_component(component)?;
+        self.wait_ready()
     }
 
     /// Sets the node lease duration. A longer lease means fewer heartbeats, so that thousands of fake nodes

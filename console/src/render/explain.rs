@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use codeco_protocol::api::{Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, ScorePart};
 use codeco_protocol::units::WallTime;
 
+use super::footprints::{footprint, saving};
 use super::numbers::{age, measure, number, score, since};
 use super::{Cell, Column, Fields, Table, TableOptions, Tone, clean};
 
@@ -34,6 +35,8 @@ pub(crate) fn render(decision: &DecisionView, now: WallTime, painted: bool) -> S
         .maybe("runner-up", name_with_score(&runner_up(decision)).as_ref())
         .with("why", why(decision))
         .with("reason", &decision.reason)
+        .if_known("expected", decision.footprint.as_ref().map(footprint))
+        .if_known("beside Latency", saving(decision))
         .maybe("token", decision.token.as_ref())
         .with("policy", format!("{}, profile {}{model}", decision.policy, decision.profile))
         .with("decision", decision.id)

@@ -20,6 +20,11 @@ impl Fields {
         self.with(name, value.map(ToString::to_string).unwrap_or_default())
     }
 
+    /// Adds a field only if it has a value.
+    pub(crate) fn if_known(self, name: &'static str, value: Option<String>) -> Self {
+        value.into_iter().fold(self, |fields, value| fields.with(name, value))
+    }
+
     /// Renders one line per field.
     pub(crate) fn render(&self) -> String {
         let width = self.0.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 1;

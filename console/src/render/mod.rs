@@ -10,6 +10,7 @@ pub(crate) mod differences;
 mod events;
 pub(crate) mod explain;
 mod fields;
+mod footprints;
 mod links;
 mod models;
 mod nodes;

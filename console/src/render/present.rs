@@ -7,7 +7,7 @@ use codeco_protocol::api::{DecisionView, ReplicaPhase, ReplicaView};
 
 use super::explain::why;
 use super::replicas::phase_tone;
-use super::{Cell, Column, Table, TableOptions, clean};
+use super::{Cell, Column, Table, TableOptions, clean, footprints};
 
 const COLUMNS: &[Column] =
     &[Column::new("REPLICA"), Column::new("STATUS"), Column::new("PLACE"), Column::new("WHY")];
@@ -55,9 +55,10 @@ pub(crate) fn render(app: &str, replicas: &[ReplicaView], decisions: &[DecisionV
     let ready = replicas.iter().filter(|replica| replica.ready).count();
     let table = Table { columns: COLUMNS, rows: replicas.iter().map(row).collect() };
     format!(
-        "app/{}: {ready} of {} copies are ready now\n{}",
+        "app/{}: {ready} of {} copies are ready now\n{}{}",
         clean(app),
         replicas.len(),
-        table.render(TableOptions { paint, ..TableOptions::default() })
+        table.render(TableOptions { paint, ..TableOptions::default() }),
+        footprints::summary(decisions).unwrap_or_default()
     )
 }

@@ -35,6 +35,11 @@ persistence:
 # Further settings of the hub, by the names that `codeco hub --help` lists, such as CODECO_TRUST_DOMAIN: fleet.example.
 settings: {}
 
+# A ConfigMap and a Secret whose keys appear as files in /etc/codeco, for settings such as CODECO_PROMETHEUS_TOKEN_FILE.
+files:
+  configMap: ""
+  secret: ""
+
 # No CPU limit: a hub that is held up is taken for a dead one.
 resources:
   requests:

@@ -33,6 +33,11 @@ ownNodeOnly: true
 # The chart has its own defaults for CODECO_LEASE_MS and CODECO_RESTART_GRACE_MS (docs/install.md).
 settings: {}
 
+# A ConfigMap and a Secret whose keys appear as files in /etc/codeco, for settings such as CODECO_PROMETHEUS_TOKEN_FILE.
+files:
+  configMap: ""
+  secret: ""
+
 # Pods that are not replicas of applications (docs/scheduler.md).
 pods:
   # Whether agents get the rights to give nodes to them. Whether they do says the object EdgeCluster of this cluster.

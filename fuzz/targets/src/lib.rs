@@ -75,6 +75,7 @@ targets! {
     guard_messages in crate::guard, 50_000;
     manifest in crate::text, 400;
     texts in crate::text, 60_000;
+    intensities in crate::text, 20_000;
     identity_texts in crate::identity, 60_000;
     certificates in crate::identity, 6_000;
     private_files in crate::files, 20_000;

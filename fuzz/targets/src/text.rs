@@ -75,3 +75,29 @@ pub(crate) mod texts {
         .to_vec()
     }
 }
+
+/// Parses tables of carbon intensities, and forecasts from them.
+pub(crate) mod intensities {
+    use codeco_actors::energy::read_intensities;
+    use codeco_protocol::units::WallTime;
+
+    pub(crate) fn run(data: &[u8]) {
+        let Ok(intensity) = read_intensities(&String::from_utf8_lossy(data), Some("de")) else { return };
+        // The first time is within the seeds' tables.
+        for now in [1_793_867_000_000, 0, 1 << 50].map(WallTime) {
+            assert!(intensity.forecast(now).is_none_or(|forecast| forecast.is_valid()), "{intensity:?}");
+            let _ = intensity.mean(WallTime(now.0 / 2), now);
+        }
+    }
+
+    pub(crate) fn seeds() -> Vec<Vec<u8>> {
+        [
+            "319\n",
+            "1793865600\t320\r\n1793869200\t251\r\n",
+            "Title;;\nDate;Zone;kg CO2 per kWh\n2026-11-05 09:00+01:00;DE;0,320\n2026-11-05T09:00Z;FR;0,04\n",
+            "Region,\"gCO₂eq/kWh (direct)\"\nde,400\nfr,50\n",
+        ]
+        .map(|text| text.as_bytes().to_vec())
+        .to_vec()
+    }
+}

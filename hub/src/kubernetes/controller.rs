@@ -109,6 +109,8 @@ pub(crate) struct Server {
     /// This hub.
     pub(crate) hub_id: MemberId,
     pub(crate) alive_members: Arc<AliveMembersFn>,
+    /// The services that travel as `ManifestWork`s.
+    pub(crate) deliveries: crate::ocm::Deliveries,
 }
 
 struct Controller {
@@ -124,8 +126,12 @@ struct Controller {
 impl Server {
     /// Serves until `stopped` becomes true. The controller restarts after a failure, which is safe because
     /// all its state comes from the cluster and the fleet.
-    pub(crate) async fn keep_serving(self, stopped: watch::Receiver<bool>) {
-        let (expiry_sender, lease_expiry) = watch::channel(None);
+    pub(crate) async fn keep_serving(
+        self,
+        expiry_sender: watch::Sender<Option<BootTime>>,
+        stopped: watch::Receiver<bool>,
+    ) {
+        let lease_expiry = expiry_sender.subscribe();
         let candidacy = Candidacy {
             name: LEASE.to_owned(),
             holder: self.hub_id.to_string(),
@@ -375,7 +381,10 @@ async fn serve_one(
     let now = rfc3339(wall_now());
     let status = match (&tracked.applied, app) {
         (Some((_, Err(message))), _) => AppStatus::refused(generation, message, &now),
-        (_, Some(app)) => AppStatus::of(generation, app, replicas, &now),
+        (_, Some(app)) => {
+            let deliveries = server.deliveries.of(app.namespace.as_str(), app.name.as_str());
+            AppStatus::of(generation, app, replicas, &now).with_deliveries(app, &deliveries, &now)
+        }
         // The application was deleted by other means, but the object still exists, so apply it again.
         (_, None) => {
             tracked.applied = None;

@@ -153,6 +153,7 @@ mod tests {
             conditions: vec![],
             placements: placed.collect(),
             energy: None,
+            carbon: None,
         }
     }
 

@@ -5,6 +5,8 @@ use codeco_protocol::api::{AppPhase, AppView, EnergyView, ReplicaView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ocm::Delivery;
+
 /// Maximum number of replicas listed, because the size of an object is limited.
 const PLACEMENTS_MAX: usize = 256;
 
@@ -39,6 +41,9 @@ pub struct AppStatus {
     /// Energy used so far, such as `12.0 kJ`. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub energy: Option<String>,
+    /// Carbon dioxide equivalents of that energy, such as `1.10 g`. Absent if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carbon: Option<String>,
     /// Standard Kubernetes conditions.
     #[serde(default)]
     pub conditions: Vec<StatusCondition>,
@@ -105,12 +110,45 @@ impl AppStatus {
             ready,
             clusters: clusters.join(","),
             energy: (!app.energy.used.is_empty()).then(|| round_energy(&app.energy).to_string()),
+            carbon: rounded_carbon(&app.energy),
             conditions: vec![
                 condition("Accepted", true, "Applied", "the fleet has it", generation, now),
                 condition("Ready", is_ready, reason, &message, generation, now),
             ],
             placements: placed.take(PLACEMENTS_MAX).collect(),
         }
+    }
+
+    /// Adds the services that travel as `ManifestWork`s, of which the fleet knows nothing.
+    pub(super) fn with_deliveries(mut self, app: &AppView, deliveries: &[Delivery], now: &str) -> Self {
+        if deliveries.is_empty() {
+            return self;
+        }
+        let ready =
+            app.replicas_ready + app.replicas_finished + deliveries.iter().map(|it| it.ready).sum::<u32>();
+        let wanted = app.replicas_wanted + deliveries.iter().map(|it| it.wanted).sum::<u32>();
+        self.ready = format!("{ready}/{wanted}");
+        let waiting = deliveries.iter().find(|delivery| !delivery.message.is_empty());
+        let reason = waiting.map(|it| format!("{} in {}: {}", it.service, it.cluster, it.message));
+        let reason = reason.or_else(|| Some(self.error_msg.split_once("; ")?.1.to_owned()));
+        let is_ready = waiting.is_none() && (self.status == AppHealth::OK || app.replicas_wanted == 0);
+        let message = format!(
+            "{} replicas are ready{}",
+            self.ready,
+            reason.map(|it| format!("; {it}")).unwrap_or_default()
+        );
+        let cause = if is_ready { "AllReplicasReady" } else { "ReplicasNotReady" };
+        self.conditions.retain(|condition| condition.kind != "Ready");
+        self.conditions.push(condition("Ready", is_ready, cause, &message, self.observed_generation, now));
+        (self.status, self.error_msg) =
+            if is_ready { (AppHealth::OK, String::new()) } else { (AppHealth::Warning, message) };
+        let clusters = app
+            .clusters
+            .iter()
+            .map(ToString::to_string)
+            .chain(deliveries.iter().map(|it| it.cluster.clone()));
+        self.clusters = Vec::from_iter(std::collections::BTreeSet::from_iter(clusters)).join(",");
+        self
     }
 
     /// Returns `true` if this status says that the fleet has taken the spec of `generation`.
@@ -131,6 +169,7 @@ impl AppStatus {
             ready: String::new(),
             clusters: String::new(),
             energy: None,
+            carbon: None,
             conditions: vec![condition("Accepted", false, "Invalid", message, generation, now)],
             placements: Vec::new(),
         }
@@ -175,14 +214,21 @@ impl AppStatus {
 }
 
 /// Rounds down to two significant digits, because every change causes a write to the API server.
+fn round(amount: &mut u64) {
+    // The place value of the second digit: 100 for 1,234.
+    *amount -= *amount % 10_u64.pow(amount.checked_ilog10().unwrap_or(0).saturating_sub(1));
+}
+
 fn round_energy(energy: &EnergyView) -> EnergyView {
     let mut rounded = energy.clone();
-    for used in &mut rounded.used {
-        // The place value of the second digit: 100 for 1,234.
-        let step = 10_u64.pow(used.microjoules.0.checked_ilog10().unwrap_or(0).saturating_sub(1));
-        used.microjoules.0 -= used.microjoules.0 % step;
-    }
+    rounded.used.iter_mut().for_each(|used| round(&mut used.microjoules.0));
     rounded
+}
+
+fn rounded_carbon(energy: &EnergyView) -> Option<String> {
+    let mut total = energy.total();
+    round(&mut total.micrograms.0);
+    total.carbon().map(|_| total.carbon_text())
 }
 
 /// Returns the serialized name of a phase.

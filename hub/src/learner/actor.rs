@@ -17,7 +17,7 @@ use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::MemberId;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::{Learner, LearnerConfig};
+use super::{Learner, LearnerConfig, PastLoad};
 
 /// Number of polls of the fleet per load step, the interval that one value of a load summary covers.
 const POLLS_PER_STEP: u32 = 4;
@@ -29,6 +29,8 @@ const POLL_PAUSE_PER_NODE: Duration = Duration::from_millis(20);
 pub enum LearnerMessage {
     /// Polls the fleet if that is due, and does a slice of work.
     Tick,
+    /// Adds examples from the past.
+    Past(PastLoad),
     /// Panics, to test supervision.
     Panic,
 }
@@ -65,11 +67,16 @@ impl Actor for LearnerActor {
         message: Self::Msg,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        // `open` unwraps the message; anything but `Panic` is a tick.
-        if let LearnerMessage::Panic = message.open() {
-            panic!("a fault was injected");
-        }
+        let past = match message.open() {
+            LearnerMessage::Panic => panic!("a fault was injected"),
+            LearnerMessage::Tick => Vec::new(),
+            LearnerMessage::Past(past) => past,
+        };
         let mut learner = state.take().ok_or("the last slice failed")?;
+        // The made-up ids are dropped at the next poll, and their examples stay.
+        for (node, summaries) in (0..).map(MemberId).zip(&past) {
+            summaries.iter().for_each(|summary| learner.dataset().add_summary(node, summary));
+        }
         let highest_version = self.feed_if_due(&mut learner);
         // Training is CPU-bound, so run it on a blocking thread.
         let (learner, new_model) = tokio::task::spawn_blocking(move || {

@@ -7,6 +7,7 @@
 
 mod actor;
 mod dataset;
+mod past;
 mod training;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use codeco_protocol::units::WallTime;
 
 pub use actor::{LearnerMessage, learner_child};
 pub use dataset::{Dataset, Example};
+pub use past::{PastLoad, read_past_load};
 pub use training::{Training, TrainingConfig};
 
 /// Minimum number of examples before training starts.

@@ -1,6 +1,7 @@
 //! The hub's process: its supervision tree, startup and shutdown.
 
 mod authority;
+mod history;
 mod identity;
 mod inspector;
 mod observer;
@@ -26,7 +27,7 @@ use codeco_actors::netma::netma_child;
 use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::process::{
     Faults, IdentityState, IntervalBounds, Member, MemberConfig, MemberError, Samples, TrustUpdater,
-    change_driven_child, panic_by, periodic_child, report_supervision, serve_health,
+    change_driven_child, panic_by, periodic_child, report_supervision, serve_health, with_external_labels,
 };
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_actors::swm::actor::CoreMessage;
@@ -78,6 +79,9 @@ pub enum HubError {
     /// No client could be created for the Kubernetes cluster that it serves.
     #[error(transparent)]
     Kubernetes(#[from] crate::kubernetes::KubernetesError),
+    /// The labels from Open Cluster Management are not available.
+    #[error("the clusters of Open Cluster Management cannot be read: {0}")]
+    Ocm(String),
     /// The member's endpoint or sessions could not be started.
     #[error(transparent)]
     Member(#[from] MemberError),
@@ -142,6 +146,10 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         .relay_rate
         .into_iter()
         .for_each(|rate| member.shared_state.transport.relaying().set_trunk_rate(rate));
+    let has_labels = crate::ocm::restore_labels(&member).map_err(HubError::Ocm)?;
+    let addon = kubernetes.clone().filter(|_| config.ocm_addon);
+    let addon = addon.map(|client| crate::ocm::Addon::start(client, Arc::clone(&member), has_labels));
+    let addon = futures::future::OptionFuture::from(addon).await.transpose().map_err(HubError::Ocm)?;
     let api = listen(config.api, "the API").await?;
     let http = listen(config.http, "/healthz, /readyz and /metrics").await?;
     let tokens = Arc::new(ApiTokens::open(&config.state.join("api-tokens.json"))?);
@@ -181,16 +189,29 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         let fleet = Arc::clone(&fleet) as Arc<dyn codeco_actors::acm::fleet::Fleet>;
         let shared_state = Arc::clone(&member.shared_state);
         let alive_members = Arc::new(move || codeco_actors::acm::clusters::others(&shared_state).alive);
-        let server =
-            crate::kubernetes::Server { client, fleet, hub_id: member.shared_state.own.id, alive_members };
-        tokio::spawn(server.keep_serving(stopped.clone()))
+        let (lease, deliveries) = (tokio::sync::watch::Sender::new(None), crate::ocm::Deliveries::default());
+        if let Some(addon) = addon {
+            tokio::spawn(addon.serve(
+                Arc::clone(&fleet),
+                home.clone(),
+                lease.subscribe(),
+                deliveries.clone(),
+            ));
+        }
+        let hub_id = member.shared_state.own.id;
+        let server = crate::kubernetes::Server { client, fleet, hub_id, alive_members, deliveries };
+        tokio::spawn(server.keep_serving(lease, stopped.clone()))
     });
     let provider = Arc::new(crate::oidc::Verifier::new(Arc::clone(&member)));
     // `refusals` counts the API's refusals, for the metrics.
     let (api_server, refusals) =
         serve_api(&member, api, slot, fleet, tokens, Some(provider), stopped.clone())
             .map_err(|e| HubError::Tls(e.to_string()))?;
-    let samples = samples(Arc::clone(&member), home, refusals);
+    let samples =
+        with_external_labels(samples(Arc::clone(&member), home, refusals), config.fleet.clone(), None);
+    if let Some(server) = config.prometheus.clone() {
+        tokio::spawn(history::keep_reading(server, config.clone(), Arc::clone(&member), tree.learner));
+    }
     let health =
         tokio::spawn(serve_health(http, member.readiness.clone(), samples, wait_for_stop(stopped).boxed()));
     tracing::info!(name = %config.name, address = ?member.shared_state.address(), api = %api_address,
@@ -236,6 +257,7 @@ struct Tree {
     supervision: mpsc::Receiver<codeco_actors::supervision::Event>,
     home: HomeRef,
     faults: Faults,
+    learner: Option<codeco_actors::supervision::ChildRef<LearnerMessage>>,
 }
 
 /// Builds the supervision tree: links, identity, network measurement (`netma`), the learner (`pdlc`), and
@@ -330,9 +352,10 @@ fn build_supervision_tree(
     let (tokens, _) = tokens_child(member, tokens, policy);
     let acm = supervisor("acm", vec![home, clusters, tokens]);
     let mut children = vec![links, identity, netma, acm.into_child(policy)];
-    children.extend(learner.map(|(learner, _)| supervisor("pdlc", vec![learner]).into_child(policy)));
+    let (learner_spec, learner) = learner.unzip();
+    children.extend(learner_spec.map(|spec| supervisor("pdlc", vec![spec]).into_child(policy)));
     let root = supervisor("hub", children);
-    Tree { root, supervision, home: home_ref, faults }
+    Tree { root, supervision, home: home_ref, faults, learner }
 }
 
 /// The hub's authority and its own certificate, with the state needed to keep them up to date.

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use codeco_actors::monitoring::{Access, Server};
 use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_actors::process::{
-    ConfigError, LogFormat, MembershipProfile, in_family_of, load_file, resolve_options,
+    ConfigError, LogFormat, MembershipProfile, fleet_name, in_family_of, load_file, resolve_options,
 };
 use codeco_membership::RingConfig;
 use codeco_protocol::api::Quantity as _;
@@ -97,6 +98,23 @@ pub struct HubOptions {
     /// selects the cluster of the hub's own pod [default: none].
     #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
     pub kubeconfig: Option<String>,
+    /// Act as the add-on of Open Cluster Management, whose hub is the cluster of --kubeconfig.
+    #[arg(long, env = "CODECO_OCM_ADDON")]
+    pub ocm_addon: bool,
+    /// Name of the fleet. With it, all metrics get the label `fleet`, and --prometheus is asked only for those
+    /// [default: none].
+    #[arg(long, env = "CODECO_FLEET", value_name = "NAME")]
+    pub fleet: Option<String>,
+    /// URL of a Prometheus or Thanos Query with the agents' metrics. It gives the learner past load, and
+    /// applications their energy of the last day [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS", value_name = "URL")]
+    pub prometheus: Option<String>,
+    /// PEM file with the authorities of --prometheus [default: the system's].
+    #[arg(long, env = "CODECO_PROMETHEUS_CA", value_name = "FILE")]
+    pub prometheus_ca: Option<PathBuf>,
+    /// File with a bearer token for --prometheus [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_TOKEN_FILE", value_name = "FILE")]
+    pub prometheus_token_file: Option<PathBuf>,
     /// The value of `--log` in the configuration file.
     #[arg(skip)]
     pub log: Option<String>,
@@ -141,6 +159,12 @@ pub struct HubConfig {
     pub load_step_ms: u32,
     /// Kubeconfig of the cluster whose `CodecoApp`s are served.
     pub kubeconfig: Option<String>,
+    /// True if this hub is the add-on of Open Cluster Management.
+    pub ocm_addon: bool,
+    /// Name of the fleet, for labels of metrics.
+    pub fleet: Option<String>,
+    /// The server with the history of the agents' metrics.
+    pub prometheus: Option<Server>,
     /// True if faults may be injected.
     pub faults: bool,
 }
@@ -192,6 +216,14 @@ impl HubOptions {
             let rate = BitsPerSecond::parse_quantity(text).ok().filter(|rate| rate.0 >= 100_000);
             rate.ok_or_else(|| invalid_value("relay-rate", text, "bit/s from 100k up, such as 100M"))
         };
+        if self.ocm_addon && self.kubeconfig.is_none() {
+            return Err(invalid_value(
+                "kubeconfig",
+                "",
+                "that of the hub of Open Cluster Management, for --ocm-addon",
+            ));
+        }
+        let access = Access { ca: self.prometheus_ca.clone(), token: self.prometheus_token_file.clone() };
         let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/hub".into());
         Ok(HubConfig {
             ca: self.ca.clone().unwrap_or_else(|| state.join("ca")),
@@ -218,6 +250,13 @@ impl HubOptions {
             learning: self.learning.unwrap_or_default(),
             load_step_ms: load_step,
             kubeconfig: self.kubeconfig.clone(),
+            ocm_addon: self.ocm_addon,
+            fleet: fleet_name(self.fleet.as_deref())?,
+            prometheus: self
+                .prometheus
+                .as_deref()
+                .map(|url| Server::new("prometheus", url, &access))
+                .transpose()?,
             faults: self.faults,
         })
     }

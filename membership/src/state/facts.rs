@@ -1,5 +1,6 @@
 //! Typed accessors for the facts in a view.
 
+use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
 
@@ -115,6 +116,18 @@ impl View {
             Some(Fact::Energy(fact)) => Some(fact),
             _ => None,
         }
+    }
+
+    /// Returns the member's accounts of energy and carbon, if it is a node. Decodes them at each call.
+    #[must_use]
+    pub fn accounts(&self) -> Option<gossip::AccountsFact> {
+        self.fact(&FactKey::Accounts)?.as_document()
+    }
+
+    /// Returns the carbon intensity that the member expects. It counts only while the member leads.
+    #[must_use]
+    pub fn carbon(&self) -> Option<CarbonForecast> {
+        self.fact(&FactKey::Carbon)?.as_document().filter(CarbonForecast::is_valid)
     }
 
     /// Returns the applications for which the member is the home or a keeper.

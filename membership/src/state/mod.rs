@@ -372,7 +372,8 @@ impl View {
     /// Returns the fact with the given key.
     #[must_use]
     pub fn fact(&self, key: &FactKey) -> Option<&Fact> {
-        let may_be_direct = matches!(key, FactKey::App(_) | FactKey::Load | FactKey::Energy);
+        let may_be_direct =
+            matches!(key, FactKey::App(_) | FactKey::Load | FactKey::Energy | FactKey::Accounts);
         let direct = may_be_direct.then(|| self.direct.get(&*key.text())).flatten();
         direct.map(|fact| &**fact).or_else(|| self.map.fact(key))
     }

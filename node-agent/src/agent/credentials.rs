@@ -25,6 +25,11 @@ pub enum EnrolError {
          `codeco token create --cluster NAME` and pass it as --join or CODECO_JOIN"
     )]
     NoToken(String),
+    /// The join token could not be fetched.
+    #[error(
+        "this node has no certificate yet, and the hub of Open Cluster Management gives no join token: Secret {0}"
+    )]
+    Ocm(String),
     /// No hub address was given.
     #[error("this node has no certificate yet and was given no hub to join: pass its UDP address as --hub")]
     NoHub,
@@ -66,8 +71,13 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
         }
         return Ok(credentials);
     }
-    let token =
-        config.join.clone().ok_or_else(|| EnrolError::NoToken(certificate_path.display().to_string()))?;
+    let token = match (&config.join, &config.ocm) {
+        (Some(token), _) => token.clone(),
+        (None, Some((kubeconfig, cluster))) => {
+            super::ocm::join_token(kubeconfig, cluster).await.map_err(EnrolError::Ocm)?
+        }
+        (None, None) => return Err(EnrolError::NoToken(certificate_path.display().to_string())),
+    };
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };
     key.save(&key_path)?;
     // `founds` is `true` if the token makes this node the first voter of its cluster.
@@ -88,8 +98,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
 /// cluster's electorate.
 ///
 /// A timeout is retried, and a refusal is final. The exception is a refusal as «unknown token» or
-/// «unavailable» after some hub has not responded: it is retried, because the unresponsive hub may know the
-/// token.
+/// «unavailable» while some hub has not responded or not been asked: that hub may know the token.
 async fn join(
     config: &AgentConfig,
     clock: &TrustClock,
@@ -103,7 +112,8 @@ async fn join(
     let mut last_error = None;
     let mut has_silent_hub = false;
     loop {
-        for issuer in &config.hubs.addresses() {
+        let addresses = config.hubs.addresses();
+        for issuer in &addresses {
             let wildcard = if issuer.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
             let Ok(bind) = wildcard.parse() else { continue };
             let join = JoinConfig {
@@ -116,7 +126,9 @@ async fn join(
             match join_or_found(&join, key).await {
                 Ok(joined) => return Ok(joined),
                 Err(JoinError::Refused { refusal, .. })
-                    if (has_silent_hub || !config.hubs.unresolved().is_empty())
+                    if (has_silent_hub
+                        || addresses.last() != Some(issuer)
+                        || !config.hubs.unresolved().is_empty())
                         && matches!(
                             refusal.code,
                             JoinRefusalCode::UnknownToken | JoinRefusalCode::Unavailable

@@ -10,23 +10,24 @@ use std::time::Duration;
 
 use codeco_actors::clock::{boot_now, wall_now};
 use codeco_actors::energy::{
-    BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange, Reading, power_at,
-    read_kepler,
+    Accounts, BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange, Reading,
+    power_at, read_kepler,
 };
 use codeco_actors::pdlc::sampler::Sampler;
 use codeco_actors::process::{ConfigError, Member, Metric, catalog, periodic_child};
 use codeco_actors::supervision::Policy;
 use codeco_actors::swm::actor::CoreMessage;
 use codeco_placement::ledger::LedgerInput;
-use codeco_protocol::gossip::{AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
+use codeco_protocol::gossip::{AccountsFact, AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::{self, WireMessage as _};
 use futures::FutureExt as _;
 
+use super::carbon::Carbon;
 use super::options::{AgentConfig, RuntimeKind};
 use super::rapl::{self, Registers};
 use super::workloads::Workloads;
-use super::{LedgerRef, Periodic};
+use super::{LedgerRef, Periodic, accounts};
 use crate::replica::RunningReplica;
 use crate::runtime::kubernetes::{KubernetesRuntime, pod_name};
 
@@ -34,6 +35,8 @@ use crate::runtime::kubernetes::{KubernetesRuntime, pod_name};
 const KEPLER_DEADLINE: Duration = Duration::from_secs(5);
 /// Interval between saves of the accounts. After a restart, energy used since the last save is counted again.
 const SAVE_EVERY: Micros = Micros::from_secs(30);
+/// Name of the file with the accounts of services and carbon. The meter's file keeps its released format.
+const ACCOUNTS_FILE: &str = "accounts.json";
 /// Node label that declares the idle and full power in watts, such as `60-180`.
 const POWER_LABEL: &str = "codeco.he-codeco.eu/power-watts";
 
@@ -167,8 +170,8 @@ impl EnergyReader {
 }
 
 struct State {
-    // The accounts.
     meter: Meter,
+    accounts: Accounts,
     // Learns the idle and full-load power from the readings.
     range: PowerRange,
     // Limits how often the energy fact is published.
@@ -189,6 +192,7 @@ struct State {
 /// The energy accounting of this node.
 pub(super) struct Energy {
     reader: EnergyReader,
+    pub(super) carbon: Arc<Carbon>,
     declared_range: Option<(MilliWatts, MilliWatts)>,
     rapl: Option<PathBuf>,
     path: PathBuf,
@@ -217,6 +221,7 @@ impl Energy {
         };
         let state = State {
             meter: meter.resume(boot.trim()),
+            accounts: accounts::load(&path.with_file_name(ACCOUNTS_FILE)),
             range: PowerRange::default(),
             throttle: EnergyThrottle::default(),
             sampler: Sampler::new(config.load_replay.clone()),
@@ -228,6 +233,7 @@ impl Energy {
         };
         Arc::new(Self {
             reader: origin,
+            carbon: Carbon::new(config),
             declared_range: config.power,
             rapl: config.energy.rapl.clone(),
             path,
@@ -247,14 +253,19 @@ impl Energy {
         MeteredReplica {
             app: workload.replica.app,
             name: (spec.namespace.to_string(), spec.app.to_string()),
+            service: workload.replica.service.to_string(),
             cpu: spec.resources.cpu,
             pod: is_measured_per_pod
                 .then(|| PodName { namespace: spec.namespace.to_string(), name: pod_name(workload) }),
         }
     }
 
-    /// Reads the source once, blocking. Returns a fact if there is a change worth publishing.
-    fn sample(&self, replicas: Vec<MeteredReplica>, capacity: MilliCpu) -> Option<EnergyFact> {
+    /// Reads the source once, blocking. Returns facts if there is a change worth publishing.
+    fn sample(
+        &self,
+        replicas: Vec<MeteredReplica>,
+        capacity: MilliCpu,
+    ) -> Option<(EnergyFact, Option<AccountsFact>)> {
         let now = boot_now();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let state = &mut *state;
@@ -262,7 +273,14 @@ impl Energy {
         let load = state.sampler.sample(wall_now().0 / self.load_step_ms.max(1)).map(|(cpu, _)| cpu);
         match self.read(state, now, load, replicas, capacity) {
             Ok(Some(reading)) => {
-                state.power = state.meter.record(&reading);
+                let (mut by_pod, intensity) = (Default::default(), self.carbon.intensity());
+                state.power = state.meter.record_by_pod(&reading, &mut by_pod);
+                state.accounts.update(
+                    wall_now(),
+                    &state.meter,
+                    (&reading.replicas, &by_pod),
+                    intensity.as_deref(),
+                );
                 state.last_error.clear();
                 // Learn the power range only from measurements: the curve is itself derived from the declared
                 // range.
@@ -284,7 +302,8 @@ impl Energy {
             }
         }
         let fact = self.fact(state);
-        state.throttle.should_publish(now, &fact).then_some(fact)
+        let accounts = || state.accounts.node_and_idle().map(|_| state.accounts.fact());
+        state.throttle.should_publish(now, &fact).then(|| (fact, accounts()))
     }
 
     /// Takes one reading. Returns `None` if there is no source, or no load sample for the curve yet.
@@ -334,13 +353,25 @@ impl Energy {
             return;
         }
         state.saved_at = Some(now);
-        let temporary = self.path.with_extension("new");
-        let written = wire::encode(&state.meter).map_err(|e| e.to_string()).and_then(|bytes| {
-            let written = File::create(&temporary).and_then(|mut file| file.write_all(&bytes));
-            written.and_then(|()| std::fs::rename(&temporary, &self.path)).map_err(|e| e.to_string())
-        });
-        if let Err(why) = written {
-            tracing::warn!(path = %self.path.display(), %why, "energy accounts could not be saved");
+        let files = [
+            (
+                self.path.clone(),
+                wire::encode(&state.meter).map(|bytes| bytes.to_vec()).map_err(|e| e.to_string()),
+            ),
+            (
+                self.path.with_file_name(ACCOUNTS_FILE),
+                serde_json::to_vec(&state.accounts).map_err(|e| e.to_string()),
+            ),
+        ];
+        for (path, bytes) in files {
+            let temporary = path.with_extension("new");
+            let written = bytes.and_then(|bytes| {
+                let written = File::create(&temporary).and_then(|mut file| file.write_all(&bytes));
+                written.and_then(|()| std::fs::rename(&temporary, &path)).map_err(|e| e.to_string())
+            });
+            if let Err(why) = written {
+                tracing::warn!(path = %path.display(), %why, "energy accounts could not be saved");
+            }
         }
     }
 
@@ -369,21 +400,26 @@ impl Energy {
         let power = self.reader.source().zip(state.power);
         let power = power.map(|(source, power)| (vec![from(source)], power.as_f64() / 1e3));
         let node = state.meter.node().map(|(source, energy)| (vec![from(source)], energy.joules()));
-        let apps = state.meter.apps().map(|(_, source, account)| {
+        // Applications that had the same name one after the other share a series.
+        let mut apps = std::collections::BTreeMap::<_, f64>::new();
+        for (_, source, account) in state.meter.apps() {
             let labels = vec![
                 ("app_namespace", account.namespace.clone()),
                 ("app", account.name.clone()),
                 from(source),
             ];
-            (labels, account.energy.joules())
-        });
-        vec![
+            *apps.entry(labels).or_default() += account.energy.joules();
+        }
+        let intensity = self.carbon.intensity().and_then(|intensity| intensity.at(wall_now()));
+        let mut metrics = vec![
             catalog::NODE_POWER_WATTS.with(power.into_iter().collect()),
             catalog::NODE_ENERGY_JOULES.with(node.collect()),
-            catalog::APP_ENERGY_JOULES.with(apps.collect()),
+            catalog::APP_ENERGY_JOULES.with(apps.into_iter().collect()),
             catalog::ENERGY_READ_FAILURES.value(state.failures as f64),
             catalog::ENERGY_GAPS.value(state.meter.gaps() as f64),
-        ]
+        ];
+        metrics.extend(accounts::metrics(&state.accounts, intensity));
+        metrics
     }
 }
 
@@ -420,7 +456,10 @@ pub(super) fn energy_child(
             let capacity = member.fact().node.map_or(energy.capacity, |node| node.capacity.cpu);
             let shared = Arc::clone(&energy);
             let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
-            if let Some(fact) = sampling.await.map_err(|e| e.to_string())? {
+            if let Some((fact, accounts)) = sampling.await.map_err(|e| e.to_string())? {
+                if let Some(accounts) = accounts {
+                    member.shared_state.publish_sample(&FactKey::Accounts, Fact::document(&accounts));
+                }
                 member.shared_state.publish_sample(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }
             let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).reported_range;

@@ -1,6 +1,8 @@
 //! The agent process: its supervision tree, startup and shutdown.
 
+mod accounts;
 mod acm;
+mod carbon;
 mod channels;
 mod credentials;
 mod energy;
@@ -8,6 +10,8 @@ mod exec;
 mod host_size;
 mod inspector;
 mod load;
+mod metrics;
+mod ocm;
 mod options;
 mod presence;
 mod rapl;
@@ -19,7 +23,6 @@ mod watch;
 mod workloads;
 
 use codeco_actors::acm::orders::OrderGate;
-use codeco_actors::process::catalog;
 use codeco_protocol::gossip::FactKey;
 use std::ffi::OsString;
 use std::fs::File;
@@ -28,14 +31,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::evidence::NewEvent;
 use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
 use codeco_actors::mdm::{HostScanner, SCAN_SECONDS};
 use codeco_actors::netma::channels::Capacities;
 use codeco_actors::netma::{NetworkUpdate, netma_child};
 use codeco_actors::process::{
-    Faults, IntervalBounds, Member, MemberConfig, MemberError, PeriodicMessage, Samples, change_driven_child,
+    Faults, IntervalBounds, Member, MemberConfig, MemberError, PeriodicMessage, change_driven_child,
     panic_by, periodic_child, report_supervision, serve_health,
 };
 use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
@@ -103,6 +105,9 @@ pub enum AgentError {
         /// Description of the error.
         detail: String,
     },
+    /// The pre-delete hook was stopped. That must not count as its success.
+    #[error("stopped while fence replicas may still run")]
+    HookStopped,
     /// The root supervisor could not be started.
     #[error("the supervision tree was not started: {0}")]
     Tree(String),
@@ -147,6 +152,12 @@ async fn run_until(
     helpers: Helpers,
     shutdown: BoxFuture<'static, ()>,
 ) -> Result<(), AgentError> {
+    if config.is_pre_delete_hook {
+        return tokio::select! {
+            () = ocm::await_no_fence_pods(&config.kubeconfig) => Ok(()),
+            () = shutdown => Err(AgentError::HookStopped),
+        };
+    }
     config.warnings.iter().for_each(|warning| tracing::warn!("configuration: {warning}"));
     let _lock = lock_state(&config.state)?;
     let clock = TrustClock::system_off_by(config.wall_clock_off_by);
@@ -224,7 +235,10 @@ async fn run_until(
         if let RuntimeHandle::Kubernetes(runtime) = &handle { Some(Arc::clone(runtime)) } else { None };
     let energy = energy::Energy::open(&config, kubernetes);
     let carrier = start_channels(&config, &handle, &workloads);
-    let tree = build_supervision_tree(&config, &cluster, &carrier, &workloads, &renewals, &tokens, &energy);
+    let mut tree =
+        build_supervision_tree(&config, &cluster, &carrier, &workloads, &renewals, &tokens, &energy);
+    let exporter = metrics::Exporter::open(&config, &member, tree.home.clone(), energy, carrier)?;
+    tree.root.children.extend(exporter.children(Policy::default()));
     if let RuntimeHandle::Kubernetes(runtime) = &handle {
         tokio::spawn(topology::maintain(runtime.client(), tree.elector_status, tree.elector));
     }
@@ -235,10 +249,10 @@ async fn run_until(
     let root =
         Supervisor::start(tree.root, &member.actors).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     let (stop_api, api_stopped) = tokio::sync::watch::channel(false);
-    let api = acm::serve(&config, &member, home.clone(), faults, tokens, api_stopped).await?;
+    let api = acm::serve(&config, &member, home, faults, tokens, api_stopped).await?;
     let (stop_http, http_stopped) = tokio::sync::oneshot::channel::<()>();
     let refusals = api.as_ref().map(|(_, refusals)| Arc::clone(refusals));
-    let samples = metrics_source(Arc::clone(&member), home, energy, carrier, refusals);
+    let samples = exporter.samples(refusals);
     let http_stopped = async { drop(http_stopped.await) }.boxed();
     let server = tokio::spawn(serve_health(http, member.readiness.clone(), samples, http_stopped));
     tracing::info!(name = %config.name, %cluster, address = ?member.shared_state.address(), "agent is running");
@@ -463,6 +477,7 @@ fn build_supervision_tree(
     for (name, child) in learning.iter().map(|(name, (_, child))| (*name, child)) {
         faults = faults.with(name, panic_by(child, || PeriodicMessage::Panic));
     }
+    let carbon = energy.carbon.child(member, &elector_ref, (config.energy.period, policy));
     let (energy, _) = energy::energy_child(config, energy, member, workloads, &ledger_ref, policy);
     let leave_requested = Arc::new(tokio::sync::Notify::new());
     let inspector = inspector::AgentInspector {
@@ -485,6 +500,7 @@ fn build_supervision_tree(
     let acm = supervisor("acm", Strategy::OneForOne, acm_children);
     let mut children =
         vec![links, identity, mdm, energy, netma, swm.into_child(policy), acm.into_child(policy), follow];
+    children.extend(carbon);
     children.extend(learning.into_iter().map(|(_, (spec, _))| spec));
     let root = supervisor("agent", Strategy::OneForOne, children);
     let (elector, elector_status) = (elector_ref, watcher.elector_status());
@@ -580,35 +596,5 @@ fn identity_child(
             renewals.tick(&member, lead, may_issue).await
         }
         .boxed()
-    })
-}
-
-// Returns the function that collects all metrics for `/metrics`.
-#[allow(clippy::cast_precision_loss)]
-fn metrics_source(
-    member: Arc<Member>,
-    home: codeco_actors::acm::home::HomeRef,
-    energy: Arc<energy::Energy>,
-    carrier: Arc<channels::Carrier>,
-    refusals: Option<Arc<codeco_actors::acm::api::Refusals>>,
-) -> Samples {
-    let runtime = tokio::runtime::Handle::current();
-    Arc::new(move || {
-        let mut metrics = member.metrics();
-        metrics.extend(energy.metrics());
-        metrics.extend(carrier.metrics());
-        metrics.extend(cluster_metrics(&member));
-        metrics.extend(app_metrics(&runtime, &home));
-        metrics.push(member.duplicates.metric());
-        metrics.extend(refusals.as_deref().map(codeco_actors::acm::serve::refusals_metric));
-        if let Some(facts) = member.fact().node {
-            metrics.extend([
-                catalog::NODE_CPU_CORES.value(facts.capacity.cpu.as_f64() / 1e3),
-                catalog::NODE_CPU_FREE_CORES.value(facts.free.cpu.as_f64() / 1e3),
-                catalog::NODE_MEMORY_BYTES.value(facts.capacity.memory.as_f64()),
-                catalog::NODE_MEMORY_FREE_BYTES.value(facts.free.memory.as_f64()),
-            ]);
-        }
-        metrics
     })
 }

@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use codeco_actors::monitoring::{Access, RemoteWriteConfig, Server};
 use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::pdlc::sampler::replay_problem;
 use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_actors::process::{
-    ConfigError, HubAddress, Hubs, LogFormat, MembershipProfile, addresses, in_family_of, load_file,
-    parse_address, parse_listen, resolve_options, text_or_number,
+    ConfigError, HubAddress, Hubs, LogFormat, MembershipProfile, addresses, fleet_name, in_family_of,
+    load_file, parse_address, parse_listen, resolve_options, text_or_number,
 };
 use codeco_membership::RingConfig;
 use codeco_membership::sites::{NEIGHBOURS_DEFAULT, NEIGHBOURS_MAX};
@@ -25,6 +26,7 @@ use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, MilliWatts}
 use codeco_transport::identity::JoinToken;
 use serde::{Deserialize, Serialize};
 
+use super::carbon::CarbonSource;
 use super::energy::EnergyConfig;
 use super::host_size::host_size;
 
@@ -105,6 +107,17 @@ pub struct AgentOptions {
     #[arg(long, env = "CODECO_JOIN", hide_env_values = true)]
     #[serde(skip_serializing)]
     pub join: Option<String>,
+    /// Kubeconfig of the hub of Open Cluster Management. Without --join, the join token is fetched from there
+    /// [default: none].
+    #[arg(long, env = "CODECO_OCM_KUBECONFIG", value_name = "FILE")]
+    pub ocm_kubeconfig: Option<String>,
+    /// Name of this cluster in Open Cluster Management; needed with --ocm-kubeconfig.
+    #[arg(long, env = "CODECO_OCM_CLUSTER", value_name = "NAME")]
+    pub ocm_cluster: Option<String>,
+    /// Instead of running an agent, wait until the cluster runs no `fence` replica: the add-on's pre-delete hook.
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub pre_delete: bool,
     /// Runtime that runs the replicas [default: process].
     #[arg(long, env = "CODECO_RUNTIME")]
     pub runtime: Option<RuntimeKind>,
@@ -155,6 +168,53 @@ pub struct AgentOptions {
     /// Interval between energy readings, in milliseconds [default: 30000].
     #[arg(long, env = "CODECO_ENERGY_MS")]
     pub energy_ms: Option<u64>,
+    /// Carbon intensity of this node's electricity in g/kWh, such as 319 [default: unknown].
+    #[arg(long, env = "CODECO_CARBON_INTENSITY", value_name = "GRAMS")]
+    pub carbon_intensity: Option<u16>,
+    /// Table of carbon intensities by time or zone. It is read again when it changes [default: none].
+    #[arg(long, env = "CODECO_CARBON_FILE", value_name = "FILE")]
+    pub carbon_file: Option<PathBuf>,
+    /// Zone to take from that table [default: the label topology.kubernetes.io/region].
+    #[arg(long, env = "CODECO_CARBON_ZONE", value_name = "ZONE")]
+    pub carbon_zone: Option<String>,
+    /// Query of --prometheus that gives one series: the carbon intensity in g/kWh [default: none].
+    #[arg(long, env = "CODECO_CARBON_QUERY", value_name = "QUERY")]
+    pub carbon_query: Option<String>,
+    /// URL of a Prometheus or Thanos Query, for --carbon-query [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS", value_name = "URL")]
+    pub prometheus: Option<String>,
+    /// PEM file with the authorities of --prometheus and --remote-write [default: the system's].
+    #[arg(long, env = "CODECO_PROMETHEUS_CA", value_name = "FILE")]
+    pub prometheus_ca: Option<PathBuf>,
+    /// File with a bearer token for --prometheus and --remote-write [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_TOKEN_FILE", value_name = "FILE")]
+    pub prometheus_token_file: Option<PathBuf>,
+    /// Name of the fleet. With it, all metrics get the labels `fleet` and `cluster` [default: none].
+    #[arg(long, env = "CODECO_FLEET", value_name = "NAME")]
+    pub fleet: Option<String>,
+    /// URL to which the lead sends its cluster's samples, also days late, such as
+    /// http://thanos:19291/api/v1/receive [default: none].
+    #[arg(long, env = "CODECO_REMOTE_WRITE", value_name = "URL")]
+    pub remote_write: Option<String>,
+    /// Metrics to send, the most important first; at most 50 series [default: the cluster's nodes, replicas,
+    /// free resources, power and carbon intensity].
+    #[arg(
+        long = "remote-write-metric",
+        env = "CODECO_REMOTE_WRITE_METRICS",
+        value_delimiter = ',',
+        value_name = "NAME"
+    )]
+    #[serde(alias = "remote-write-metric")]
+    pub remote_write_metrics: Vec<String>,
+    /// Seconds between two samples [default: 60].
+    #[arg(long, env = "CODECO_REMOTE_WRITE_SECONDS", value_name = "SECONDS")]
+    pub remote_write_seconds: Option<u64>,
+    /// Bytes a second that the whole cluster may send [default: 1000].
+    #[arg(long, env = "CODECO_REMOTE_WRITE_RATE", value_name = "BYTES")]
+    pub remote_write_rate: Option<u64>,
+    /// Milliseconds between two looks at the wall clock, for tests that make it jump.
+    #[arg(long, hide = true)]
+    pub remote_write_poll_ms: Option<u64>,
     /// Security level of this node: None, Low, Medium, Good or High [default: not declared].
     #[arg(long, env = "CODECO_SECURITY")]
     pub security: Option<String>,
@@ -267,6 +327,10 @@ pub struct AgentConfig {
     pub dial_out_only: bool,
     /// Join token.
     pub join: Option<JoinToken>,
+    /// The kubeconfig of OCM's hub and the name of this cluster, for fetching a join token.
+    pub ocm: Option<(String, String)>,
+    /// True if this process is only the add-on's pre-delete hook.
+    pub is_pre_delete_hook: bool,
     /// Runtime that runs the replicas.
     pub runtime: RuntimeKind,
     /// Kubeconfig of the `kubernetes` runtime.
@@ -285,6 +349,12 @@ pub struct AgentConfig {
     pub power: Option<(MilliWatts, MilliWatts)>,
     /// Configuration of energy measurement.
     pub energy: EnergyConfig,
+    /// Source of the carbon intensity.
+    pub carbon: Option<CarbonSource>,
+    /// Name of the fleet, for labels of metrics.
+    pub fleet: Option<String>,
+    /// Configuration of remote write.
+    pub remote_write: Option<RemoteWriteConfig>,
     /// Properties that the node declares: security, compliance, portability, cost and link capacity.
     pub traits: NodeTraits,
     /// Address of the agent's pod.
@@ -334,6 +404,7 @@ impl AgentOptions {
         let join = self.join.clone().or_else(|| file.as_ref().and_then(|(_, options)| options.join.clone()));
         let mut merged = resolve_options(self, file)?;
         merged.join = join;
+        merged.pre_delete = self.pre_delete;
         Ok(merged)
     }
 
@@ -406,6 +477,11 @@ impl AgentOptions {
             cluster_labels: cluster_labels(&self.cluster_labels)?,
             power: self.power_watts.as_deref().map(power).transpose()?,
             energy: self.energy()?,
+            carbon: CarbonSource::of(self, self.server("prometheus", self.prometheus.as_deref())?)?,
+            fleet: fleet_name(self.fleet.as_deref())?,
+            remote_write: self.remote_write()?,
+            ocm: self.ocm()?,
+            is_pre_delete_hook: self.pre_delete,
             traits: self.traits()?,
             pod_ip: self.pod_ip,
             uplink: self.uplink.as_deref().map(|text| bandwidth("uplink", text)).transpose()?,
@@ -447,6 +523,29 @@ impl AgentOptions {
         }
         let energy = EnergyConfig::new(self.kepler.as_deref(), self.rapl.as_deref(), self.energy_ms)?;
         Ok(EnergyConfig { kepler_port: self.kepler_port, ..energy })
+    }
+
+    fn server(&self, field: &'static str, url: Option<&str>) -> Result<Option<Server>, ConfigError> {
+        let access = Access { ca: self.prometheus_ca.clone(), token: self.prometheus_token_file.clone() };
+        url.map(|url| Server::new(field, url, &access)).transpose()
+    }
+
+    fn remote_write(&self) -> Result<Option<RemoteWriteConfig>, ConfigError> {
+        let Some(server) = self.server("remote-write", self.remote_write.as_deref())? else {
+            return Ok(None);
+        };
+        let (seconds, rate) = (self.remote_write_seconds, self.remote_write_rate);
+        let mut config = RemoteWriteConfig::new(server, &self.remote_write_metrics, seconds, rate)?;
+        config.poll = self.remote_write_poll_ms.map_or(config.poll, |ms| Duration::from_millis(ms.max(1)));
+        Ok(Some(config))
+    }
+
+    fn ocm(&self) -> Result<Option<(String, String)>, ConfigError> {
+        let Some(kubeconfig) = &self.ocm_kubeconfig else { return Ok(None) };
+        let cluster = self.ocm_cluster.clone().unwrap_or_default();
+        ClusterName::new(&cluster)
+            .map_err(|_| invalid_value("ocm-cluster", &cluster, "the name of the ManagedCluster"))?;
+        Ok(Some((kubeconfig.clone(), cluster)))
     }
 
     fn traits(&self) -> Result<NodeTraits, ConfigError> {

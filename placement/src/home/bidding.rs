@@ -17,6 +17,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::index::include;
 use super::pacing::SMALL_FLEET_MAX;
 use super::sampling::KeysByPin;
+use super::shifting::Shift;
 use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::ranking::decision::{Decision, Level, describe_intents};
 use crate::ranking::score::{Ranking, ScoreWeights};
@@ -113,10 +114,12 @@ impl Home {
         let cluster_count = self.clusters.len();
         let Some(app) = self.apps.get(&uid) else { return };
         let (mut wanted, mut blocked) = (Vec::new(), Vec::new());
+        let recheck = Micros(self.stretched(RETRY_MAX).0 / 10);
         // A lead does not answer larger requests.
         for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
-            match self.wait_reason(now, app, key) {
-                Some(reason) => blocked.push((key.clone(), reason)),
+            let waits = self.wait_reason(now, app, key).map(|reason| (reason, recheck));
+            match waits.or_else(|| self.deferral(now, app, key)) {
+                Some((reason, pause)) => blocked.push((key.clone(), reason, pause)),
                 None => wanted.push(key.clone()),
             }
         }
@@ -125,7 +128,7 @@ impl Home {
         let is_wide = is_roll_call && self.is_fleet_large();
         if is_wide && self.rounds().any(|(_, round)| round.asked.len() > SMALL_FLEET_MAX) {
             let reason = "its home has just started, and asks the clusters about one application at a time";
-            blocked.extend(wanted.drain(..).map(|key| (key, reason.to_owned())));
+            blocked.extend(wanted.drain(..).map(|key| (key, reason.to_owned(), recheck)));
         }
         let bidders = if wanted.is_empty() {
             Vec::new()
@@ -137,10 +140,10 @@ impl Home {
         let (bid_wait, has_no_bidders) = (self.bid_wait(bidders.len()), bidders.is_empty());
         let retry_max = self.stretched(RETRY_MAX);
         let Some(app) = self.apps.get_mut(&uid) else { return };
-        for (key, reason) in blocked {
+        for (key, reason, pause) in blocked {
             if let Some(replica) = app.replicas.get_mut(&key) {
                 replica.waiting = Some(reason);
-                replica.next_try = now + Micros(retry_max.0 / 10);
+                replica.next_try = now + pause;
             }
         }
         if wanted.is_empty() {
@@ -283,6 +286,10 @@ impl Home {
         let sites = self.sites(now, app, key, service, &demand.replica, bidding);
         let ranking = score::rank(&sites, &demand.resources, &[], score_weights(app));
         let chosen = ranking.best().map(|best| best.name.clone());
+        if chosen.is_none() && self.give_up_shift(now, uid, key) {
+            return;
+        }
+        let Some(app) = self.apps.get(&uid) else { return };
         let reasons =
             if chosen.is_none() { filter_reasons(&ranking, &demand.replica, bidding) } else { Vec::new() };
         let retry_max = self.stretched(RETRY_MAX);
@@ -377,7 +384,11 @@ impl Home {
         let facts = chosen.as_ref().and_then(|name| self.clusters.get(&ClusterName::new(name.clone()).ok()?));
         let facts = facts.or_else(|| self.clusters.values().next());
         let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
-        let has_mandate = app.replicas.get(&key).is_some_and(|entry| entry.mandate.is_some());
+        let cause = match app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref()) {
+            Some(held) if held.shift == Shift::Leaves => "replica to move to cleaner electricity",
+            Some(_) => "replica to leave its cluster",
+            None => "replica without mandate",
+        };
         // The best come first. A round that asked a large fleet would fill the log with the others.
         ranking.candidates.truncate(SMALL_FLEET_MAX);
         Decision {
@@ -389,8 +400,7 @@ impl Home {
             resources: service.map(|service| service.spec.resources.clone()).unwrap_or_default(),
             ranking,
             chosen,
-            cause: if has_mandate { "replica to leave its cluster" } else { "replica without mandate" }
-                .into(),
+            cause: cause.into(),
             token: None,
             // Bids are made without forecasts.
             model: None,

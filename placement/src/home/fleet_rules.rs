@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::{ClusterName, MemberId};
+use codeco_protocol::ocm::is_placement_label;
 
 use super::{App, ClusterFacts, Home, ServiceSpec};
 
@@ -17,13 +18,19 @@ impl Home {
         }
     }
 
-    /// Returns the rule that keeps a service out of a cluster.
+    /// Returns the rule or taint that keeps a service out of a cluster. A service that names a `Placement` of
+    /// Open Cluster Management leaves taints to that.
     pub(super) fn rule_against(
         &self,
         app: &App,
         service: &ServiceSpec,
         cluster: &ClusterName,
     ) -> Option<String> {
+        if let Some(taint) = self.clusters.get(cluster).and_then(|facts| facts.taint.as_ref())
+            && !service.cluster_selector.iter().any(|(label, _)| is_placement_label(label))
+        {
+            return Some(format!("its ManagedCluster has the taint {taint}"));
+        }
         let (rules, context) = (self.fleet_rules.as_ref()?, &app.spec.context);
         rules.check_cluster(&context.namespace, &context.demands, &service.regions, cluster).err()
     }

@@ -47,7 +47,9 @@ impl Home {
             if facts.reachable && previous.is_none_or(|was| !was.reachable || was.term < facts.term) {
                 to_ask.push(facts.name.clone());
             }
-            if previous.is_none_or(|was| was.reachable != facts.reachable || was.labels != facts.labels) {
+            if previous.is_none_or(|was| {
+                was.reachable != facts.reachable || (&was.labels, &was.taint) != (&facts.labels, &facts.taint)
+            }) {
                 changed.push(facts.name.clone());
             }
             has_new_traits |= previous.is_some_and(|was| was.traits != facts.traits);

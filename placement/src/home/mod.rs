@@ -38,6 +38,7 @@ mod rest;
 mod roll_call;
 mod rollout;
 mod sampling;
+mod shifting;
 mod sites;
 mod take_over;
 mod tombstones;
@@ -200,6 +201,10 @@ pub struct ClusterFacts {
     pub reachable: bool,
     /// Traits of the cluster, as declared by its lead.
     pub traits: ClusterTraits,
+    /// The carbon intensity that its lead expects.
+    pub carbon: Option<std::sync::Arc<codeco_protocol::carbon::CarbonForecast>>,
+    /// A taint of Open Cluster Management that keeps new replicas out.
+    pub taint: Option<String>,
 }
 
 /// An input to the home core.
@@ -332,6 +337,8 @@ pub struct HomeMandate {
     report_order: Option<(Term, u64)>,
     /// The replica's reserved bandwidth on the cluster's connection to other clusters.
     pub uplink: UplinkShare,
+    /// The state of moves to cleaner electricity.
+    shift: shifting::Shift,
     // Earliest time of the next offer or recall.
     next_send: BootTime,
     // Time at which an accepted offer is repeated, to poll the copy's state.
@@ -353,6 +360,7 @@ impl HomeMandate {
             silence_limit: None,
             stop_grace: Micros(0),
             token_before_loss: None,
+            shift: shifting::Shift::default(),
             report_order: None,
             uplink: UplinkShare::default(),
             next_send: BootTime(0),
@@ -511,6 +519,8 @@ pub struct Home {
     history: history::History,
     nodes: pins::Nodes,
     wall: waves::WallClock,
+    /// Time of the next search for copies that should move to cleaner electricity.
+    next_shift: BootTime,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     /// Time of the next inquiry to keepers.
     next_inquiry: BootTime,
@@ -550,6 +560,7 @@ impl Home {
             history: history::History::default(),
             nodes: pins::Nodes::new(),
             wall: waves::WallClock::default(),
+            next_shift: BootTime(0),
             fleet_rules: None,
             next_inquiry: BootTime(0),
             next_announcement: BootTime(0),

@@ -83,6 +83,7 @@ impl Home {
         self.check_sleepers();
         self.adopt_orphans(now, out);
         self.end_wait_for_keepers(now);
+        self.shift_copies(now);
         let apps = self.agenda.begin_pass(now);
         self.next_full_pass = now + self.config.resend.max(self.agenda.pause());
         self.plans.retain(|_, plan| !plan.has_expired(now));

@@ -5,7 +5,6 @@
 //! time. Pins have no condition: a pass that journals none has shown that none is due.
 
 use codeco_protocol::ids::{AppUid, ServiceName};
-use codeco_protocol::messages::DrainOutlook;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::{App, Home, HomeMandate, HomeReplica};
@@ -99,8 +98,7 @@ impl Home {
         let running = held.accepted.as_ref().map(|(generation, ..)| *generation);
         let is_outdated =
             app.service(&key.0).zip(running).is_some_and(|(service, it)| !app.is_up_to_date(service, it));
-        let is_leaving = held.leaving != DrainOutlook::NotDraining || self.drained.contains(&held.cluster);
-        if (is_outdated || is_leaving) && !app.deleting {
+        if (is_outdated || self.is_leaving(held)) && !app.deleting {
             if self.is_reachable(&held.cluster) {
                 return None;
             }

@@ -23,6 +23,7 @@ use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::constraints::leaders_of;
+use super::shifting::Shift;
 use super::waves::{Clearance, KEEP_VERSION};
 use super::{App, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope, ServiceSpec};
 use crate::lead::is_available;
@@ -310,12 +311,17 @@ impl Home {
     }
 
     /// Returns `true` if a copy must leave its node or its cluster.
-    fn is_leaving(&self, held: &HomeMandate) -> bool {
-        held.leaving != DrainOutlook::NotDraining || self.drained.contains(&held.cluster)
+    pub(super) fn is_leaving(&self, held: &HomeMandate) -> bool {
+        held.leaving != DrainOutlook::NotDraining || self.must_migrate(held)
     }
 
     /// Returns `true` if a picked copy can only go to another cluster.
     fn must_migrate(&self, held: &HomeMandate) -> bool {
+        self.must_leave_cluster(held) || held.shift == Shift::Leaves
+    }
+
+    /// Returns `true` if a drain leaves a copy no place in its cluster.
+    pub(super) fn must_leave_cluster(&self, held: &HomeMandate) -> bool {
         held.leaving == DrainOutlook::MustLeaveCluster || self.drained.contains(&held.cluster)
     }
 

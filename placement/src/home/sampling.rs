@@ -61,6 +61,7 @@ impl Home {
         let mut bidders = Vec::new();
         for (service, needed) in kinds.into_values() {
             bidders.extend(self.sample_for(app, service, needed.max(self.config.bidders_max), &mut rng));
+            bidders.extend(self.cleanest(app, service));
         }
         let pinned: BTreeSet<_> = keys.iter().filter_map(|key| Some(&app.pin(key)?.cluster)).collect();
         let pinned = pinned.into_iter().filter_map(|name| self.clusters.get(name));
@@ -109,7 +110,7 @@ impl Home {
         draw(selected, SMALL_FLEET_MAX, &mut rng).into_iter().cloned().collect()
     }
 
-    fn open_clusters(&self) -> impl Iterator<Item = &ClusterFacts> {
+    pub(super) fn open_clusters(&self) -> impl Iterator<Item = &ClusterFacts> {
         self.clusters.values().filter(|facts| facts.reachable && !self.drained.contains(&facts.name))
     }
 

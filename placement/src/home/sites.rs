@@ -62,6 +62,9 @@ impl Home {
                     _ if current_mandate.is_some_and(|held| held.cluster == facts.name) => {
                         because("it is to leave its node here, and no other node would do")
                     }
+                    _ if current_mandate.is_some_and(|held| self.is_not_clean_enough(now, held, facts)) => {
+                        because("its electricity is not clean enough to be worth a move")
+                    }
                     (false, ..) => because("its lead cannot be reached"),
                     (_, Some((key, value)), ..) => {
                         because(&format!("cluster label {key}={value} is missing"))
@@ -98,6 +101,7 @@ impl Home {
                     ruled_out: exclusion,
                     expected_power: bid_line.and_then(|line| line.power),
                     cost: bid_line.and_then(|line| line.cost),
+                    carbon: self.intensity_of(now, facts),
                     // Bids are made without forecasts.
                     outlook: Default::default(),
                 }
@@ -207,6 +211,7 @@ impl Home {
             ))),
             expected_power: None,
             cost: None,
+            carbon: None,
             outlook: Default::default(),
         };
         (asked, unasked.into_iter().map(summary).collect())

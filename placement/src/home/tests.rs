@@ -25,6 +25,8 @@ fn cluster(lead: MemberId) -> ClusterName {
 /// Returns the facts of an empty cluster.
 fn facts(name: ClusterName, term: Term, reachable: bool) -> ClusterFacts {
     ClusterFacts {
+        carbon: None,
+        taint: None,
         name,
         lead: term.owner,
         term,
@@ -559,6 +561,7 @@ mod lifecycle;
 mod plan;
 mod roll_call;
 mod scale;
+mod shifting;
 
 #[test]
 fn home_asks_a_new_lead_until_it_answers() {

@@ -179,7 +179,7 @@ pub fn power_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<MilliWatts> {
 }
 
 /// Returns a replica's hourly cost on a node, in thousandths of the operator's currency unit.
-pub(super) fn cost_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<u64> {
+pub(crate) fn cost_of(facts: &NodeFacts, cpu: MilliCpu) -> Option<u64> {
     facts.traits.cost.map(|price_per_core| price_per_core.saturating_mul(cpu.0) / 1_000)
 }
 

@@ -79,6 +79,8 @@ pub enum LeadInput {
     },
     /// Forecasts. They are only advice and are not persisted.
     Advice(Advice),
+    /// The expected carbon intensity, for jobs that may wait. It is not persisted.
+    Carbon(codeco_protocol::carbon::CarbonForecast),
     /// The wall clock, for schedules.
     Clock(WallTime),
     /// Time has passed.

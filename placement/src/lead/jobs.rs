@@ -12,6 +12,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 
 use super::replace::HomeReport;
 use super::{Cause, Lead, LeadOutput, Mandate};
+use crate::ranking::carbon::cleaner_start;
 use crate::rules::attempt::Stage;
 
 /// A finish time further in the future than this means that the clock has been set back since.
@@ -73,6 +74,12 @@ impl Lead {
         }
     }
 
+    /// Returns `true` if a run that was due at `due` should still wait for cleaner electricity.
+    fn is_deferred(&self, m: &Mandate, due: WallTime, wall: WallTime) -> bool {
+        let known = self.carbon.as_ref().zip(m.spec.start_within());
+        known.is_some_and(|(forecast, within)| cleaner_start(&[forecast], wall, (due, within)).is_some())
+    }
+
     /// Journals the jobs that have ended, and restarts those whose scheduled time has come.
     pub(super) fn update_jobs(&mut self, now: BootTime, out: &mut Vec<LeadOutput>) {
         let wall = self.wall(now);
@@ -86,7 +93,8 @@ impl Lead {
             let next_run = m.spec.schedule().filter(|_| self.ready && !m.recalled)?.next_after(since)?;
             match since.0.saturating_sub(wall.0) {
                 ahead if ahead > SKEW_MAX_MS => Some((replica.clone(), Some(wall))),
-                _ => (next_run <= wall).then(|| (replica.clone(), None)),
+                _ => (next_run <= wall && !self.is_deferred(m, next_run, wall))
+                    .then(|| (replica.clone(), None)),
             }
         };
         let changes: Vec<_> = self.mandates.awake().filter_map(change_of).collect();

@@ -62,6 +62,7 @@ use crate::rules::takeover::Takeover;
 pub use brake::{BrakeError, BrakeState};
 use cause::Cause;
 pub use cold_start::remind_pause_max;
+pub(crate) use constraints::cost_of;
 pub use constraints::power_of;
 pub(crate) use constraints::{has_labels, is_eligible_for_demand};
 pub use forget::ForgetError;
@@ -132,6 +133,7 @@ pub struct Lead {
     report_sequence: u64,
     // Forecasts of the nodes' load.
     advice: Advice,
+    carbon: Option<codeco_protocol::carbon::CarbonForecast>,
     /// True if the last input did more than renew a lease, so `reconcile` must run.
     needs_reconcile: bool,
     /// The time of the last `reconcile` pass.
@@ -175,6 +177,7 @@ impl Lead {
             excluded_from_brake: BTreeSet::new(),
             attempts: 0,
             advice: Advice::default(),
+            carbon: None,
             contacts: BTreeMap::new(),
             next_nonce: 0,
             leading_since: BootTime(0),
@@ -232,6 +235,7 @@ impl Lead {
             }
             LeadInput::OwnLease(until) => self.own_lease = until,
             LeadInput::Advice(advice) => self.advice = advice,
+            LeadInput::Carbon(forecast) => self.carbon = Some(forecast),
             LeadInput::Message { from, message } => {
                 // The lead's own lease is checked here, after the message it acts on has arrived.
                 if self.may_act(now) {

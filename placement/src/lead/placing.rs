@@ -283,6 +283,7 @@ impl Lead {
             expected_power: facts.and_then(|f| power_of(f, request.resources.cpu)),
             cost: facts.and_then(|f| cost_of(f, request.resources.cpu)),
             outlook: self.advice.outlook(now, node),
+            carbon: None,
             ruled_out,
         }
     }

@@ -6,8 +6,7 @@
 //! for one replica use the same scale. Each part of a node's score is the increase of the term of the same
 //! name, in units of an average replica.
 //!
-//! Charging a node's idle power to its first replica, or scaling by the replica's own size, gains nothing in
-//! our benchmarks.
+//! Scaling by the replica's own size gains nothing in our benchmarks.
 
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};

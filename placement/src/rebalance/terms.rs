@@ -14,6 +14,7 @@ use std::sync::Arc;
 use codeco_solver::{Channel, Costs, Node, Problem, Replica, Resource, Service};
 
 use super::{Survey, SurveyService};
+use crate::ranking::packing::load_weight;
 use crate::ranking::score::{APART_WEIGHT, DELAY_REFERENCE, PARTS, weights};
 use crate::ranking::score_scale::{ClusterTotals, EXCESS_DELAY_WEIGHT, LOAD_LEVELS, limit_of};
 
@@ -109,14 +110,16 @@ impl Model {
 impl Units {
     pub(super) fn of(survey: &Survey) -> Self {
         let replicas = survey.running.len().max(1) as f64;
+        let totals = ClusterTotals::from(survey);
         let mut mean = [0.0; PARTS.len()];
         for running in &survey.running {
             let service = &survey.services[running.service];
-            for (sum, weight) in mean.iter_mut().zip(weights(service.weights.profile)) {
+            let (profile, mut weights) = (service.weights.profile, weights(service.weights.profile));
+            weights[LOAD] = load_weight(profile, totals.power() > 0.0, weights[LOAD]);
+            for (sum, weight) in mean.iter_mut().zip(weights) {
                 *sum += weight / replicas;
             }
         }
-        let totals = ClusterTotals::from(survey);
         let reciprocal = |unit: f64| 1.0 / unit.max(1.0);
         Self {
             load: reciprocal(totals.load()),

@@ -283,6 +283,7 @@ fn node_score_differences_equal_objective_differences() {
             });
             let place = &survey.nodes[at];
             Site {
+                carbon: None,
                 capacity: place.capacity.clone(),
                 free: place.free.plus(&size(1)),
                 copies: u32::from(at == 2),

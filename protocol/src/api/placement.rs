@@ -62,6 +62,17 @@ pub struct PlacementRules {
     /// and to zero with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min_ready: Option<String>,
+    /// Time for which a job may wait for cleaner electricity. Needs the profile `Greenness`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_within: Option<String>,
+    /// True if running copies may move to a cluster with much cleaner electricity. Each stops before its
+    /// successor starts. Needs the profile `Greenness`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow_carbon: Option<bool>,
+    /// Name of a `Placement` of Open Cluster Management, in the application's namespace, that selects the
+    /// clusters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ocm_placement: Option<String>,
     /// Labels a cluster must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_selector: Option<BTreeMap<String, String>>,
@@ -114,6 +125,9 @@ impl PlacementRules {
             values: self.values.clone().or_else(|| general.values.clone()),
             schedule: self.schedule.clone().or_else(|| general.schedule.clone()),
             min_ready: self.min_ready.clone().or_else(|| general.min_ready.clone()),
+            start_within: self.start_within.clone().or_else(|| general.start_within.clone()),
+            follow_carbon: self.follow_carbon.or(general.follow_carbon),
+            ocm_placement: self.ocm_placement.clone().or_else(|| general.ocm_placement.clone()),
             cluster_selector: self.cluster_selector.clone().or_else(|| general.cluster_selector.clone()),
             node_selector: self.node_selector.clone().or_else(|| general.node_selector.clone()),
             residency: self.residency.clone().or_else(|| general.residency.clone()),

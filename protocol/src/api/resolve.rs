@@ -253,6 +253,13 @@ impl CodecoApp {
         workload.set_setting(settings::MIN_READY, min_ready.map(|span| span.0));
         workload.set_setting(settings::EACH, rules.each);
         workload.set_setting(settings::SCHEDULE, rules.schedule);
+        let start_within: Option<Micros> = self.quantity("startWithin", rules.start_within.as_deref())?;
+        workload.set_setting(settings::START_WITHIN, start_within.map(|span| span.0));
+        workload.set_setting(settings::FOLLOW_CARBON, rules.follow_carbon.filter(|follows| *follows));
+        let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
+        let placement =
+            rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));
+        cluster_selector.extend(placement.map(|label| (label, crate::ocm::SELECTED.to_owned())));
         workload.set_setting(
             settings::VALUES,
             rules.values.and_then(|values| serde_json::to_string(&values).ok()),
@@ -267,7 +274,7 @@ impl CodecoApp {
             name,
             replicas: if rules.each.is_some() { 0 } else { rules.replicas.unwrap_or(REPLICAS_DEFAULT) },
             workload,
-            cluster_selector: rules.cluster_selector.unwrap_or_default(),
+            cluster_selector,
             node_selector,
             regions: rules.residency.unwrap_or_default(),
             spread,

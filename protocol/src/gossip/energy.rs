@@ -6,11 +6,14 @@ use bincode::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::carbon::Consumption;
 use crate::ids::AppUid;
 use crate::units::{MicroJoules, MilliWatts};
 
 /// Maximum number of applications that a node meters.
 pub const APPS_METERED_MAX: usize = 256;
+/// Maximum number of services in a node's published accounts.
+pub const SERVICES_ACCOUNTED_MAX: usize = 512;
 
 /// Source of an energy figure, most accurate first.
 #[derive(
@@ -85,4 +88,17 @@ pub struct EnergyFact {
     pub node: MicroJoules,
     /// Energy used per application; at most [`APPS_METERED_MAX`] entries.
     pub apps: Vec<AppEnergy>,
+}
+
+/// A node's accounts of energy and carbon, all of one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct AccountsFact {
+    /// The whole node.
+    pub node: Consumption,
+    /// All applications that it has run.
+    pub applications: Consumption,
+    /// The rest: idle power, and work that is not CODECO's.
+    pub idle: Consumption,
+    /// Each application with one of its services; at most [`SERVICES_ACCOUNTED_MAX`].
+    pub services: Vec<(AppUid, String, Consumption)>,
 }

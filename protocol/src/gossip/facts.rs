@@ -221,6 +221,20 @@ impl Fact {
         Self::ApiTokens(vec![ApiTokenFact { name: number.to_string(), role: String::new(), sha256: [0; 32] }])
     }
 
+    /// Returns a fact that holds a value as JSON, in a kind that every version can decode and that may be direct.
+    #[must_use]
+    pub fn document(value: &impl serde::Serialize) -> Self {
+        let problem = serde_json::to_string(value).unwrap_or_default();
+        Self::Energy(Box::new(EnergyFact { problem, ..EnergyFact::default() }))
+    }
+
+    /// Reads [`Self::document`].
+    #[must_use]
+    pub fn as_document<T: serde::de::DeserializeOwned>(&self) -> Option<T> {
+        let Self::Energy(fact) = self else { return None };
+        serde_json::from_str(&fact.problem).ok()
+    }
+
     /// Reads [`Self::number`].
     #[must_use]
     pub fn as_number(&self) -> Option<u64> {

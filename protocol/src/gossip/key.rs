@@ -99,6 +99,10 @@ fact_keys! {
     Load = "load", Member;
     /// A node's energy use.
     Energy = "energy", Member;
+    /// A node's accounts of energy and carbon.
+    Accounts = "accounts", Member;
+    /// The carbon intensity that a lead expects for its cluster.
+    Carbon = "carbon", Fleet;
     /// A node's use of its cluster's uplink for channels, while any has a reservation there.
     Uplink = "uplink", Member;
     /// A lead's summary of its cluster.
@@ -134,7 +138,7 @@ impl FactKey {
     /// Returns `true` if the fact of a received key may be sent to single peers.
     #[must_use]
     pub fn may_be_direct(key: &str) -> bool {
-        Self::is_app(key) || key == Self::Load.text() || key == Self::Energy.text()
+        Self::is_app(key) || [Self::Load, Self::Energy, Self::Accounts].iter().any(|it| it.text() == key)
     }
 }
 

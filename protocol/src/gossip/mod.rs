@@ -11,7 +11,9 @@ mod learning;
 mod message;
 
 pub use delta::{Delta, DirectDelta, MapVersion, Seal, SealedDelta};
-pub use energy::{APPS_METERED_MAX, AppEnergy, EnergyFact, EnergySource};
+pub use energy::{
+    APPS_METERED_MAX, AccountsFact, AppEnergy, EnergyFact, EnergySource, SERVICES_ACCOUNTED_MAX,
+};
 pub use facts::{
     BrakeFact, CertificateFact, ClusterFact, ElectorateFact, Fact, HOST_ITEMS_MAX, HostFact, MemberFact,
     ReplicaFact, ReplicaState, VoterFact,

@@ -360,6 +360,8 @@ impl World {
             free = free.plus(&facts.free);
         }
         let facts = ClusterFacts {
+            carbon: None,
+            taint: None,
             name: cluster.name.clone(),
             lead: host.config.lead.id,
             term: lead.term(),
@@ -444,6 +446,8 @@ impl World {
     fn refresh_clusters(&mut self) -> Result<(), Violation> {
         let now = self.now;
         let list = self.home.view.values().map(|(_, sent, facts)| ClusterFacts {
+            carbon: None,
+            taint: None,
             age: Micros(now - sent),
             reachable: now - sent < SUMMARY_AGE_MAX,
             ..facts.clone()

@@ -266,6 +266,8 @@ impl Fleet {
 
     fn run_home(&mut self) {
         let facts = |site: &Site| ClusterFacts {
+            carbon: None,
+            taint: None,
             name: site.name.clone(),
             lead: site.term.owner,
             term: site.term,

@@ -191,7 +191,8 @@ pub fn faketime() -> Option<PathBuf> {
 
 /// Command prefix that offsets a program's wall clock by the value in `file`. Monotonic clocks, which leases
 /// use, are not affected.
-fn faketime_prefix(file: &Path) -> Vec<OsString> {
+#[must_use]
+pub fn faketime_prefix(file: &Path) -> Vec<OsString> {
     let mut arguments = vec![OsString::from("env")];
     let mut set = |name: &str, value: &Path| {
         let mut assignment = OsString::from(format!("{name}="));

@@ -23,7 +23,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use crate::TestError;
 pub use fault::{ActiveFault, Fault, Process};
 pub use forwarder::Forwarder;
-pub use lab_fleet::{LabFleet, LabPlan, faketime};
+pub use lab_fleet::{LabFleet, LabPlan, faketime, faketime_prefix};
 pub use own::OwnNetwork;
 pub use shaper::{DelayQueue, Impairment, PacketStats, Shaper};
 pub use tools::missing;

@@ -162,7 +162,11 @@ fn run_story(
     summary: &Mutex<RunSummary>,
 ) -> Result<Completion, Failed> {
     if let Some(missing) = story.needs.and_then(|need| (need.missing)()) {
-        let no_skip = std::env::var_os("CODECO_NO_SKIP").is_some_and(|value| value == "1");
+        // No registry serves these programs, so they are demanded only where their variable is set.
+        let is_optional = ["CODECO_OCM", "CODECO_KEPLER"]
+            .iter()
+            .any(|variable| missing.starts_with(variable) && std::env::var_os(variable).is_none());
+        let no_skip = !is_optional && std::env::var_os("CODECO_NO_SKIP").is_some_and(|value| value == "1");
         return if no_skip { Err(missing.into()) } else { Ok(Completion::ignored_with(missing)) };
     }
     let name = story.name();

@@ -17,10 +17,12 @@
 //! | `versions` | from the released agent to today's, and back |
 //! | `platforms` | presets, and the rules of the platforms |
 //! | `guide` | the commands of `docs/install.md` |
+//! | `ocm` | the add-on of Open Cluster Management |
 mod channels;
 pub(crate) mod guide;
 pub(crate) mod images;
 pub(crate) mod life;
+pub(crate) mod ocm;
 pub(crate) mod outage;
 pub(crate) mod platforms;
 mod pods;

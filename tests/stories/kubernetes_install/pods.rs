@@ -12,7 +12,7 @@ use codeco_tests::{program, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-/// The process that stands in for a pod's first container.
+/// The process that stands in for a pod's last container.
 pub(crate) struct Program {
     pub(crate) address: Ipv4Addr,
     pub(crate) environment: Vec<(String, String)>,
@@ -44,12 +44,16 @@ pub(crate) fn write_kubeconfig(cluster: &Cluster, pod: &Value, folder: &Path) ->
     path
 }
 
+fn main_container(pod: &Value) -> &Value {
+    pod["spec"]["containers"].as_array().unwrap().last().unwrap()
+}
+
 fn read_log(log: &Path) -> String {
     std::fs::read_to_string(log).unwrap_or_default()
 }
 
 impl Program {
-    /// Prepares the program of a pod's first container: `codeco hub` or `codeco agent`. Its state is kept
+    /// Prepares the program of a pod's last container: `codeco hub` or `codeco agent`. Its state is kept
     /// below `folder`: per node for an agent, and per volume claim for a hub, so that it follows the pod.
     pub(crate) fn for_pod(
         cluster: &Cluster,
@@ -71,7 +75,7 @@ impl Program {
         let account = write_kubeconfig(cluster, &pod, &folder);
         let mut environment: Vec<(String, String)> = Vec::new();
         // Resolve the variables as the kubelet does: from a field of the pod, a secret, or a literal.
-        for variable in pod["spec"]["containers"][0]["env"].as_array().unwrap() {
+        for variable in main_container(&pod)["env"].as_array().unwrap() {
             let source = &variable["valueFrom"];
             let value = if let Some(field) = source["fieldRef"]["fieldPath"].as_str() {
                 match field {
@@ -130,7 +134,7 @@ impl Program {
 
     /// Waits until all probes of the pod succeed.
     pub(crate) fn wait(&mut self) {
-        let container = &self.pod["spec"]["containers"][0];
+        let container = main_container(&self.pod);
         let child = self.child.as_mut().unwrap();
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
             let http_get = &container[probe]["httpGet"];

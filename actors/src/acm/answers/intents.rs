@@ -99,6 +99,20 @@ fn service_intents(service: &ResolvedService) -> Vec<IntentView> {
     if let Some(each) = service.workload.each() {
         intents.push(view(field_path("each"), &each, "one replica for each such place that has the labels"));
     }
+    if let Some(within) = service.workload.start_within() {
+        intents.push(view(
+            field_path("startWithin"),
+            &within,
+            "it may wait this long for cleaner electricity",
+        ));
+    }
+    if service.workload.follows_carbon() {
+        intents.push(view(
+            field_path("followCarbon"),
+            &true,
+            "copies move to clusters with much cleaner electricity",
+        ));
+    }
     if !service.regions.is_empty() {
         intents.push(view(
             field_path("residency"),

@@ -132,6 +132,7 @@ impl MemberFleet {
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
             view.conditions.extend(self.member.duplicates.condition(&view.namespace, &view.name));
+            view.energy.last_day = self.member.last_day.of(view.namespace.as_str(), view.name.as_str());
             view
         });
         Ok(List {

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use codeco_membership::{Liveness, View};
+use codeco_protocol::api::ClusterEnergy;
 use codeco_protocol::api::{
     ClusterStatus, ClusterView, Condition, ConditionStatus, ElectorateView, NodeStatus, NodeView, VoterView,
 };
+use codeco_protocol::gossip::EnergySource;
 use codeco_protocol::gossip::{BrakeFact, ElectorateFact};
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 use codeco_protocol::messages::NodeFacts;
@@ -178,6 +180,10 @@ pub(super) fn cluster_views(
                         .into_iter()
                         .collect(),
                     labels: fact.labels.iter().cloned().collect(),
+                    energy: None,
+                    carbon_intensity: view
+                        .carbon()
+                        .and_then(|forecast| forecast.at(crate::clock::wall_now())),
                     age_ms: view.age(now).0 / 1_000,
                 },
             );
@@ -197,6 +203,8 @@ pub(super) fn cluster_views(
             status: ClusterStatus::NoLead,
             conditions: Vec::new(),
             labels: BTreeMap::new(),
+            energy: None,
+            carbon_intensity: None,
             age_ms: node.age_ms,
         });
     }
@@ -206,7 +214,33 @@ pub(super) fn cluster_views(
         (row.nodes_ready, row.nodes) =
             (count(cluster_nodes().filter(|node| node.ready)), row.nodes.max(count(cluster_nodes())));
     }
+    let listed = |view: &&View| names.contains_key(&view.identity.id);
+    let mut sums =
+        shared_state.with_views(|views| energy_by_cluster(views.iter().chain([&own_view]).filter(listed)));
+    for row in rows.values_mut() {
+        row.energy = sums.remove(&row.name).filter(|sum| sum.total.microjoules.0 > 0);
+        shared_state.managed_clusters.add_labels(&row.name, &mut row.labels);
+    }
     rows.into_values().collect()
+}
+
+/// Sums the accounts of nodes by cluster.
+fn energy_by_cluster<'a>(nodes: impl Iterator<Item = &'a View>) -> BTreeMap<ClusterName, ClusterEnergy> {
+    let mut sums = BTreeMap::<ClusterName, ClusterEnergy>::new();
+    for view in nodes {
+        let Some(cluster) = view.identity.cluster() else { continue };
+        let sum = sums.entry(cluster.clone()).or_default();
+        let Some(accounts) = view.accounts() else {
+            sum.nodes_unknown += 1;
+            continue;
+        };
+        sum.total += accounts.node;
+        sum.applications += accounts.applications;
+        sum.idle += accounts.idle;
+        sum.nodes_estimated +=
+            u32::from(view.energy().is_some_and(|fact| fact.source == Some(EnergySource::Curve)));
+    }
+    sums
 }
 
 fn brake_condition(cluster: &ClusterName, fact: &BrakeFact) -> Condition {

@@ -10,7 +10,8 @@ use codeco_protocol::api::{
     AppPhase, AppView, ChannelView, Condition, ConditionStatus, EnergyView, ReplicaPhase, ReplicaView,
     ServiceView, UsedEnergy, rfc3339,
 };
-use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact};
+use codeco_protocol::carbon::Consumption;
+use codeco_protocol::gossip::{APPS_METERED_MAX, EnergySource, ReplicaFact, SERVICES_ACCOUNTED_MAX};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
@@ -79,6 +80,7 @@ struct Copy {
 pub(super) struct Copies {
     by_replica: BTreeMap<ReplicaId, Vec<Copy>>,
     energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>>,
+    services: BTreeMap<AppUid, BTreeMap<String, Consumption>>,
     /// Nodes that run copies of an application but report no energy use for it.
     unmetered: BTreeMap<AppUid, BTreeSet<String>>,
 }
@@ -87,6 +89,7 @@ impl Copies {
     pub(super) fn of(shared_state: &SharedState, now: BootTime, apps: &BTreeSet<AppUid>) -> Self {
         let mut copies: BTreeMap<ReplicaId, Vec<Copy>> = BTreeMap::new();
         let mut energy: BTreeMap<AppUid, BTreeMap<EnergySource, MicroJoules>> = BTreeMap::new();
+        let mut services: BTreeMap<AppUid, BTreeMap<String, Consumption>> = BTreeMap::new();
         let mut unmetered: BTreeMap<AppUid, BTreeSet<String>> = BTreeMap::new();
         let own_view = own_node_view(shared_state, now);
         Directory::read(shared_state, |entries, views| {
@@ -96,6 +99,12 @@ impl Copies {
                 let metered = view.energy().map_or(&[][..], |fact| fact.apps.as_slice());
                 for app in metered.iter().take(APPS_METERED_MAX).filter(|app| apps.contains(&app.app)) {
                     *energy.entry(app.app).or_default().entry(app.source).or_default() += app.energy;
+                }
+                let accounted = view.accounts().into_iter().flat_map(|accounts| accounts.services);
+                for (app, service, used) in
+                    accounted.take(SERVICES_ACCOUNTED_MAX).filter(|(app, ..)| apps.contains(app))
+                {
+                    *services.entry(app).or_default().entry(service).or_default() += used;
                 }
                 let node =
                     || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));
@@ -119,7 +128,7 @@ impl Copies {
         for list in copies.values_mut() {
             list.sort_by_key(|copy| std::cmp::Reverse(copy.fact.token));
         }
-        Self { by_replica: copies, energy, unmetered }
+        Self { by_replica: copies, energy, services, unmetered }
     }
 
     /// Returns the energy that an application has used.
@@ -128,6 +137,8 @@ impl Copies {
         EnergyView {
             used: used.map(|(source, energy)| UsedEnergy { source: *source, microjoules: *energy }).collect(),
             unknown_on: self.unmetered.get(&app).into_iter().flatten().cloned().collect(),
+            services: self.services.get(&app).cloned().unwrap_or_default(),
+            last_day: None,
         }
     }
 
@@ -191,13 +202,15 @@ fn mark_finished(app: &App, replica: &HomeReplica, has_copy: bool, row: &mut Rep
     let service =
         app.spec.services.iter().find(|service| service.name == row.service).filter(|_| is_finished);
     let next_run = service.and_then(|service| service.spec.schedule()?.next_after(wall_now()));
+    let may_wait = service.is_some_and(|service| service.spec.start_within().is_some());
+    let delay = if may_wait { "; a run that is due may wait for cleaner electricity" } else { "" };
     if !app.deleting && !row.ready && (next_run.is_some() || app.has_finished(&row.service, row.index)) {
         (row.phase, row.stale) = (ReplicaPhase::Finished, false);
         // A drained node no longer holds the finished copy.
         row.node = row.node.take().filter(|_| has_copy);
         row.message = next_run.map_or_else(
             || "it has finished its work".to_owned(),
-            |next_run| format!("its next run is at {}", rfc3339(next_run)),
+            |next_run| format!("its next run is at {}{delay}", rfc3339(next_run)),
         );
     }
 }

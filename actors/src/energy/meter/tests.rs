@@ -75,6 +75,7 @@ fn pod(index: usize) -> PodName {
 
 fn replica(index: usize, pod: Option<PodName>) -> MeteredReplica {
     MeteredReplica {
+        service: String::new(),
         app: AppUid(index as u128),
         name: ("s".into(), format!("a{index}")),
         cpu: MilliCpu(500),

@@ -19,6 +19,7 @@ mod state;
 use codeco_placement::rebalance::{Survey, current_and_lowest_cost};
 
 use days::Timeline;
+pub(crate) use placers::progress_by_calls;
 use placers::{Codeco, Placer, baselines};
 use run::{PlacerRun, run_placer, to_f64};
 use state::State;

@@ -83,6 +83,7 @@ impl Placer for Codeco {
                 age: Micros(0),
                 ruled_out: None,
                 outlook: Outlook::Off,
+                carbon: None,
                 // The replica's share of the node's full-load power, in proportion to its CPU request.
                 expected_power: Some(MilliWatts(machine.power.1.0 * size.cpu.0 / machine.capacity.cpu.0)),
                 cost: Some(machine.price * size.cpu.0 / 1_000),
@@ -137,7 +138,7 @@ impl Placer for Codeco {
 }
 
 /// Returns a progress callback that ends a search after `calls_max` calls.
-pub(super) fn progress_by_calls(calls_max: u32) -> impl FnMut() -> f64 {
+pub(crate) fn progress_by_calls(calls_max: u32) -> impl FnMut() -> f64 {
     let mut calls = 0;
     move || {
         calls += 1;

@@ -1,7 +1,9 @@
 //! Tests of the energy workload.
 
+use codeco_protocol::messages::Profile;
+
 use super::*;
-use crate::policies::{KubeScheduler, PowerModel, Scorer, Watts};
+use crate::policies::{KubeScheduler, Lead, PowerModel, Scorer};
 
 /// The header line of a SPECpower results file.
 const HEADER: &str = "Date Submitted,Nodes,Total Memory (GB),ssj_ops @ 100%,avg. watts @ 100%,avg. watts @ active idle,\
@@ -31,13 +33,15 @@ fn packed_pods_use_less_energy_than_spread_pods() {
     let mut fleet = fleet(&parse(&text).unwrap(), 6, 10, 1);
     // One day, with seed 1.
     let days = days(&fleet, 1, 1);
-    // Each policy may move ten pods per hour.
     let spread = run_policy(&fleet, &days, &mut KubeScheduler::new(Scorer::LeastAllocated, 1), 10);
-    let packed = run_policy(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
+    let mut green = Lead::new(Profile::Greenness, &fleet.curves()).rebalancing();
+    let packed = run_policy(&fleet, &days, &mut green, 10);
     assert!(packed.energy < 0.8 * spread.energy, "{packed:?} {spread:?}");
-    assert!(packed.carbon > 0.0 && packed.moves > 0 && spread.moves == 0, "{packed:?} {spread:?}");
-    assert!(packed.unplaced <= spread.unplaced, "{packed:?} {spread:?}");
+    assert!(
+        packed.carbon > 0.0 && packed.moves > 0 && spread.moves == 0 && packed.unplaced <= spread.unplaced,
+        "{packed:?} {spread:?}"
+    );
     fleet.is_always_on = true;
-    let always_on = run_policy(&fleet, &days, &mut Watts::moving(fleet.curves()), 10);
+    let always_on = run_policy(&fleet, &days, &mut green, 10);
     assert!(always_on.energy > packed.energy, "{always_on:?} {packed:?}");
 }

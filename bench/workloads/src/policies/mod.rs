@@ -7,24 +7,24 @@
 //! Every policy places a pod whenever there is room. None may reject a pod to keep room for a better one.
 
 mod cluster;
+mod curve;
 mod fgd;
-mod foresight;
 mod kube;
+pub mod lead;
 mod packing;
 mod peaks;
 mod sampling;
 #[cfg(test)]
 mod tests;
-mod watts;
 
 pub use cluster::{Cluster, GPUS_MAX, NoRoom, Node, NodeId, Place, Pod, State, WHOLE_GPU};
+pub use curve::Curve;
 pub use fgd::{Fgd, Mix};
-pub use foresight::Foresight;
 pub use kube::{KubeScheduler, Scorer};
+pub use lead::Lead;
 pub use packing::{BestFit, DotProduct};
 pub use peaks::{Peaks, PowerModel};
 pub use sampling::{Nomad, Sparrow, TwoChoices};
-pub use watts::{Curve, Watts};
 
 /// Chooses nodes for pods, one pod at a time.
 pub trait Policy {

@@ -1,5 +1,7 @@
 //! Tests of the placement policies that benchmarks compare.
 
+use codeco_protocol::messages::Profile;
+
 use super::*;
 
 /// A node with 4 GiB per core.
@@ -31,9 +33,7 @@ fn all_policies(pods: &[Pod]) -> Vec<Box<dyn Policy>> {
         Box::new(Peaks::new(vec![model; 30])),
         Box::new(Fgd::new(Mix::of(pods))),
         Box::new(Fgd::released(Mix::of(pods))),
-        Box::new(Foresight::new(1)),
-        // The test cluster has 30 nodes, and one more joins later.
-        Box::new(Watts::new(vec![Curve { idle: 50.0, full: 150.0, bend: 1.0 }; 31])),
+        Box::new(Lead::new(Profile::Balanced, &[])),
     ]
 }
 
@@ -231,34 +231,10 @@ fn fgd_prefers_a_partly_used_gpu() {
 }
 
 #[test]
-fn watts_prefers_an_efficient_sleeping_node_to_an_inefficient_awake_one() {
+fn greenness_prefers_an_efficient_sleeping_node_to_an_inefficient_awake_one() {
     let curve = |idle, full| Curve { idle, full, bend: 1.0 };
     let (bad, good) = (curve(100.0, 400.0), curve(50.0, 150.0));
-    assert_eq!(chosen_node(&mut Watts::new(vec![good, bad]), &pod(8, 0, 0)), 0);
+    let chosen = |curves: [Curve; 2]| chosen_node(&mut Lead::new(Profile::Greenness, &curves), &pod(8, 0, 0));
     // Among equal nodes, the one that is awake wins.
-    assert_eq!(chosen_node(&mut Watts::new(vec![good; 2]), &pod(8, 0, 0)), 1);
-}
-
-#[test]
-fn watts_charges_idle_power_only_if_nodes_can_sleep() {
-    let curve = |idle, full| Curve { idle, full, bend: 1.0 };
-    let policy = || Watts::new(vec![curve(0.0, 200.0), curve(150.0, 200.0)]);
-    assert_eq!(chosen_node(&mut policy(), &pod(8, 0, 0)), 0);
-    assert_eq!(chosen_node(&mut policy().always_on(), &pod(8, 0, 0)), 1);
-}
-
-#[test]
-fn watts_empties_a_node_if_its_budget_is_enough() {
-    let curve = Curve { idle: 50.0, full: 150.0, bend: 1.0 };
-    let mut cluster = Cluster::new([node(64, 0); 2]);
-    let on = |node| Place { node: NodeId(node), gpus: 0 };
-    let running = [(pod(8, 0, 0), on(0)), (pod(4, 0, 0), on(1)), (pod(4, 0, 0), on(1))];
-    for (pod, place) in &running {
-        cluster.place(pod, *place).unwrap();
-    }
-    let mut policy = Watts::moving(vec![curve; 2]);
-    // The last argument is the budget of moves. The result moves pod 0 to node 1.
-    assert_eq!(policy.rearrange(&cluster, &running, 10), [(0, on(1))], "one move empties a node");
-    assert_eq!(policy.rearrange(&cluster, &running, 0), []);
-    assert_eq!(Watts::new(vec![curve; 2]).rearrange(&cluster, &running, 10), []);
+    assert_eq!([[good, bad], [bad, good], [good, good]].map(chosen), [0, 1, 1]);
 }

@@ -161,6 +161,8 @@ mod tests {
             let version = if "ub".contains(letter) { "2" } else { "1" }.to_owned();
             nodes.push(NodeView { cluster: name.clone(), version, ..fleet::nodes().remove(0) });
             clusters.push(ClusterView {
+                energy: None,
+                carbon_intensity: None,
                 name,
                 status,
                 labels: labels.into_iter().collect(),

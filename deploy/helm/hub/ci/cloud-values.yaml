@@ -9,3 +9,5 @@ settings: {CODECO_TRUST_DOMAIN: fleet.example, CODECO_CERTIFICATE_HOURS: 48}
 podDisruptionBudget: {maxUnavailable: 0}
 nodeSelector: {kubernetes.io/os: linux}
 tolerations: [{key: hubs, operator: Exists}]
+files:
+  secret: thanos

@@ -48,4 +48,9 @@ spec:
           protocol: TCP
         {{- end }}
     {{- end }}
+    {{- range include "codeco.monitoringPorts" . | fromJsonArray }}
+    - ports:
+        - port: {{ . }}
+          protocol: TCP
+    {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- $hasFiles := or (.Values.files).configMap (.Values.files).secret -}}
 # A StatefulSet, not a Deployment: a hub is who it is by what is on its disk. While its node is silent, a Deployment would
 # start a second hub from the same disk; a StatefulSet starts none before the first is known to be gone. The volume stays
 # when the chart goes.
@@ -112,11 +113,23 @@ spec:
           volumeMounts:
             - name: state
               mountPath: /var/lib/codeco
-      {{- with .Values.authoritySecret }}
+            {{- if $hasFiles }}
+            - name: files
+              mountPath: /etc/codeco
+              readOnly: true
+            {{- end }}
+            {{- if .Values.authoritySecret }}
             - name: authority
               mountPath: /run/codeco
               readOnly: true
+            {{- end }}
+      {{- if or $hasFiles .Values.authoritySecret }}
       volumes:
+      {{- end }}
+      {{- if $hasFiles }}
+        {{- include "codeco.files" .Values.files | nindent 8 }}
+      {{- end }}
+      {{- with .Values.authoritySecret }}
         - name: authority
           secret:
             secretName: {{ . }}

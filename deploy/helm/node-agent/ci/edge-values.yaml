@@ -10,3 +10,5 @@ nodeSelector: {applications: "true"}
 tolerations: [{operator: Exists}]
 guard: {enabled: true, criSocket: /run/k3s/containerd/containerd.sock}
 kepler: {enabled: true}
+files:
+  configMap: carbon

@@ -39,3 +39,28 @@ capabilities:
 {{- .Values.guard.criSocket }}
 {{- end }}
 {{- end -}}
+
+{{- /* The TCP ports of the servers that the settings name. */ -}}
+{{- define "codeco.monitoringPorts" -}}
+{{- $ports := list }}
+{{- range $name, $url := pick (.Values.settings | default dict) "CODECO_PROMETHEUS" "CODECO_REMOTE_WRITE" }}
+{{- $parts := urlParse $url }}
+{{- $ports = append $ports (regexFind ":[0-9]+$" $parts.host | trimPrefix ":" | default (ternary "443" "80" (eq $parts.scheme "https"))) }}
+{{- end }}
+{{- $ports | uniq | toJson }}
+{{- end -}}
+
+{{- /* The volume with `files`. */ -}}
+{{- define "codeco.files" -}}
+- name: files
+  projected:
+    sources:
+      {{- with .configMap }}
+      - configMap:
+          name: {{ . }}
+      {{- end }}
+      {{- with .secret }}
+      - secret:
+          name: {{ . }}
+      {{- end }}
+{{- end -}}

@@ -6,6 +6,7 @@
 {{- fail (printf "hubs: found %q, expected a host and a UDP port, such as 203.0.113.7:7300 or hub.example:7300" .) }}
 {{- end }}
 {{- end }}
+{{- $hasFiles := or (.Values.files).configMap (.Values.files).secret }}
 {{- $criSocket := printf "/run/cri/%s" (include "codeco.criSocket" . | base) }}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -213,6 +214,11 @@ spec:
               mountPath: /run/cri
               readOnly: true
             {{- end }}
+            {{- if $hasFiles }}
+            - name: files
+              mountPath: /etc/codeco
+              readOnly: true
+            {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
@@ -227,6 +233,9 @@ spec:
           hostPath:
             path: {{ .Values.stateFolder }}
             type: DirectoryOrCreate
+        {{- if $hasFiles }}
+        {{- include "codeco.files" .Values.files | nindent 8 }}
+        {{- end }}
         {{- if .Values.guard.enabled }}
         # The folder, because the runtime makes a new socket at each start, and a mounted file stays the old one.
         - name: cri

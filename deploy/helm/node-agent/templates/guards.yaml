@@ -86,4 +86,9 @@ spec:
         - port: {{ .Values.kepler.port }}
           protocol: TCP
     {{- end }}
+    {{- range include "codeco.monitoringPorts" . | fromJsonArray }}
+    - ports:
+        - port: {{ . }}
+          protocol: TCP
+    {{- end }}
 {{- end }}

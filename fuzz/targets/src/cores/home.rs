@@ -14,6 +14,8 @@ fn config() -> HomeConfig {
 /// An input that announces clusters with free capacity, each with a different lead.
 fn clusters() -> HomeInput {
     let facts = |(name, lead): (&str, MemberId)| ClusterFacts {
+        carbon: None,
+        taint: None,
         name: samples::cluster(name),
         lead,
         term: samples::term(1, lead),

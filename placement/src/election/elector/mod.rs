@@ -117,6 +117,8 @@ pub enum ElectorInput {
     },
     /// Forecasts, passed to the lead while this member leads.
     Advice(Advice),
+    /// The expected carbon intensity, for the lead.
+    Carbon(codeco_protocol::carbon::CarbonForecast),
     /// The wall clock, for the lead.
     Clock(codeco_protocol::units::WallTime),
     /// Time has passed.
@@ -274,6 +276,10 @@ impl Elector {
             }
             ElectorInput::GossipedElectorate { term, electorate } => {
                 self.handle_gossiped_electorate(now, term, &electorate, out);
+            }
+            ElectorInput::Carbon(forecast) => {
+                lead_ticked = true;
+                self.feed_lead(now, vec![LeadInput::Carbon(forecast)], out);
             }
             ElectorInput::Advice(advice) => {
                 lead_ticked = true;

@@ -27,12 +27,12 @@ impl WallClock {
     }
 
     /// Returns the wall time of the latest pass; `None` before the first reading.
-    fn now(&self) -> Option<WallTime> {
+    pub(in crate::home) fn now(&self) -> Option<WallTime> {
         self.at(self.last_pass)
     }
 
     /// Returns the wall time of a moment that is not before the last reading.
-    pub(super) fn at(&self, moment: BootTime) -> Option<WallTime> {
+    pub(in crate::home) fn at(&self, moment: BootTime) -> Option<WallTime> {
         self.reading.map(|(then, wall)| WallTime(wall.0.saturating_add(moment.since(then).0 / 1_000)))
     }
 }

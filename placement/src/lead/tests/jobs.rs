@@ -76,6 +76,31 @@ fn scheduled_job_runs_on_time_and_makes_up_missed_runs_once() {
 }
 
 #[test]
+fn scheduled_job_waits_for_cleaner_electricity_until_its_deadline() {
+    let mut harness = Harness::with_nodes();
+    let set_hour =
+        |harness: &mut Harness, hour: u64| harness.feed(LeadInput::Clock(WallTime(hour * 3_600_000)));
+    set_hour(&mut harness, 0);
+    let mut offer = job_offer(&harness, 1, Some("0 1 * * *"));
+    if let M::Offer { spec, .. } = &mut offer {
+        spec.containers[0]
+            .env
+            .push(("CODECO_START_WITHIN_US".into(), Micros::from_secs(2 * 3_600).0.to_string()));
+    }
+    harness.receive(HOME, offer);
+    let values = vec![500, 500, 400, 300, 100];
+    let forecast = codeco_protocol::carbon::CarbonForecast {
+        start: WallTime(0),
+        step_ms: 3_600_000,
+        values,
+        error: None,
+    };
+    harness.feed(LeadInput::Carbon(forecast));
+    let starts = [1, 2, 3].map(|hour| find_reserve(&set_hour(&mut harness, hour)).is_some());
+    assert_eq!(starts, [false, false, true]);
+}
+
+#[test]
 fn successor_of_a_lost_copy_keeps_its_version_until_the_home_allows_an_update() {
     let mut harness = Harness::with_nodes();
     let (node, token) = harness.place_replica(PartitionPolicy::Autonomous);

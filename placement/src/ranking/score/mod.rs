@@ -16,12 +16,12 @@ use codeco_protocol::messages::{FilterReason, Profile};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Micros, MilliWatts};
 
-use crate::ranking::advice;
 use crate::ranking::advice::Outlook;
 use crate::ranking::delay::Delay;
 use crate::ranking::feasibility::shortages;
 pub use crate::ranking::score_scale::SAFETY_SHARE;
 use crate::ranking::score_scale::{ScoreScale, delay_in_limits};
+use crate::ranking::{advice, carbon, packing};
 
 /// The delay limit assumed in the score for a channel that states none.
 pub const DELAY_REFERENCE: Micros = Micros::from_millis(100);
@@ -57,6 +57,8 @@ pub struct Site {
     pub expected_power: Option<MilliWatts>,
     /// The replica's hourly cost there, if known, in thousandths of the operator's currency unit.
     pub cost: Option<u64>,
+    /// The carbon intensity of a cluster's electricity now, in g/kWh.
+    pub carbon: Option<u16>,
 }
 
 impl Site {
@@ -251,7 +253,10 @@ fn rank_by(
     scale: Option<&ScoreScale>,
 ) -> Ranking {
     let mut weights = score_weights.weights();
+    // Index 4 is `energy`; its typical value is zero if no node knows its power.
+    let typical_power = scale.map(|scale| scale.parts[4]).filter(|watts| *watts > 0.0);
     if scale.is_some() {
+        weights[0] = packing::load_weight(score_weights.profile, typical_power.is_some(), weights[0]);
         // `room` (index 1) is future load, so it has the weight of `load` (index 0).
         weights[1] = weights[0];
     }
@@ -275,6 +280,10 @@ fn rank_by(
     let partner_counts: Vec<f64> = sites.iter().map(|site| site.partners.len() as f64).collect();
     score(&mut candidates, &raw_values, &partner_counts, &weights, scale);
     note_estimates(&mut candidates, sites);
+    carbon::add(&mut candidates, sites, score_weights.profile);
+    if let Some(typical) = typical_power.filter(|_| score_weights.profile == Profile::Greenness) {
+        packing::add(&mut candidates, sites, wanted, typical);
+    }
     advice::add(&mut candidates, sites, wanted, score_weights.profile);
     candidates.sort_by(|a, b| {
         (a.filter_reason.is_some(), a.total, &a.name)

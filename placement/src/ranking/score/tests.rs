@@ -8,6 +8,7 @@ use super::*;
 /// Returns a site (a node or cluster) of 1,000 millicores, of which `free` are free.
 pub(crate) fn site(name: &str, free: u64) -> Site {
     Site {
+        carbon: None,
         name: name.into(),
         id: MemberId(1),
         capacity: Resources::new(MilliCpu(1_000), Bytes(1_000)),

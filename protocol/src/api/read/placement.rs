@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::path::Path;
 use super::rollout::read_rollout;
 use super::{Fields, Node, Report, nearest};
-use crate::api::classes::{Each, Partition, Restart};
+use crate::api::classes::{Each, Partition, Profile, Restart};
 use crate::api::manifest::{AppSpec, ServiceSpec};
 use crate::api::placement::{
     DisruptionBudget, Placement, PlacementRules, REPLICAS_DEFAULT, REPLICAS_PER_APP_MAX,
@@ -19,12 +19,15 @@ use crate::settings::Values;
 use crate::units::Micros;
 
 /// The fields allowed both for all services and for a single one.
-const RULES: [&str; 14] = [
+const RULES: [&str; 17] = [
     "replicas",
     "each",
     "values",
     "schedule",
     "minReady",
+    "startWithin",
+    "followCarbon",
+    "ocmPlacement",
     "clusterSelector",
     "nodeSelector",
     "residency",
@@ -67,6 +70,9 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         values: fields.get("values").and_then(|node| read_values(&node)),
         schedule: fields.non_empty("schedule").and_then(|node| read_schedule(&node)),
         min_ready: fields.quantity::<Micros>("minReady"),
+        start_within: fields.non_empty("startWithin").and_then(|node| read_positive_duration(&node)),
+        follow_carbon: fields.get("followCarbon").and_then(|node| read_switch(&node)),
+        ocm_placement: fields.non_empty("ocmPlacement").and_then(|node| node.name()),
         cluster_selector: read_selector(fields, "clusterSelector"),
         node_selector: read_selector(fields, "nodeSelector"),
         residency: fields.get("residency").map(|node| read_residency(&node)),
@@ -77,6 +83,13 @@ fn read_rules(fields: &Fields<'_>) -> PlacementRules {
         cold_start: fields.choice("coldStart"),
         disruption_budget: fields.get("disruptionBudget").and_then(|node| read_budget(&node)),
     }
+}
+
+fn read_switch(node: &Node<'_>) -> Option<bool> {
+    if !node.value.is_boolean() {
+        node.report_expected("true or false");
+    }
+    node.value.as_bool()
 }
 
 fn read_schedule(node: &Node<'_>) -> Option<String> {
@@ -197,6 +210,11 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
             report.add(&path.key("disruptionBudget").key("maxUnavailable"), "0", expected, None);
         }
         check_schedule_and_each(report, &path, service, &rules);
+        check_shifting(report, &path, spec, service, &rules);
+        if rules.ocm_placement.is_some() && placement.adopt_after.is_some() {
+            let expected = "no adoptAfter: only a hub knows the decisions of a Placement";
+            report.add(&path.key("ocmPlacement"), "an application that an agent may adopt", expected, None);
+        }
         for (label, wanted) in rules.node_selector.iter().flatten() {
             if let Some(other) = service.pod_spec.node_selector.get(label).filter(|other| *other != wanted) {
                 let expected =
@@ -204,6 +222,45 @@ pub(super) fn check_placement(fields: &Fields<'_>, spec: &AppSpec) {
                 report.add(&path.key("nodeSelector").key(label), format!("{wanted:?}"), expected, None);
             }
         }
+    }
+}
+
+/// Reports a service that `startWithin` or `followCarbon` cannot apply to.
+fn check_shifting(
+    report: &Report,
+    path: &Path,
+    spec: &AppSpec,
+    service: &ServiceSpec,
+    rules: &PlacementRules,
+) {
+    let name = &service.service_name;
+    let is_job = !matches!(service.pod_spec.restart_policy, None | Some(Restart::Always));
+    let policy = rules.partition_policy.unwrap_or_else(|| service.pod_spec.partition_default());
+    let (waits, follows) = (rules.start_within.is_some(), rules.follow_carbon == Some(true));
+    let is_green = spec.performance_profile == Some(Profile::Greenness);
+    let never_stops = rules.disruption_budget.is_some_and(|budget| budget.max_unavailable == Some(0));
+    // Each row: true for a conflict, the field, the finding, and the remedy.
+    let conflicts = [
+        (waits && !is_green, "startWithin", "another profile", "performanceProfile: Greenness"),
+        (waits && !is_job, "startWithin", "no job", "restartPolicy OnFailure or Never in its pod spec"),
+        (follows && !is_green, "followCarbon", "another profile", "performanceProfile: Greenness"),
+        (follows && is_job, "followCarbon", "a job", "startWithin: a job that moves would begin anew"),
+        (follows && rules.each.is_some(), "followCarbon", "each", "replicas: pinned copies cannot move"),
+        (
+            follows && policy == Partition::Fence,
+            "followCarbon",
+            "the policy fence",
+            "partitionPolicy: autonomous",
+        ),
+        (
+            follows && never_stops,
+            "followCarbon",
+            "maxUnavailable 0",
+            "1 or more: a copy stops before it moves",
+        ),
+    ];
+    for (_, field, found, expected) in conflicts.into_iter().filter(|(conflicts, ..)| *conflicts) {
+        report.add(&path.key(field), format!("{found} for {name}"), expected, None);
     }
 }
 

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Partition, Profile, RolloutView};
+use crate::carbon::Consumption;
 use crate::gossip::EnergySource;
 use crate::ids::{AppName, AppUid, ClusterName, DecisionId, Namespace, NodeName, ServiceName};
 use crate::resources::Resources;
@@ -129,6 +130,22 @@ pub struct EnergyView {
     /// bound.
     #[serde(default)]
     pub unknown_on: Vec<String>,
+    /// Energy and carbon by service.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub services: std::collections::BTreeMap<String, Consumption>,
+    /// Energy and carbon of the last 24 hours, if the hub reads a Prometheus.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_day: Option<Consumption>,
+}
+
+impl EnergyView {
+    /// Returns the sum over all services. Energy of nodes that report no carbon has no intensity.
+    #[must_use]
+    pub fn total(&self) -> Consumption {
+        let accounted: Consumption = self.services.values().copied().sum();
+        let used: MicroJoules = self.used.iter().map(|used| used.microjoules).sum();
+        accounted + Consumption::of(used.saturating_sub(accounted.microjoules), None)
+    }
 }
 
 /// Energy according to one measurement source.

@@ -189,6 +189,25 @@ pub struct DecisionView {
     /// All candidates considered.
     #[serde(default)]
     pub candidates: Vec<Candidate>,
+    /// Expected power and carbon of the replica at the chosen candidate, if its power is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub footprint: Option<Footprint>,
+    /// Under the profile `Greenness`: the same for the candidate that `Latency` would have chosen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub footprint_of_latency: Option<Footprint>,
+}
+
+/// Expected power and carbon of a replica at one candidate, if it uses all the CPU that it requests.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Footprint {
+    /// Cluster or node.
+    pub candidate: String,
+    /// Power.
+    pub watts: f64,
+    /// Carbon dioxide equivalents, for a cluster whose intensity is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grams_per_hour: Option<f64>,
 }
 
 /// A score that is not the sum of its parts.
@@ -263,6 +282,8 @@ mod tests {
     fn decision(total: Option<f64>, parts: Vec<ScorePart>) -> DecisionView {
         let candidate = Candidate { name: "n1".to_owned(), total, parts, filtered_by: None, bid: None };
         DecisionView {
+            footprint: None,
+            footprint_of_latency: None,
             id: DecisionId(1),
             at: WallTime(0),
             level: DecisionLevel::Node,

@@ -172,8 +172,30 @@ pub struct ClusterView {
     /// Labels, as its lead publishes them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// Energy and carbon, if any of its nodes knows them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub energy: Option<ClusterEnergy>,
+    /// Carbon intensity of its electricity in g/kWh, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carbon_intensity: Option<u16>,
     /// Age of this view.
     pub age_ms: u64,
+}
+
+/// Energy and carbon of a cluster's present nodes, since each began metering.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterEnergy {
+    /// The sum over the nodes.
+    pub total: crate::carbon::Consumption,
+    /// The part of the applications.
+    pub applications: crate::carbon::Consumption,
+    /// The rest: idle power, and work that is not CODECO's.
+    pub idle: crate::carbon::Consumption,
+    /// Number of nodes whose energy is estimated from their load.
+    pub nodes_estimated: u32,
+    /// Number of nodes whose energy is unknown. If there are any, the sums are lower bounds.
+    pub nodes_unknown: u32,
 }
 
 /// Severity of an event.

@@ -23,14 +23,14 @@ pub use app::{
 };
 pub use certs::{CaView, CertState, CertView, RevokedView};
 pub use decision::{
-    AGE_UNKNOWN, Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, InputAge, ScorePart,
-    SumError,
+    AGE_UNKNOWN, Bid, BidAnswer, Candidate, DecisionLevel, DecisionView, FilterCount, Footprint, InputAge,
+    ScorePart, SumError,
 };
 pub use difference::{DIFFERENCES_MAX, Difference, RevisionView, differences};
 pub use doctor::{CheckUp, CheckView, DoctorView, Verdict};
 pub use fleet::{
-    ActorState, ActorView, ClusterStatus, ClusterView, ElectorateView, EventObject, EventType, EventView,
-    FactSource, FactView, NodeStatus, NodeView, VoterView,
+    ActorState, ActorView, ClusterEnergy, ClusterStatus, ClusterView, ElectorateView, EventObject, EventType,
+    EventView, FactSource, FactView, NodeStatus, NodeView, VoterView,
 };
 pub use line::JsonLine;
 pub use links::{LinkSource, LinkStatus, LinkView};

@@ -1,0 +1,203 @@
+//! The objects that make CODECO an add-on of Open Cluster Management (OCM). OCM's add-on manager renders the
+//! `AddOnTemplate` for each cluster, applies its `AddOnDeploymentConfig`, registers the agents, probes them, and rolls
+//! updates out (open-cluster-management.io/docs/developer-guides/addon, «Build an addon with addon template»).
+
+use codeco_protocol::ocm::{ADDON, BY_MANIFEST_WORK, JOIN_SECRET};
+use serde_json::{Value, json};
+
+pub(super) const GROUP: &str = "addon.open-cluster-management.io";
+const CLUSTERS: &str = "cluster.open-cluster-management.io";
+const WORKS: &str = "work.open-cluster-management.io";
+/// Label of the clusters that get a new version first.
+const CANARY_LABEL: &str = "codeco.he-codeco.eu/canary";
+/// The role that OCM gives each cluster's agents in that cluster's namespace.
+const AGENT_ROLE: &str = "codeco-addon-agent";
+
+/// The choices for the add-on.
+#[derive(Debug, Clone)]
+pub(super) struct AddonSettings {
+    /// Namespace of the hub and of the `Placement`.
+    pub(super) namespace: String,
+    /// The version of `ClusterManagementAddOn` to write.
+    pub(super) version: &'static str,
+    /// An existing `Placement`, in place of one for all clusters.
+    pub(super) placement: Option<String>,
+    /// Failed clusters that stop an update: a number or a percentage.
+    pub(super) max_failures: Value,
+    /// True if agents have a guard, and so may run `fence` replicas.
+    pub(super) guard: bool,
+}
+
+fn cluster_role(name: &str, rules: &[(&str, &[&str], &[&str])]) -> Value {
+    let rule = |(group, resources, verbs): &(&str, &[&str], &[&str])| {
+        let mut rule = json!({ "apiGroups": [group], "resources": resources, "verbs": verbs });
+        if *resources == ["secrets"] {
+            rule["resourceNames"] = json!([JOIN_SECRET]);
+        }
+        rule
+    };
+    json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": { "name": name },
+        "rules": rules.iter().map(rule).collect::<Vec<_>>(),
+    })
+}
+
+/// Returns the rights that the hub needs besides those of its chart.
+pub(super) fn hub_rights(namespace: &str) -> [Value; 2] {
+    let name = "codeco-hub-addon";
+    let rules: [(&str, &[&str], &[&str]); 6] = [
+        (CLUSTERS, &["managedclusters", "placementdecisions"], &["list", "watch"]),
+        (CLUSTERS, &["addonplacementscores"], &["create", "patch"]),
+        (CLUSTERS, &["addonplacementscores/status"], &["patch"]),
+        (GROUP, &["managedclusteraddons"], &["list", "watch"]),
+        (WORKS, &["manifestworks"], &["list", "watch", "create", "patch", "delete"]),
+        ("", &["secrets"], &["get", "create", "patch"]),
+    ];
+    let mut role = cluster_role(name, &rules);
+    // OCM's webhook demands this of the creator of a work (pkg/work/webhook/v1/manifestwork_validating.go).
+    let executes = json!({
+        "apiGroups": [WORKS], "resources": ["manifestworks"], "verbs": ["execute-as"],
+        "resourceNames": ["system:serviceaccount::klusterlet-work-sa"],
+    });
+    role["rules"].as_array_mut().into_iter().for_each(|rules| rules.push(executes.clone()));
+    let binding = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": { "name": name },
+        "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": name },
+        "subjects": [{ "kind": "ServiceAccount", "name": "codeco-hub", "namespace": namespace }],
+    });
+    [role, binding]
+}
+
+fn mark(object: &mut Value, annotation: &str) {
+    object["metadata"]["annotations"][format!("{GROUP}/{annotation}")] = "".into();
+}
+
+/// Makes init containers ordinary ones, because OCM applies registries and resources only to those
+/// (pkg/addon/templateagent/decorator.go).
+fn without_init_containers(pod: &mut Value) {
+    let inits = pod.as_object_mut().and_then(|pod| pod.remove("initContainers")).unwrap_or_default();
+    let mut containers = inits.as_array().cloned().unwrap_or_default();
+    for container in &mut containers {
+        // A sidecar keeps running by itself.
+        if container.as_object_mut().and_then(|fields| fields.remove("restartPolicy")).is_none() {
+            container["args"].as_array_mut().into_iter().for_each(|args| args.push("--stay".into()));
+            container["resources"] =
+                json!({ "requests": { "cpu": "1m", "memory": "4Mi" }, "limits": { "memory": "32Mi" } });
+        }
+    }
+    containers.extend(pod["containers"].as_array().cloned().unwrap_or_default());
+    pod["containers"] = containers.into();
+}
+
+/// Returns the job that holds up the add-on's deletion while `fence` replicas run.
+fn pre_delete_hook(daemon_set: &Value) -> Value {
+    let pod = &daemon_set["spec"]["template"]["spec"];
+    let agent = pod["containers"].as_array().and_then(|all| all.last()).cloned().unwrap_or_default();
+    let container = json!({
+        "name": "hook", "image": agent["image"], "args": ["--pre-delete"],
+        "resources": agent["resources"], "securityContext": agent["securityContext"],
+    });
+    let spec = json!({
+        "serviceAccountName": pod["serviceAccountName"], "automountServiceAccountToken": true, "restartPolicy": "OnFailure",
+        "securityContext": pod["securityContext"], "tolerations": [{ "operator": "Exists" }], "containers": [container],
+    });
+    let mut job = json!({
+        "apiVersion": "batch/v1", "kind": "Job",
+        "metadata": { "name": "codeco-pre-delete", "namespace": daemon_set["metadata"]["namespace"] },
+        "spec": { "template": { "spec": spec } },
+    });
+    mark(&mut job, "addon-pre-delete");
+    job
+}
+
+/// Adapts the objects of the agents' chart to a template.
+fn manifests(mut objects: Vec<Value>, guard: bool) -> Vec<Value> {
+    // The work agent may not make these kinds by default (manifests/klusterlet/managed).
+    let verbs: &[&str] = &["get", "list", "watch", "create", "update", "patch", "delete"];
+    let policies: &[&str] = &["validatingadmissionpolicies", "validatingadmissionpolicybindings"];
+    let mut rights = cluster_role(
+        "codeco-work-agent",
+        &[("", &["resourcequotas"], verbs), ("admissionregistration.k8s.io", policies, verbs)],
+    );
+    rights["metadata"]["labels"] = json!({ "open-cluster-management.io/aggregate-to-work": "true" });
+    mark(&mut rights, "deletion-orphan");
+    let mut hook = None;
+    for object in &mut objects {
+        match object["kind"].as_str().unwrap_or_default() {
+            // The namespace may be shared with other add-ons, and the definition holds the cluster's settings.
+            "Namespace" | "CustomResourceDefinition" => mark(object, "deletion-orphan"),
+            // An `AddOnDeploymentConfig` may choose another namespace.
+            "ValidatingAdmissionPolicy" => {
+                let is_agent =
+                    "request.userInfo.username.matches('^system:serviceaccount:[^:]+:codeco-node-agent$')";
+                object["spec"]["matchConditions"][0]["expression"] = is_agent.into();
+            }
+            // The ports of OCM's hub and of a proxy differ from cluster to cluster.
+            "NetworkPolicy" => object["spec"]["egress"] = json!([{}]),
+            "DaemonSet" => {
+                without_init_containers(&mut object["spec"]["template"]["spec"]);
+                hook = guard.then(|| pre_delete_hook(object));
+            }
+            _ => {}
+        }
+    }
+    [rights].into_iter().chain(objects).chain(hook).collect()
+}
+
+/// Returns a `Placement` of all clusters. It keeps those that are cut off, or OCM would remove their agents.
+fn all_clusters(namespace: &str) -> [Value; 2] {
+    let binding = json!({
+        "apiVersion": format!("{CLUSTERS}/v1beta2"), "kind": "ManagedClusterSetBinding",
+        "metadata": { "name": "global", "namespace": namespace }, "spec": { "clusterSet": "global" },
+    });
+    let with_agents =
+        json!({ "key": BY_MANIFEST_WORK.0, "operator": "NotIn", "values": [BY_MANIFEST_WORK.1] });
+    let canary = json!({ "groupName": "canary", "groupClusterSelector": { "labelSelector": { "matchLabels": { CANARY_LABEL: "true" } } } });
+    let placement = json!({
+        "apiVersion": format!("{CLUSTERS}/v1beta1"), "kind": "Placement", "metadata": { "name": ADDON, "namespace": namespace },
+        "spec": {
+            "predicates": [{ "requiredClusterSelector": { "labelSelector": { "matchExpressions": [with_agents] } } }],
+            "tolerations": [{ "operator": "Exists" }],
+            "decisionStrategy": { "groupStrategy": { "decisionGroups": [canary], "clustersPerDecisionGroup": 50 } },
+        },
+    });
+    [binding, placement]
+}
+
+/// Returns the add-on's objects. `agent` are those of the agents' chart.
+pub(super) fn objects(agent: Vec<Value>, settings: &AddonSettings) -> Vec<Value> {
+    let permission = json!({ "type": "CurrentCluster", "currentCluster": { "clusterRoleName": AGENT_ROLE } });
+    let spec = json!({
+        "addonName": ADDON,
+        "agentSpec": { "workload": { "manifests": manifests(agent, settings.guard) } },
+        "registration": [{ "type": "KubeClient", "kubeClient": { "hubPermissions": [permission] } }],
+    });
+    // OCM rolls out in steps only if the new template has another name.
+    let name = format!("{ADDON}-{:08x}", crc32fast::hash(spec.to_string().as_bytes()));
+    let template = json!({ "apiVersion": format!("{GROUP}/v1alpha1"), "kind": "AddOnTemplate", "metadata": { "name": name }, "spec": spec });
+    let per_group = json!({ "mandatoryDecisionGroups": [{ "groupName": "canary" }], "maxFailures": settings.max_failures, "progressDeadline": "10m" });
+    let placement = json!({
+        "name": settings.placement.as_deref().unwrap_or(ADDON), "namespace": settings.namespace,
+        "rolloutStrategy": { "type": "ProgressivePerGroup", "progressivePerGroup": per_group },
+    });
+    let mut addon = json!({
+        "apiVersion": format!("{GROUP}/{}", settings.version), "kind": "ClusterManagementAddOn",
+        "metadata": { "name": ADDON, "annotations": { format!("{GROUP}/lifecycle"): "addon-manager" } },
+        "spec": {
+            "addOnMeta": { "displayName": "CODECO", "description": "Runs applications on many edge clusters" },
+            "installStrategy": { "type": "Placements", "placements": [placement] },
+        },
+    });
+    if settings.version == "v1alpha1" {
+        addon["spec"]["supportedConfigs"] = json!([
+            { "group": GROUP, "resource": "addontemplates", "defaultConfig": { "name": name } },
+            { "group": GROUP, "resource": "addondeploymentconfigs" },
+        ]);
+    } else {
+        addon["spec"]["defaultConfigs"] =
+            json!([{ "group": GROUP, "resource": "addontemplates", "name": name }]);
+    }
+    let reads_token = cluster_role(AGENT_ROLE, &[("", &["secrets"], &["get"])]);
+    let placement = settings.placement.is_none().then(|| all_clusters(&settings.namespace));
+    [reads_token, template].into_iter().chain(placement.into_iter().flatten()).chain([addon]).collect()
+}

@@ -1,0 +1,124 @@
+//! The hub as an add-on of Open Cluster Management (OCM). OCM's own manager installs and updates the agents from
+//! a template; this module does the rest. While OCM's hub is down, everything here stays as it is.
+//!
+//! | file | concept |
+//! |---|---|
+//! | `api` | OCM's kinds, their watches, and writes with a deadline |
+//! | `clusters` | labels and taints from `ManagedCluster`s and `PlacementDecision`s |
+//! | `tokens` | a join token for each cluster |
+//! | `scores` | an `AddOnPlacementScore` for each cluster |
+//! | `works`, `workload` | applications as `ManifestWork`s, for clusters without agents |
+
+mod api;
+mod clusters;
+mod scores;
+mod tokens;
+mod workload;
+mod works;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_actors::acm::clusters::cluster_facts;
+use codeco_actors::acm::fleet::Fleet;
+use codeco_actors::acm::home::HomeRef;
+use codeco_actors::clock::boot_now;
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::kubernetes::lease::LeaseExpiry;
+use codeco_actors::process::Member;
+use codeco_protocol::api::EventType;
+use kube::Client;
+
+use api::Watches;
+use clusters::Labels;
+pub(crate) use works::{Deliveries, Delivery};
+
+/// Interval between rounds. They read only memory unless something has changed.
+const ROUND_EVERY: Duration = Duration::from_secs(2);
+/// Time for which a hub without saved labels waits for OCM's at its start.
+const FIRST_LIST_MAX: Duration = Duration::from_secs(30);
+
+/// The add-on's view of OCM.
+pub(crate) struct Addon {
+    client: Client,
+    member: Arc<Member>,
+    watches: Watches,
+    labels: Labels,
+}
+
+/// Gives the member the labels that it saved. It must have them before its home decides: a missing label would
+/// end the replicas that are pinned by it. So they are loaded even if the add-on is off.
+///
+/// # Errors
+/// The file, and the reason.
+pub(crate) fn restore_labels(member: &Member) -> Result<bool, String> {
+    let saved = clusters::load(&member.state)?;
+    Ok(saved.map(|saved| member.shared_state.managed_clusters.set(saved)).is_some())
+}
+
+impl Addon {
+    /// Starts the watches. Without saved labels, waits for OCM's.
+    ///
+    /// # Errors
+    /// OCM's objects cannot be listed in time.
+    pub(crate) async fn start(client: Client, member: Arc<Member>, has_labels: bool) -> Result<Self, String> {
+        let mut addon = Self { watches: Watches::start(&client), client, member, labels: Labels::default() };
+        if !has_labels {
+            addon.watches.wait_until_listed(FIRST_LIST_MAX).await?;
+            addon.update_labels()?;
+        }
+        Ok(addon)
+    }
+
+    fn update_labels(&mut self) -> Result<(), String> {
+        let shared_state = &self.member.shared_state;
+        let known = cluster_facts(shared_state, boot_now());
+        let reachable = known.into_iter().filter(|facts| facts.reachable).map(|facts| facts.name).collect();
+        let before = shared_state.managed_clusters.get();
+        let objects = (&self.watches.clusters.all()[..], &self.watches.decisions.all()[..]);
+        let after = self.labels.next(boot_now(), &before, objects, &reachable);
+        if after != *before || !clusters::is_saved(&self.member.state) {
+            // A replica may be pinned by a new label at once, so the label must outlast a crash.
+            clusters::save(&self.member.state, &after)?;
+            shared_state.managed_clusters.set(after);
+            shared_state.notify_fleet_change();
+        }
+        Ok(())
+    }
+
+    /// Serves for as long as the process lives. Of several hubs, the holder of the Lease writes tokens and scores,
+    /// and each delivers its own applications.
+    pub(crate) async fn serve(
+        mut self,
+        fleet: Arc<dyn Fleet>,
+        home: HomeRef,
+        lease: LeaseExpiry,
+        deliveries: Deliveries,
+    ) {
+        let mut tokens = tokens::Tokens::default();
+        let mut scores = scores::Scores::default();
+        let mut works = works::Works::new(deliveries);
+        let mut reported = Vec::new();
+        loop {
+            if self.watches.are_listed() {
+                let mut problems = Vec::from_iter(self.update_labels().err());
+                if lease.borrow().is_some_and(|until| boot_now() < until) {
+                    problems.extend(tokens.renew(&self, fleet.as_ref()).await.err());
+                    problems.extend(scores.publish(&self).await.err());
+                }
+                problems.extend(works.deliver(&self, &home).await.err());
+                for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
+                    self.member.events.record(NewEvent {
+                        kind: EventType::Warning,
+                        reason: "AddonFailed",
+                        object_kind: "Member",
+                        object: self.member.name.clone(),
+                        message: problem.clone(),
+                    });
+                }
+                reported = problems;
+            }
+            tokio::time::sleep(ROUND_EVERY).await;
+        }
+    }
+}

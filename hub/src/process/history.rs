@@ -1,0 +1,67 @@
+//! The hub's reading of a Prometheus: past load for the learner once, and the last day of applications
+//! regularly. Nothing waits for it, and nothing is decided by it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use codeco_actors::clock::wall_now;
+use codeco_actors::evidence::NewEvent;
+use codeco_actors::monitoring::Server;
+use codeco_actors::process::Member;
+use codeco_actors::supervision::ChildRef;
+use codeco_protocol::api::EventType;
+
+use super::HubConfig;
+use crate::learner::{LearnerMessage, read_past_load};
+
+/// Bounds on the time between two readings, which is otherwise a load step.
+const READ_EVERY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
+
+/// Reads for as long as the process lives.
+pub(super) async fn keep_reading(
+    server: Server,
+    config: HubConfig,
+    member: Arc<Member>,
+    mut learner: Option<ChildRef<LearnerMessage>>,
+) {
+    let selector = config.fleet.map(|fleet| format!("{{fleet=\"{fleet}\"}}")).unwrap_or_default();
+    let record = |kind, reason, message| {
+        member.events.record(NewEvent {
+            kind,
+            reason,
+            object_kind: "Member",
+            object: member.name.clone(),
+            message,
+        });
+    };
+    let mut is_failing = false;
+    loop {
+        let (server, selector, reader) = (server.clone(), selector.clone(), Arc::clone(&member));
+        let wants_past = learner.is_some();
+        let read = tokio::task::spawn_blocking(move || {
+            reader.last_day.read(&server, &selector, wall_now())?;
+            wants_past
+                .then(|| read_past_load(&server, &selector, config.load_step_ms, wall_now()))
+                .transpose()
+        });
+        let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
+        let was_failing = std::mem::replace(&mut is_failing, read.is_err());
+        match read {
+            Ok(Some(past)) => {
+                let (nodes, steps) = (past.len(), past.iter().map(Vec::len).sum::<usize>());
+                // A busy learner gets the next reading.
+                if learner.take_if(|learner| learner.try_send(LearnerMessage::Past(past)).is_ok()).is_some() {
+                    record(
+                        EventType::Normal,
+                        "HistoryRead",
+                        format!("the learner got {steps} past steps of {nodes} nodes"),
+                    );
+                }
+            }
+            Err(problem) if !was_failing => record(EventType::Warning, "HistoryUnread", problem),
+            _ => {}
+        }
+        let step = Duration::from_millis(config.load_step_ms.into());
+        tokio::time::sleep(step.clamp(READ_EVERY.0, READ_EVERY.1)).await;
+    }
+}

@@ -1,0 +1,104 @@
+//! Collects this agent's metrics, for `/metrics` and for remote write.
+
+use std::sync::Arc;
+
+use codeco_actors::acm::api::Refusals;
+use codeco_actors::acm::home::HomeRef;
+use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
+use codeco_actors::acm::serve::refusals_metric;
+use codeco_actors::clock::boot_now;
+use codeco_actors::monitoring::RemoteWrite;
+use codeco_actors::process::{Member, Metric, Samples, catalog, with_external_labels};
+use codeco_actors::supervision::{ChildSpec, Policy};
+use codeco_protocol::gossip::{FULL_LOAD, LoadSeries};
+
+use super::AgentError;
+use super::channels::Carrier;
+use super::energy::Energy;
+use super::options::AgentConfig;
+
+/// The sources of metrics.
+#[derive(Clone)]
+pub(super) struct Exporter {
+    member: Arc<Member>,
+    home: HomeRef,
+    energy: Arc<Energy>,
+    carrier: Arc<Carrier>,
+    fleet: Option<String>,
+    remote_write: Option<Arc<RemoteWrite>>,
+}
+
+impl Exporter {
+    pub(super) fn open(
+        config: &AgentConfig,
+        member: &Arc<Member>,
+        home: HomeRef,
+        energy: Arc<Energy>,
+        carrier: Arc<Carrier>,
+    ) -> Result<Self, AgentError> {
+        let cluster = member.shared_state.own.cluster().map(ToString::to_string).unwrap_or_default();
+        let labels = [("cluster".to_owned(), cluster), ("member".to_owned(), member.name.clone())];
+        let folder = config.state.join("samples");
+        let opened =
+            config.remote_write.clone().map(|config| RemoteWrite::open(config, &folder, labels.into()));
+        let unusable = |error: std::io::Error| AgentError::State {
+            path: folder.display().to_string(),
+            detail: error.to_string(),
+        };
+        let remote_write = opened.transpose().map_err(unusable)?;
+        Ok(Self {
+            member: Arc::clone(member),
+            home,
+            energy,
+            carrier,
+            fleet: config.fleet.clone(),
+            remote_write,
+        })
+    }
+
+    /// Returns the actors of remote write, if it is on.
+    pub(super) fn children(&self, policy: Policy) -> impl Iterator<Item = ChildSpec> {
+        self.remote_write
+            .iter()
+            .flat_map(move |writer| writer.children(&self.member, self.samples(None), policy))
+    }
+
+    /// Returns the function that collects all metrics.
+    pub(super) fn samples(&self, refusals: Option<Arc<Refusals>>) -> Samples {
+        let (sources, runtime) = (self.clone(), tokio::runtime::Handle::current());
+        let samples = Arc::new(move || {
+            let Self { member, home, energy, carrier, remote_write, .. } = &sources;
+            let mut metrics = member.metrics();
+            metrics.extend(energy.metrics());
+            metrics.extend(carrier.metrics());
+            metrics.extend(cluster_metrics(member));
+            metrics.extend(app_metrics(&runtime, home));
+            metrics.push(member.duplicates.metric());
+            metrics.extend(refusals.as_deref().map(refusals_metric));
+            metrics.extend(node_metrics(member));
+            metrics.extend(remote_write.iter().flat_map(|writer| writer.metrics()));
+            metrics
+        });
+        let cluster = self.member.shared_state.own.cluster().map(ToString::to_string);
+        with_external_labels(samples, self.fleet.clone(), cluster)
+    }
+}
+
+fn node_metrics(member: &Member) -> Vec<Metric> {
+    let Some(facts) = member.fact().node else { return Vec::new() };
+    let last = |(resource, series): (&str, &LoadSeries)| {
+        Some((
+            vec![("resource", resource.to_owned())],
+            f64::from(*series.window.last()?) / f64::from(FULL_LOAD),
+        ))
+    };
+    let view = member.shared_state.own_view(boot_now());
+    let loads = view.load().into_iter().flat_map(|load| [("cpu", &load.cpu), ("memory", &load.memory)]);
+    vec![
+        catalog::NODE_CPU_CORES.value(facts.capacity.cpu.as_f64() / 1e3),
+        catalog::NODE_CPU_FREE_CORES.value(facts.free.cpu.as_f64() / 1e3),
+        catalog::NODE_MEMORY_BYTES.value(facts.capacity.memory.as_f64()),
+        catalog::NODE_MEMORY_FREE_BYTES.value(facts.free.memory.as_f64()),
+        catalog::NODE_LOAD_RATIO.with(loads.filter_map(last).collect()),
+    ]
+}

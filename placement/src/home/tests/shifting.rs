@@ -1,0 +1,99 @@
+//! Tests of waiting for cleaner electricity, of moving to it, and of taints.
+
+use codeco_protocol::carbon::CarbonForecast;
+use codeco_protocol::workload::ContainerSpec;
+
+use super::*;
+
+const HOUR: Micros = Micros::from_secs(3_600);
+
+/// Returns a `Greenness` application with one replica and one setting.
+fn green(setting: &str, value: &str) -> AppSpec {
+    let mut spec = app(1, 100);
+    spec.context.profile = Profile::Greenness;
+    let workload = &mut spec.services[0].spec;
+    workload.partition = PartitionPolicy::Autonomous;
+    workload.containers.push(ContainerSpec {
+        name: "c".into(),
+        image: String::new(),
+        command: vec![],
+        args: vec![],
+        env: vec![(setting.to_owned(), value.to_owned())],
+        working_dir: None,
+        requests: Resources::default(),
+    });
+    spec
+}
+
+/// Returns a home at wall time zero, with the hourly intensities of `EAST` and `WEST`.
+fn with_intensities(hourly: [&[u16]; 2]) -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.feed(HomeInput::Wall(WallTime(0)));
+    let clusters = [EAST, WEST].into_iter().zip(hourly).map(|(lead, values)| {
+        let forecast =
+            CarbonForecast { start: WallTime(0), step_ms: 3_600_000, values: values.to_vec(), error: None };
+        ClusterFacts { carbon: Some(forecast.into()), ..facts(cluster(lead), term(1, lead), true) }
+    });
+    fixture.feed(HomeInput::Clusters(clusters.collect()));
+    fixture
+}
+
+fn asks_for_bids(sent: &[(MemberId, M)]) -> bool {
+    sent.iter().any(|(_, message)| matches!(message, M::BidRequest { .. }))
+}
+
+#[test]
+fn job_waits_for_the_cleanest_hour_within_its_deadline_and_goes_there() {
+    let mut fixture = with_intensities([&[400; 5], &[500, 500, 200, 200, 50]]);
+    assert!(!asks_for_bids(&fixture.apply(green("CODECO_START_WITHIN_US", &(3 * HOUR.0).to_string()))));
+    let waiting = fixture.home.app(AppUid(1)).unwrap().replicas.values().next().unwrap().waiting.clone();
+    assert_eq!(
+        waiting.unwrap(),
+        "waits for cleaner electricity: 400 g/kWh now, 200 at 1970-01-01T02:00:00.000Z"
+    );
+    assert!(!asks_for_bids(&fixture.advance(HOUR)));
+    let asked = fixture.advance(HOUR);
+    fixture.answer_bids(&asked, EAST);
+    assert_eq!(fixture.holder(0), WEST);
+}
+
+/// Returns a home whose copy serves in `EAST`, and its messages five hours later, when `WEST` is cleaner.
+fn five_hours_later(follows: &str) -> (Fixture, Vec<(MemberId, M)>) {
+    let mut fixture = with_intensities([&[[100; 1].as_slice(), &[500; 20]].concat(), &[200; 21]]);
+    let asked = fixture.apply(green("CODECO_FOLLOW_CARBON", follows));
+    fixture.answer_bids(&asked, EAST);
+    fixture.report_accepted(EAST, 0, 1);
+    fixture.advance(Micros::from_secs(61));
+    assert!(!asks_for_bids(&fixture.advance(Micros(2 * HOUR.0))), "a new copy stays for some hours");
+    let sent = [fixture.advance(Micros(3 * HOUR.0)), fixture.advance(Micros::from_secs(2))].concat();
+    (fixture, sent)
+}
+
+#[test]
+fn copy_moves_to_cleaner_electricity_only_if_it_may() {
+    let (mut fixture, asked) = five_hours_later("true");
+    assert_eq!(recalls(&fixture.answer_bids(&asked, EAST)), [0]);
+    assert!(!asks_for_bids(&five_hours_later("false").1));
+}
+
+#[test]
+fn copy_stays_and_rests_if_the_cleaner_cluster_does_not_bid() {
+    let (mut fixture, asked) = five_hours_later("true");
+    assert!(asks_for_bids(&asked));
+    let later: Vec<_> = (0..40).flat_map(|_| fixture.advance(Micros::from_secs(5))).collect();
+    assert!(recalls(&later).is_empty() && !asks_for_bids(&later), "{later:?}");
+    assert!(!fixture.home.progress(AppUid(1), &replica(0).service).is_under_way());
+}
+
+#[test]
+fn tainted_cluster_gets_no_new_replica() {
+    let mut fixture = Fixture::new();
+    let of = |lead, taint: Option<&str>| ClusterFacts {
+        taint: taint.map(str::to_owned),
+        ..facts(cluster(lead), term(1, lead), true)
+    };
+    fixture.feed(HomeInput::Clusters(vec![of(EAST, Some("repair")), of(WEST, None)]));
+    let asked = fixture.apply(app(1, 100));
+    fixture.answer_bids(&asked, EAST);
+    assert_eq!(fixture.holder(0), WEST);
+}

@@ -1,0 +1,160 @@
+//! Carbon on a real fleet: placement by it, waiting, moving, and the accounts.
+
+use std::path::Path;
+
+use codeco_actors::clock::wall_now;
+use codeco_protocol::api::{ClusterView, EventView};
+use codeco_protocol::carbon::Consumption;
+use codeco_tests::{Fleet, FleetShape, Lease, Story, story};
+
+pub(crate) const STORIES: &[Story] =
+    &[story!(greenness_follows_clean_electricity_and_its_accounts_add_up, members: 5)];
+
+fn manifest(name: &str, restart: &str, placement: &str) -> String {
+    format!(
+        "apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {{name: {name}}}
+spec:
+  performanceProfile: Greenness
+  placement: {{{placement}}}
+  codecoapp-msspec:
+  - serviceName: work
+    podspec:
+      restartPolicy: {restart}
+      terminationGracePeriodSeconds: 0
+      containers: [{{name: work, command: [sleep, infinity], resources: {{requests: {{cpu: 500m, memory: 1Mi}}}}}}]
+"
+    )
+}
+
+/// Writes a table as a spreadsheet would: the two clusters' intensities now, and in twelve minutes. Its steps
+/// are so short that a copy may move again after twelve seconds.
+fn write_table(path: &Path, now: [u16; 2], later: [u16; 2]) {
+    let start = wall_now().0 / 1_000 - 60;
+    let rows = (start..start + 1_800).step_by(3).flat_map(|at| {
+        let values = if at < start + 800 { now } else { later };
+        [1, 2].map(|site| format!("{at};Zone-{site};{},0\r\n", values[site - 1]))
+    });
+    std::fs::write(path.with_extension("new"), format!("Time;Zone;gCO2/kWh\r\n{}", rows.collect::<String>()))
+        .unwrap();
+    std::fs::rename(path.with_extension("new"), path).unwrap();
+}
+
+fn await_intensities(fleet: &Fleet, wanted: [u16; 2]) {
+    let known = fleet.until("the hub knows the intensities", |fleet| {
+        let found: Vec<_> =
+            fleet.get::<ClusterView>("clusters").unwrap().iter().map(|it| it.carbon_intensity).collect();
+        if found == wanted.map(Some) { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+    known.unwrap();
+}
+
+fn await_cluster(fleet: &Fleet, app: &str, cluster: &str) {
+    let runs = fleet.until(&format!("{app} runs in {cluster}"), |fleet| {
+        let own: Vec<_> = fleet.replicas().unwrap().into_iter().filter(|it| it.app.as_str() == app).collect();
+        let is_there = own.len() == 1 && own[0].ready && own[0].cluster.as_ref().unwrap().as_str() == cluster;
+        if is_there { Ok(()) } else { Err(format!("{own:?}")) }
+    });
+    runs.unwrap();
+}
+
+fn greenness_follows_clean_electricity_and_its_accounts_add_up() {
+    let folder = codeco_tests::folder("codeco-carbon-").unwrap();
+    let table = folder.path().join("grid.csv");
+    write_table(&table, [600, 200], [600, 50]);
+    let fleet =
+        Fleet::start_placed(FleetShape { clusters: 2, nodes: 2, lease: Lease::Short }, false, |local| {
+            for agent in 0..4 {
+                let zone = format!("zone-{}", agent / 2 + 1);
+                local.add_agent_args(
+                    agent,
+                    ["--carbon-file", table.to_str().unwrap(), "--carbon-zone", &zone],
+                );
+                local.add_agent_args(
+                    agent,
+                    ["--energy-ms", "200", "--power-watts", "40,160", "--cost", "0.05"],
+                );
+            }
+        })
+        .unwrap();
+    let names: Vec<String> =
+        fleet.get::<ClusterView>("clusters").unwrap().iter().map(|it| it.name.to_string()).collect();
+    let (first, second) = (fleet.local.agents()[0].cluster.clone(), fleet.local.agents()[2].cluster.clone());
+    let in_order = |values: [u16; 2]| if names[0] == first { values } else { [values[1], values[0]] };
+    await_intensities(&fleet, in_order([600, 200]));
+    let apply = |name, restart, placement| {
+        let file = fleet.write_manifest(name, &manifest(name, restart, placement)).unwrap();
+        fleet.codeco(&["apply", "-f", &file])
+    };
+    let refusal = apply("wrong", "Always", "startWithin: 2h").unwrap_err().to_string();
+    assert!(refusal.contains("startWithin") && refusal.contains("restartPolicy OnFailure"), "{refusal}");
+    for (name, placement) in [("stays", ""), ("follows", "followCarbon: true")] {
+        apply(name, "Always", placement).unwrap();
+        await_cluster(&fleet, name, &second);
+    }
+    // An eighth of 160 W, at 200 and at 600 g/kWh. `Latency` prefers the emptier cluster.
+    let explanation = fleet.codeco(&["explain", "app/follows"]).unwrap();
+    assert!(
+        explanation.contains("20 W, 4 g/h; 0 W less and 8 g/h less than with the profile Latency"),
+        "{explanation}"
+    );
+    let scores = fleet.codeco(&["explain", "app/follows", "-o", "wide"]).unwrap();
+    assert!(scores.contains(&format!("8 g/h less than in {first}")), "{scores}");
+
+    apply("batch", "OnFailure", "startWithin: 2h").unwrap();
+    let waits = fleet.until("the job says why it waits", |fleet| {
+        let described = fleet.codeco(&["describe", "app/batch"]).unwrap();
+        if described.contains("waits for cleaner electricity: 200 g/kWh now, 50 at") {
+            Ok(())
+        } else {
+            Err(described)
+        }
+    });
+    waits.unwrap();
+
+    let adds_up = fleet.until("applications and idle make up the clusters", |fleet| {
+        let clusters = fleet.get::<ClusterView>("clusters").unwrap();
+        for cluster in &clusters {
+            let energy = cluster.energy.as_ref().ok_or("no energy yet")?;
+            codeco_tests::never(
+                "sums differ",
+                Some(energy).filter(|it| it.total != it.applications + it.idle),
+            );
+            let grams =
+                energy.total.microjoules.joules() / 3.6e6 * f64::from(cluster.carbon_intensity.unwrap());
+            assert!(
+                (energy.total.micrograms.grams() / grams - 1.0).abs() < 0.02 && energy.nodes_estimated == 2,
+                "{cluster:?}"
+            );
+        }
+        let of_clusters: Consumption =
+            clusters.iter().map(|it| it.energy.as_ref().unwrap().applications).sum();
+        let of_apps: Consumption = fleet.apps().unwrap().iter().map(|app| app.energy.total()).sum();
+        if of_apps == of_clusters && of_apps.carbon().is_some() {
+            Ok(())
+        } else {
+            Err(format!("{of_apps:?} {of_clusters:?}"))
+        }
+    });
+    adds_up.unwrap();
+    println!("{}{explanation}", fleet.codeco(&["describe", &format!("cluster/{second}")]).unwrap());
+
+    // A broken table is reported, and the last one stays in force.
+    std::fs::write(&table, "Time;gCO2/kWh\n1793865600;much\n").unwrap();
+    let reported = fleet.until("the broken table is reported", |fleet| {
+        let events = fleet.get::<EventView>("events").unwrap();
+        events
+            .iter()
+            .find(|it| it.message.contains("line 2: found \"much\""))
+            .map(drop)
+            .ok_or_else(String::new)
+    });
+    reported.unwrap();
+    await_intensities(&fleet, in_order([600, 200]));
+
+    write_table(&table, [30, 500], [30, 500]);
+    for (app, cluster) in [("batch", &first), ("follows", &first), ("stays", &second)] {
+        await_cluster(&fleet, app, cluster);
+    }
+}
