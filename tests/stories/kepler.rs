@@ -92,6 +92,6 @@ fn joules_of_each_application_agree_with_a_real_kepler() {
             }
         });
         let (ours, theirs) = agreed.unwrap();
-        println!("{app}: {ours:.3} J, and {theirs:.3} J by Kepler");
+        println!("{app}: {ours:.6} J, and {theirs:.6} J by Kepler");
     }
 }
