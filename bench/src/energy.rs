@@ -101,7 +101,10 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Bo
     );
     let mut report = Report::new("energy", seed, u64::from(options.days), &setting, bars);
     let mut by_policy: Vec<(&'static str, Vec<Totals>)> = Vec::new();
-    for seed in seed..seed + options.rounds {
+    for (done, seed) in (seed..seed + options.rounds).enumerate() {
+        if done % 10 == 0 {
+            eprintln!("{done} of {} fleets are done", options.rounds);
+        }
         let mut fleet = fleet(&results, options.servers, options.boards, seed);
         fleet.is_always_on = options.always_on;
         let days = days(&fleet, options.days, seed);

@@ -220,13 +220,16 @@ fn site_cut_off_for_a_day_and_restarted_loses_no_sample() {
     let more = format!(
         "storage: {{tsdb: {{out_of_order_time_window: 7d}}}}\nremote_write: [{{url: 'http://{receive}/api/v1/receive'}}]\n"
     );
-    let _plain = prometheus(folder, plain, &[plain], &more);
     let options = format!(
         "receive --remote-write.address={receive} --receive.capnproto-address={capnp} --label=receive=\"1\" \
          --tsdb.path={} --tsdb.out-of-order.time-window=7d",
         folder.join("receive").display()
     );
     let (_receive, store) = thanos_part(folder, receive_http, &options);
+    // Thanos Receive 0.42 can crash if a write arrives while it starts.
+    let is_ready = || local::get(receive_http, "/-/ready").ok().filter(|(status, _)| *status == 200);
+    until("Thanos Receive is ready", || is_ready().ok_or_else(String::new)).unwrap();
+    let _plain = prometheus(folder, plain, &[plain], &more);
     let _front = thanos_part(folder, front, &format!("query --endpoint={store}"));
     let mut fleet = Fleet::start(SHAPE).unwrap();
     until("Thanos has present samples", || query_now(front, "up")?.first().map(drop).ok_or_else(String::new))

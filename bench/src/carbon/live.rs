@@ -22,6 +22,8 @@ const HOUR: Duration = Duration::from_secs(3);
 /// Shares of an hour after which the replicas are looked up, and after which finished work is deleted.
 const LOOK_AT: f64 = 0.3;
 const DELETE_AT: f64 = 0.8;
+/// Number of fleets that run at once. They mostly wait.
+const AT_ONCE: usize = 4;
 /// Time between two writes of a register.
 const REGISTER_EVERY: Duration = Duration::from_millis(10);
 
@@ -42,13 +44,15 @@ fn configure(world: &World, folder: &Path, fleet: &mut LocalFleet) -> std::io::R
         std::fs::write(register.with_file_name("name"), "package-0")?;
         std::fs::write(register, "0")?;
         let own = folder.join(node.to_string());
-        std::fs::write(own.join(&fleet.agents()[node].name), "0 0")?;
+        // An unknown load keeps the declared power in force, as in the model. Fitting a line to the readings needs
+        // load and power of the same moments, which a time-lapse cannot give.
+        std::fs::write(own.join(&fleet.agents()[node].name), "0 unknown")?;
         let own = own.display().to_string();
         let pairs = [
             ("--cpu", format!("{}m", server.node.cpu)),
             ("--memory", format!("{}Mi", server.node.memory)),
             ("--power-watts", format!("{:.0},{:.0}", server.curve.idle, server.curve.full)),
-            ("--cost", "0.05".to_owned()),
+            ("--cost", "0".to_owned()),
             ("--rapl", own.clone()),
             ("--load-replay", own),
             ("--carbon-file", folder.join(format!("site-{}", node / NODES_PER_SITE)).display().to_string()),
@@ -133,10 +137,6 @@ fn play_hours(
                 late += f64::from(work.pod.cpu);
             }
         }
-        for (node, cpu) in used.iter().enumerate() {
-            let load = f64::from(*cpu) / f64::from(world.fleet.servers[node].node.cpu);
-            replace(&folder.join(node.to_string()).join(&agents[node].name), &format!("{load} 0"))?;
-        }
         *watts.lock().map_err(|_| "the registers have failed")? =
             used.iter().enumerate().map(|(node, cpu)| world.watts(node, *cpu)).collect();
         wait_until(hour as f64 + DELETE_AT);
@@ -163,7 +163,7 @@ fn metered(testbed: &Testbed, name: &str) -> Result<f64, Error> {
 }
 
 /// Returns the energy and carbon that the agents have counted, scaled to real hours.
-pub(super) fn run(world: &World) -> Result<Outcome, Error> {
+fn run(world: &World) -> Result<Outcome, Error> {
     let files = tempfile::tempdir()?;
     let (clusters, nodes) = (u32::try_from(SITES)?, u32::try_from(NODES_PER_SITE)?);
     let agent_args = ["--energy-ms", "200", "--moves-per-hour", "0"].map(Into::into).to_vec();
@@ -187,4 +187,21 @@ pub(super) fn run(world: &World) -> Result<Outcome, Error> {
     let (grams, scale) = (metered(&testbed, "codeco_node_carbon_grams_total")?, 3_600.0 / HOUR.as_secs_f64());
     testbed.stop()?;
     Ok(Outcome { kilowatt_hours: joules * scale / 3.6e6, kilograms: grams * scale / 1e3, badly_served })
+}
+
+/// Runs each world on a fleet of its own.
+pub(super) fn run_all(worlds: &[World]) -> Result<Vec<Outcome>, Error> {
+    let mut outcomes = Vec::new();
+    for group in worlds.chunks(AT_ONCE) {
+        eprintln!("live fleets: {} of {} are done", outcomes.len(), worlds.len());
+        let results: Vec<_> = std::thread::scope(|scope| {
+            let runs =
+                group.iter().map(|world| scope.spawn(|| run(world).map_err(|error| error.to_string())));
+            runs.collect::<Vec<_>>().into_iter().map(std::thread::ScopedJoinHandle::join).collect()
+        });
+        for result in results {
+            outcomes.push(result.map_err(|_| "a live fleet has panicked")??);
+        }
+    }
+    Ok(outcomes)
 }

@@ -29,7 +29,7 @@ pub(crate) struct Options {
     /// Number of worlds.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(2..=10_000))]
     rounds: u64,
-    /// Number of worlds to run on a real fleet too, in two minutes each.
+    /// Number of worlds to run on real fleets too. Four run at once, for two minutes.
     #[arg(long, default_value_t = 0, conflicts_with = "guessed")]
     live: usize,
     /// Put all sites in one zone, so that only waiting and efficient nodes save carbon.
@@ -95,7 +95,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let setting: String = switches.into_iter().filter_map(|(is_on, text)| is_on.then_some(text)).collect();
     let mut report =
         Report::new("carbon", seed, options.rounds, &format!("3 sites of 3 servers{setting}"), bars);
-    let (mut by_policy, mut lived) = (<[(&str, Vec<Outcome>); 6]>::default(), Vec::new());
+    let (mut by_policy, mut to_live) = (<[(&str, Vec<Outcome>); 6]>::default(), Vec::new());
     for seed in seed..seed + options.rounds {
         let mut world = World::new(&servers, &means, options.one_zone, seed);
         world.fleet.is_always_on = options.always_on;
@@ -104,11 +104,9 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
             results.0 = name;
             results.1.push(model::run(&world, &mut placer));
         }
-        if lived.len() < options.live {
-            eprintln!("live fleet {} of {}", lived.len() + 1, options.live);
-            lived.push(live::run(&world)?);
-        }
+        to_live.extend((to_live.len() < options.live).then_some(world));
     }
+    let lived = live::run_all(&to_live)?;
     let [(_, ours), others @ ..] = &by_policy;
     for (name, theirs) in others {
         let row = |metric, unit, value| Samples {
@@ -148,10 +146,22 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
             });
             let (live, modelled) =
                 (savings(&lived, peaks, figure), savings(&ours[..lived.len()], peaks, figure));
-            let gaps = live.iter().zip(&modelled).map(|(live, modelled)| (live - modelled).abs()).collect();
-            report.add(&row("saved against Peaks, live", "%", live));
-            report.add(&row("saved against Peaks, modelled", "%", modelled));
-            report.against(&row("live, beside the model", "points", gaps), "allowed: 3 points", 3.0);
+            // One different choice changes all later packing, so single worlds scatter around the model.
+            let gaps: Vec<f64> = live.iter().zip(&modelled).map(|(live, modelled)| live - modelled).collect();
+            let (gap, margin) = confidence(&gaps);
+            report.add(&row("saved against Peaks, live, mean", "%", vec![confidence(&live).0]));
+            report.add(&row("saved against Peaks, modelled, mean", "%", vec![confidence(&modelled).0]));
+            report.against(
+                &row("live, beside the model", "points", vec![gap.abs()]),
+                "allowed: 3 points",
+                3.0,
+            );
+            report.add(&row("live, beside the model, margin of 95 %", "points", vec![margin]));
+            report.add(&row(
+                "live, beside the model, each world",
+                "points",
+                gaps.into_iter().map(f64::abs).collect(),
+            ));
         }
         let values = lived.iter().map(|outcome| 1e6 * outcome.badly_served).collect();
         report.add(&Samples { case: "live".into(), metric: "work badly served", unit: "millionths", values });
