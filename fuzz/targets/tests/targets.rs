@@ -105,6 +105,7 @@ tests! {
     arbitrary_guard_messages_are_read_or_refused: "guard_messages";
     arbitrary_manifests_are_read_or_refused: "manifest";
     arbitrary_texts_are_read_or_refused: "texts";
+    arbitrary_tables_of_intensities_are_read_or_refused: "intensities";
     arbitrary_identities_are_read_or_refused: "identity_texts";
     arbitrary_certificates_are_read_or_refused: "certificates";
     arbitrary_private_files_are_read_or_refused: "private_files";

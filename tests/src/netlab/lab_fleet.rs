@@ -11,8 +11,9 @@ use crate::{Fleet, FleetShape, TestError, processes_mentioning};
 
 /// Size of a small disk in KiB: enough for a run without faults.
 const SMALL_DISK_KIB: u32 = 16 << 10;
-/// Path of libfaketime below a library folder on Debian.
-const FAKETIME: &str = "faketime/libfaketime.so.1";
+/// Path of libfaketime below a library folder on Debian. Its variant without `MT` now and then shows the real time
+/// to a program with threads.
+const FAKETIME: &str = "faketime/libfaketimeMT.so.1";
 
 /// The fleet to run, and the agents (by index) that need a special setup.
 #[derive(Debug, Clone)]
