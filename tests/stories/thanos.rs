@@ -1,6 +1,6 @@
 //! Real Prometheus and Thanos: dashboards and history through Thanos Query, and remote write after a cut.
 //!
-//! `CODECO_FIGURES=1` runs the cut with fifty series at the default interval, which takes half an hour.
+//! `CODECO_FIGURES=1` runs the cut with fifty series at the default interval, which takes a quarter of an hour.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -161,7 +161,8 @@ fn installation_asks_the_cluster_first() {
     stage.helm(&["install", "codeco-hub", chart.to_str().unwrap(), "-n", "codeco"]).unwrap();
     for name in ["codeco-node-agent", "codeco-hub"] {
         let policy = object(&stage.cluster, &["-n", "codeco", "networkpolicy", name]);
-        let ports = policy["spec"]["egress"][1]["ports"].as_array().unwrap();
-        assert!(ports.iter().any(|port| port["port"] == 9_443), "{name}: {ports:?}");
+        let rules = policy["spec"]["egress"].as_array().unwrap().iter().filter(|rule| rule["to"].is_null());
+        let mut ports = rules.flat_map(|rule| rule["ports"].as_array().unwrap());
+        assert!(ports.any(|port| port["port"] == 9_443 && port["protocol"] == "TCP"), "{name}: {policy}");
     }
 }
