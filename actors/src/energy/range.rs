@@ -53,9 +53,9 @@ impl PowerRange {
         bin.watts += (power.as_f64() / 1e3 - bin.watts) / bin.count;
     }
 
-    /// Returns idle and full-load power in watts, from a line fitted to the measurements. Assumes a typical
-    /// machine's idle share if the observed loads are too similar.
-    fn fit(&self) -> Option<(f64, f64)> {
+    /// Returns idle and full-load power in watts, from a line fitted to the measurements. If the observed loads
+    /// are too similar for that and `may_guess`, assumes a typical machine's idle share.
+    fn fit(&self, may_guess: bool) -> Option<(f64, f64)> {
         let filled_bins = || self.bins.iter().filter(|bin| bin.count > 0.0);
         let count = filled_bins().map(|_| 1.0).sum::<f64>();
         if count == 0.0 {
@@ -81,20 +81,21 @@ impl PowerRange {
         }
         // The fallback: the line through the mean whose idle power is `IDLE_SHARE` of its full-load power.
         let full = mean_watts / (IDLE_SHARE + (1.0 - IDLE_SHARE) * mean_load);
-        Some((IDLE_SHARE * full, full))
+        may_guess.then_some((IDLE_SHARE * full, full))
     }
 
     /// Returns idle and full-load power for placement. The result stays the same until the estimate moves by
     /// a tenth.
     ///
     /// Counters cover the CPU and memory, but not fans, disks and losses. So if an operator has `declared`
-    /// the whole machine's idle power, the counters supply only the increase under load.
+    /// the whole machine's idle power, the counters supply only the increase under load, and only once it is
+    /// measured: a guess is no better than the declaration.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn estimate(
         &mut self,
         declared: Option<(MilliWatts, MilliWatts)>,
     ) -> Option<(MilliWatts, MilliWatts)> {
-        let (idle, full) = self.fit()?;
+        let (idle, full) = self.fit(declared.is_none()).or(self.published)?;
         let has_moved = |old: f64, now: f64| (old - now).abs() > CHANGE_MIN * old;
         let still_valid =
             self.published.filter(|old_range| !has_moved(old_range.0, idle) && !has_moved(old_range.1, full));
@@ -135,6 +136,15 @@ mod tests {
         range.learn(0.2, watts(40));
         // 40 W at load 0.2 lies on the line from 25 W to 100 W.
         assert_eq!(range.estimate(None), Some((watts(25), watts(100))));
+    }
+
+    #[test]
+    fn guess_does_not_replace_a_declared_range() {
+        let (mut range, declared) = (PowerRange::default(), Some((watts(60), watts(100))));
+        range.learn(0.2, watts(40));
+        assert_eq!(range.estimate(declared), None);
+        range.learn(0.7, watts(90));
+        assert_eq!(range.estimate(declared), Some((watts(60), watts(160))));
     }
 
     #[test]
