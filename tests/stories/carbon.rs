@@ -95,10 +95,7 @@ fn greenness_follows_clean_electricity_and_its_accounts_add_up() {
     }
     // An eighth of 160 W, at 200 and at 600 g/kWh. `Latency` prefers the emptier cluster.
     let explanation = fleet.codeco(&["explain", "app/follows"]).unwrap();
-    assert!(
-        explanation.contains("20 W, 4 g/h; 0 W less and 8 g/h less than with the profile Latency"),
-        "{explanation}"
-    );
+    assert!(explanation.contains("20 W, 4 g/h; 8 g/h less than with the profile Latency"), "{explanation}");
     let scores = fleet.codeco(&["explain", "app/follows", "-o", "wide"]).unwrap();
     assert!(scores.contains(&format!("8 g/h less than in {first}")), "{scores}");
 

@@ -13,14 +13,20 @@ pub(super) fn footprint(footprint: &Footprint) -> String {
     format!("{}{carbon}", measure(footprint.watts, "W"))
 }
 
-/// Formats how far `ours` is below `other`: `5 W more and 8 g/h less`.
+/// Formats how far `ours` is below `other`: `5 W more and 8 g/h less than`, or `as much as`.
 fn difference(ours: &Footprint, other: &Footprint) -> String {
     let text = |saved: f64, unit| {
-        format!("{} {}", measure(saved.abs(), unit), if saved < 0.0 { "more" } else { "less" })
+        let amount = Some(measure(saved.abs(), unit)).filter(|amount| *amount != measure(0.0, unit))?;
+        Some(format!("{amount} {}", if saved < 0.0 { "more" } else { "less" }))
     };
-    let grams = other.grams_per_hour.zip(ours.grams_per_hour).map(|(other, ours)| other - ours);
-    let carbon = grams.map(|saved| format!(" and {}", text(saved, "g/h"))).unwrap_or_default();
-    format!("{}{carbon}", text(other.watts - ours.watts, "W"))
+    let grams =
+        other.grams_per_hour.zip(ours.grams_per_hour).and_then(|(other, ours)| text(other - ours, "g/h"));
+    let differences: Vec<String> = text(other.watts - ours.watts, "W").into_iter().chain(grams).collect();
+    if differences.is_empty() {
+        "as much as".to_owned()
+    } else {
+        format!("{} than", differences.join(" and "))
+    }
 }
 
 fn both_of(decision: &DecisionView) -> Option<(&Footprint, &Footprint)> {
@@ -33,7 +39,7 @@ pub(super) fn saving(decision: &DecisionView) -> Option<String> {
     Some(if ours.candidate == other.candidate {
         "the same choice, so nothing is saved".to_owned()
     } else {
-        format!("{} than in {} ({})", difference(ours, other), other.candidate, footprint(other))
+        format!("{} in {} ({})", difference(ours, other), other.candidate, footprint(other))
     })
 }
 
@@ -66,7 +72,7 @@ pub(super) fn summary(decisions: &[DecisionView]) -> Option<String> {
     let replicas = if by_replica.len() == 1 { "replica" } else { "replicas" };
     (!by_replica.is_empty()).then(|| {
         let (count, expected, saved) = (by_replica.len(), footprint(&ours), difference(&ours, &other));
-        format!("\nexpected for {count} {replicas}: {expected}; {saved} than with the profile Latency\n")
+        format!("\nexpected for {count} {replicas}: {expected}; {saved} with the profile Latency\n")
     })
 }
 
@@ -96,5 +102,13 @@ mod tests {
             "expected for 2 replicas: 40 W, 4 g/h; 5 W less and 8 g/h less than with the profile Latency"
         );
         assert_eq!(summary(&[cluster_decision()]), None);
+    }
+
+    #[test]
+    fn equal_figures_are_not_called_a_saving() {
+        let beside =
+            |other| saving(&choosing(cluster_decision(), 0, [("a", 20.0, Some(2.0)), other])).unwrap();
+        assert_eq!(beside(("b", 20.0, Some(9.0))), "7 g/h less than in b (20 W, 9 g/h)");
+        assert_eq!(beside(("b", 20.0, Some(2.0))), "as much as in b (20 W, 2 g/h)");
     }
 }
