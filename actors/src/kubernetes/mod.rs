@@ -2,6 +2,7 @@
 
 pub mod lease;
 
+use std::path::Path;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, header};
@@ -17,6 +18,8 @@ use kube::runtime::utils::Backoff;
 use kube::{Client, Config};
 use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
+
+use crate::monitoring::authorities;
 
 /// Used instead of a kubeconfig path to select the cluster of this process's own pod.
 const IN_CLUSTER: &str = "in-cluster";
@@ -44,6 +47,18 @@ pub async fn client(source: &str) -> Result<Client, String> {
 /// # Errors
 /// As [`client`].
 pub async fn client_as(program: &'static str, source: &str) -> Result<Client, String> {
+    new_client(program, source, None).await
+}
+
+/// Like `client`. If the way leads through a proxy, the authorities in the file `proxy_ca` are trusted too.
+///
+/// # Errors
+/// As [`client`].
+pub async fn client_behind_proxy(source: &str, proxy_ca: Option<&Path>) -> Result<Client, String> {
+    new_client(USER_AGENT, source, proxy_ca).await
+}
+
+async fn new_client(program: &'static str, source: &str, proxy_ca: Option<&Path>) -> Result<Client, String> {
     let mut config = if source == IN_CLUSTER {
         Config::incluster().map_err(|error| error.to_string())?
     } else {
@@ -54,6 +69,12 @@ pub async fn client_as(program: &'static str, source: &str) -> Result<Client, St
     config.headers.push((header::USER_AGENT, HeaderValue::from_static(program)));
     // Only kube's default client supports proxies, so use it if one is configured.
     if config.proxy_url.is_some() {
+        if let Some(path) = proxy_ca {
+            config
+                .root_cert
+                .get_or_insert_default()
+                .extend(authorities(path)?.iter().map(|der| der.to_vec()));
+        }
         return Client::try_from(config).map_err(|error| error.to_string());
     }
     connect(config)

@@ -16,4 +16,5 @@ mod request;
 mod server;
 
 pub use remote_write::{RemoteWrite, RemoteWriteConfig};
+pub(crate) use server::authorities;
 pub use server::{Access, Series, Server};

@@ -32,6 +32,8 @@ pub struct Access {
     pub ca: Option<PathBuf>,
     /// A bearer token.
     pub token: Option<PathBuf>,
+    /// Further authorities as PEM, trusted while the environment names a proxy.
+    pub proxy_ca: Option<PathBuf>,
 }
 
 /// One server.
@@ -73,6 +75,11 @@ fn read(path: &Path) -> Result<String, String> {
     text::read_file(path, FILE_BYTES_MAX).map_err(|error| format!("{}: {error}", path.display()))
 }
 
+/// Reads the certificates of a PEM file.
+pub(crate) fn authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    Ok(CertificateDer::pem_slice_iter(read(path)?.as_bytes()).filter_map(Result::ok).collect())
+}
+
 fn shortened(complaint: &str) -> String {
     complaint.trim().chars().take(COMPLAINT_MAX).collect()
 }
@@ -100,13 +107,14 @@ impl Server {
     }
 
     fn agent(&self) -> Result<ureq::Agent, String> {
-        let roots: Vec<CertificateDer<'static>> = match &self.access.ca {
+        let mut roots = match &self.access.ca {
             _ if !self.url.starts_with("https") => Vec::new(),
-            Some(path) => {
-                CertificateDer::pem_slice_iter(read(path)?.as_bytes()).filter_map(Result::ok).collect()
-            }
+            Some(path) => authorities(path)?,
             None => rustls_native_certs::load_native_certs().certs,
         };
+        if let Some(path) = self.access.proxy_ca.as_ref().filter(|_| ureq::Proxy::try_from_env().is_some()) {
+            roots.extend(authorities(path)?);
+        }
         if roots.is_empty() && self.url.starts_with("https") {
             return Err(format!(
                 "no authority is known for {}: name a PEM file with --prometheus-ca",

@@ -223,7 +223,11 @@ impl HubOptions {
                 "that of the hub of Open Cluster Management, for --ocm-addon",
             ));
         }
-        let access = Access { ca: self.prometheus_ca.clone(), token: self.prometheus_token_file.clone() };
+        let access = Access {
+            ca: self.prometheus_ca.clone(),
+            token: self.prometheus_token_file.clone(),
+            proxy_ca: None,
+        };
         let state = self.state.clone().unwrap_or_else(|| "/var/lib/codeco/hub".into());
         Ok(HubConfig {
             ca: self.ca.clone().unwrap_or_else(|| state.join("ca")),

@@ -73,9 +73,7 @@ pub(super) async fn enrol(config: &AgentConfig, clock: &TrustClock) -> Result<Cr
     }
     let token = match (&config.join, &config.ocm) {
         (Some(token), _) => token.clone(),
-        (None, Some((kubeconfig, cluster))) => {
-            super::ocm::join_token(kubeconfig, cluster).await.map_err(EnrolError::Ocm)?
-        }
+        (None, Some(hub)) => super::ocm::join_token(hub).await.map_err(EnrolError::Ocm)?,
         (None, None) => return Err(EnrolError::NoToken(certificate_path.display().to_string())),
     };
     let key = if key_path.exists() { MemberKey::load(&key_path)? } else { MemberKey::generate()? };

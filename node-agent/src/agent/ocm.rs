@@ -1,9 +1,10 @@
 //! The agent's part in the add-on of Open Cluster Management (OCM): fetching a join token, and the hook that runs
 //! before the add-on is deleted.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use codeco_actors::kubernetes::client;
+use codeco_actors::kubernetes::{client, client_behind_proxy};
 use codeco_protocol::ocm::JOIN_SECRET;
 use codeco_transport::identity::JoinToken;
 use k8s_openapi::api::core::v1::{Pod, Secret};
@@ -17,27 +18,38 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two requests.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// The agent's access to the hub of Open Cluster Management.
+#[derive(Debug, Clone)]
+pub struct OcmHub {
+    /// Path of the kubeconfig.
+    pub kubeconfig: String,
+    /// Name of this cluster there.
+    pub cluster: String,
+    /// Authorities of a proxy on the way.
+    pub proxy_ca: Option<PathBuf>,
+}
+
 async fn in_time<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
     let answer = tokio::time::timeout(REQUEST_TIMEOUT, request).await.map_err(|_| "no answer in time")?;
     answer.map_err(|error| error.to_string())
 }
 
-async fn read_token(kubeconfig: &str, cluster: &str) -> Result<JoinToken, String> {
+async fn read_token(hub: &OcmHub) -> Result<JoinToken, String> {
     // The kubeconfig is read each time, because OCM fills it in only after the registration.
-    let secret =
-        in_time(Api::<Secret>::namespaced(client(kubeconfig).await?, cluster).get(JOIN_SECRET)).await?;
+    let client = client_behind_proxy(&hub.kubeconfig, hub.proxy_ca.as_deref()).await?;
+    let secret = in_time(Api::<Secret>::namespaced(client, &hub.cluster).get(JOIN_SECRET)).await?;
     let bytes = secret.data.unwrap_or_default().remove("token").ok_or("it has no key `token`")?.0;
     String::from_utf8_lossy(&bytes).parse().map_err(|error| format!("{error}"))
 }
 
 /// Fetches the cluster's join token from OCM's hub.
-pub(super) async fn join_token(kubeconfig: &str, cluster: &str) -> Result<JoinToken, String> {
+pub(super) async fn join_token(hub: &OcmHub) -> Result<JoinToken, String> {
     let deadline = tokio::time::Instant::now() + JOIN_DEADLINE;
     loop {
-        match read_token(kubeconfig, cluster).await {
+        match read_token(hub).await {
             Ok(token) => return Ok(token),
             Err(why) if tokio::time::Instant::now() > deadline => {
-                return Err(format!("{cluster}/{JOIN_SECRET}: {why}"));
+                return Err(format!("{}/{JOIN_SECRET}: {why}", hub.cluster));
             }
             Err(why) => tracing::warn!(why, "no join token yet; trying again"),
         }

@@ -1,5 +1,11 @@
 //! The story plays OCM's controllers. The work agent's rules are those of `work/v1/types.go` in OCM's module.
 
+use std::io::{BufRead as _, BufReader, Write as _, copy};
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use codeco_protocol::api::{ClusterView, List};
 use codeco_tests::{Daemon, program, until};
 use serde_json::{Value, json};
@@ -115,6 +121,36 @@ fn hook_waits_for_fence_pods(stage: &Stage, manifests: &[Value]) {
     until("the hook ends", || hook.has_succeeded().then_some(()).ok_or_else(String::new)).unwrap();
 }
 
+/// Starts an HTTP proxy that leads to `server` alone, and returns its URL.
+fn proxy_to(server: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
+            let Ok(server) = TcpStream::connect(&server) else { return };
+            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+            for (from, to) in [(&client, &server), (&server, &client)] {
+                let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                std::thread::spawn(move || copy(&mut from, &mut to));
+            }
+        }
+    });
+    url
+}
+
+/// Leads a kubeconfig through a proxy that seems to open TLS: the server's authority is only in the returned bundle.
+fn put_behind_proxy(kubeconfig: &Path) -> PathBuf {
+    let mut config: Value = serde_json::from_slice(&std::fs::read(kubeconfig).unwrap()).unwrap();
+    let cluster = &mut config["clusters"][0]["cluster"];
+    let stranger = rcgen::generate_simple_self_signed(["hub".to_owned()]).unwrap().cert.pem();
+    let bundle = cluster.as_object_mut().unwrap().remove("certificate-authority").unwrap();
+    cluster["certificate-authority-data"] = STANDARD.encode(stranger).into();
+    cluster["proxy-url"] = proxy_to(cluster["server"].as_str().unwrap().replace("https://", "")).into();
+    std::fs::write(kubeconfig, config.to_string()).unwrap();
+    bundle.as_str().unwrap().into()
+}
+
 /// Gives the cluster `open` the add-on, and starts an agent with the rights that OCM would give it.
 fn join_by_secret(stage: &Stage) -> Daemon {
     let (cluster, folder) = (&stage.cluster, stage.folder.path());
@@ -139,9 +175,10 @@ fn join_by_secret(stage: &Stage) -> Daemon {
     let (own, hub) = (stage.addresses.for_pod(1), stage.addresses.for_pod(0));
     let arguments = format!(
         "agent --name n --runtime simulated --state {} --listen {own}:7400 --http {own}:7401 --api none --hub {hub}:7300 \
-         --cpu 4 --memory 4Gi --ocm-kubeconfig {} --ocm-cluster open",
+         --cpu 4 --memory 4Gi --ocm-kubeconfig {} --ocm-cluster open --proxy-ca {}",
         folder.join("open").display(),
-        account.display()
+        account.display(),
+        put_behind_proxy(&account).display()
     );
     Daemon::start(program(), &arguments, &folder.join("agent.log"))
 }

@@ -1,0 +1,373 @@
+//! The agent's configuration: its options, validated and with their defaults.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use codeco_actors::monitoring::{Access, RemoteWriteConfig, Server};
+use codeco_actors::pdlc::evaluator::Learning;
+use codeco_actors::pdlc::sampler::replay_problem;
+use codeco_actors::process::{ConfigError, Hubs, fleet_name, in_family_of};
+use codeco_membership::RingConfig;
+use codeco_membership::sites::{NEIGHBOURS_DEFAULT, NEIGHBOURS_MAX};
+use codeco_placement::lead::MOVES_PER_SECOND;
+use codeco_placement::rules::lease::LeaseConfig;
+use codeco_protocol::api::{Quantity as _, milli_bandwidth_warning};
+use codeco_protocol::demands::NodeTraits;
+use codeco_protocol::ids::{ClusterName, NodeName};
+use codeco_protocol::resources::Resources;
+use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, MilliWatts};
+use codeco_transport::identity::JoinToken;
+
+use super::values::{
+    accept_homes, api, bandwidth, cluster_labels, cost, data_sources, invalid_value, labels, level,
+    load_step_ms, parse_join, power, relays,
+};
+use super::{AgentOptions, RuntimeKind};
+use crate::agent::carbon::CarbonSource;
+use crate::agent::energy::EnergyConfig;
+use crate::agent::host_size::host_size;
+use crate::agent::ocm::OcmHub;
+
+/// Default limit on automatic rebalancing moves per cluster and hour.
+const MOVES_PER_HOUR: u32 = 8;
+/// Default interval between rebalancing checks, in milliseconds.
+const REBALANCE_MS: u64 = 60_000;
+
+/// The validated configuration of the agent.
+#[derive(Debug, Clone)]
+pub struct AgentConfig {
+    /// Folder for the agent's persistent state.
+    pub state: PathBuf,
+    /// Name of this node.
+    pub name: NodeName,
+    /// UDP address.
+    pub listen: SocketAddr,
+    /// TCP address of health and metrics.
+    pub http: SocketAddr,
+    /// TCP address of the API; `None` disables it.
+    pub api: Option<SocketAddr>,
+    /// Address at which clients reach the API, if it is another.
+    pub api_advertise: Option<SocketAddr>,
+    /// The other clusters whose nodes may place applications here; `None` for all.
+    pub accept_homes: Option<Vec<ClusterName>>,
+    /// Time for which the lead awaits a node whose agent has stopped in order.
+    pub restart_grace: Micros,
+    /// UDP addresses of the hubs.
+    pub hubs: Hubs,
+    /// UDP addresses of other agents in this cluster.
+    pub peers: Vec<SocketAddr>,
+    /// Relays to try first.
+    pub relays: Vec<SocketAddr>,
+    /// True if members of other clusters cannot connect to this agent.
+    pub dial_out_only: bool,
+    /// Join token.
+    pub join: Option<JoinToken>,
+    /// Access to OCM's hub, for fetching a join token.
+    pub ocm: Option<OcmHub>,
+    /// True if this process is only the add-on's pre-delete hook.
+    pub is_pre_delete_hook: bool,
+    /// Runtime that runs the replicas.
+    pub runtime: RuntimeKind,
+    /// Kubeconfig of the `kubernetes` runtime.
+    pub kubeconfig: String,
+    /// Socket of the node's container runtime, used by the guard.
+    pub cri_socket: Option<PathBuf>,
+    /// Resources available to replicas.
+    pub capacity: Resources,
+    /// Labels of the node.
+    pub labels: Vec<(String, String)>,
+    /// Data sources at this node.
+    pub data_sources: Vec<(String, String)>,
+    /// Labels of the cluster.
+    pub cluster_labels: Vec<(String, String)>,
+    /// Power when idle and at full load.
+    pub power: Option<(MilliWatts, MilliWatts)>,
+    /// Configuration of energy measurement.
+    pub energy: EnergyConfig,
+    /// Source of the carbon intensity.
+    pub carbon: Option<CarbonSource>,
+    /// Name of the fleet, for labels of metrics.
+    pub fleet: Option<String>,
+    /// Configuration of remote write.
+    pub remote_write: Option<RemoteWriteConfig>,
+    /// Properties that the node declares: security, compliance, portability, cost and link capacity.
+    pub traits: NodeTraits,
+    /// Address of the agent's pod.
+    pub pod_ip: Option<std::net::IpAddr>,
+    /// Capacity of the cluster's uplink.
+    pub uplink: Option<BitsPerSecond>,
+    /// Lease timing.
+    pub lease: LeaseConfig,
+    /// Maximum number of replicas from lost nodes to reschedule per second.
+    pub moves_per_second: u64,
+    /// Maximum number of automatic rebalancing moves per hour.
+    pub moves_per_hour: u32,
+    /// Number of other clusters to stay connected to.
+    pub neighbours: usize,
+    /// Interval between rebalancing checks.
+    pub rebalance_every: Micros,
+    /// True if replicas are stopped when the agent stops.
+    pub stop_workloads_on_exit: bool,
+    /// Failure detection settings.
+    pub membership: RingConfig,
+    /// Load forecasting mode.
+    pub learning: Learning,
+    /// Length of one step of the load history, in milliseconds.
+    pub load_step_ms: u32,
+    /// Load trace to replay instead of measuring.
+    pub load_replay: Option<PathBuf>,
+    /// True if fault injection is allowed.
+    pub faults: bool,
+    /// Offset of the wall clock in seconds, for testing.
+    pub wall_clock_off_by: i64,
+    /// Warnings about values that are probably mistakes. They are not errors, because released versions
+    /// accepted them.
+    pub warnings: Vec<String>,
+}
+
+impl AgentOptions {
+    /// Validates every value and fills in the defaults.
+    ///
+    /// # Errors
+    /// [`ConfigError`] with the option's name, the value found and the expected form.
+    pub fn resolve(&self) -> Result<AgentConfig, ConfigError> {
+        let hostname = || rustix::system::uname().nodename().to_string_lossy().to_lowercase();
+        let name_text = self.name.clone().unwrap_or_else(hostname);
+        let name = NodeName::new(name_text)
+            .map_err(|e| invalid_value("name", &e.found, "an RFC 1123 name with at most 63 characters"))?;
+        let load_replay = self.load_replay.as_ref().map(|folder| folder.join(name.as_str()));
+        let lease_ms = self.lease_ms.unwrap_or(2_000);
+        if !(200..=600_000).contains(&lease_ms) {
+            return Err(invalid_value("lease-ms", &lease_ms.to_string(), "200 to 600000"));
+        }
+        let restart_grace_ms = self.restart_grace_ms.unwrap_or(0);
+        if restart_grace_ms > 600_000 {
+            return Err(invalid_value("restart-grace-ms", &restart_grace_ms.to_string(), "0 to 600000"));
+        }
+        let wall_clock_off_by = self.wall_clock_off_by.unwrap_or(0);
+        if wall_clock_off_by != 0 && !self.faults {
+            let found = wall_clock_off_by.to_string();
+            return Err(invalid_value("wall-clock-off-by", &found, "0, unless --faults allows drills"));
+        }
+        let moves_per_second = self.moves_per_second.unwrap_or(MOVES_PER_SECOND);
+        let moves_per_hour = self.moves_per_hour.unwrap_or(MOVES_PER_HOUR);
+        if moves_per_hour > 100_000 {
+            return Err(invalid_value("moves-per-hour", &moves_per_hour.to_string(), "0 to 100000"));
+        }
+        let neighbours = self.neighbours.unwrap_or(NEIGHBOURS_DEFAULT);
+        if !(2..=NEIGHBOURS_MAX).contains(&neighbours) {
+            return Err(invalid_value(
+                "neighbours",
+                &neighbours.to_string(),
+                &format!("2 to {NEIGHBOURS_MAX}"),
+            ));
+        }
+        let rebalance_ms = self.rebalance_ms.unwrap_or(REBALANCE_MS);
+        if !(100..=86_400_000).contains(&rebalance_ms) {
+            return Err(invalid_value("rebalance-ms", &rebalance_ms.to_string(), "100 to 86400000"));
+        }
+        if !(2..=1_000_000).contains(&moves_per_second) {
+            return Err(invalid_value("moves-per-second", &moves_per_second.to_string(), "2 to 1000000"));
+        }
+        let duration = Micros::from_millis(lease_ms);
+        // The lease's safety margin is a fifth of its duration.
+        let margin = Micros(duration.0 / 5);
+        Ok(AgentConfig {
+            state: self.state.clone().unwrap_or_else(|| "/var/lib/codeco/agent".into()),
+            name,
+            listen: in_family_of(self.pod_ip, self.listen.unwrap_or_else(|| ([0, 0, 0, 0], 7400).into())),
+            http: in_family_of(self.pod_ip, self.http.unwrap_or_else(|| ([127, 0, 0, 1], 7401).into())),
+            api: api(self.api.as_deref())?.map(|api| in_family_of(self.pod_ip, api)),
+            api_advertise: self.api_advertise,
+            restart_grace: Micros::from_millis(restart_grace_ms),
+            accept_homes: accept_homes(&self.accept_homes)?,
+            hubs: Hubs::new(&self.hubs),
+            peers: self.peers.clone(),
+            relays: relays(&self.relays)?,
+            dial_out_only: self.dial_out_only,
+            join: self.join.as_deref().map(parse_join).transpose()?,
+            runtime: self.runtime.unwrap_or(RuntimeKind::Process),
+            kubeconfig: self.kubeconfig.clone().unwrap_or_else(|| "in-cluster".into()),
+            cri_socket: self.cri_socket.clone(),
+            capacity: self.capacity()?,
+            labels: labels("label", &self.labels)?,
+            data_sources: data_sources(&self.data_sources)?,
+            cluster_labels: cluster_labels(&self.cluster_labels)?,
+            power: self.power_watts.as_deref().map(power).transpose()?,
+            energy: self.energy()?,
+            carbon: CarbonSource::of(self, self.server("prometheus", self.prometheus.as_deref())?)?,
+            fleet: fleet_name(self.fleet.as_deref())?,
+            remote_write: self.remote_write()?,
+            ocm: self.ocm()?,
+            is_pre_delete_hook: self.pre_delete,
+            traits: self.traits()?,
+            pod_ip: self.pod_ip,
+            uplink: self.uplink.as_deref().map(|text| bandwidth("uplink", text)).transpose()?,
+            // Clocks may drift by 10,000 parts per million, which is 1%.
+            lease: LeaseConfig { duration, drift_ppm: 10_000, margin },
+            moves_per_second,
+            moves_per_hour,
+            neighbours,
+            rebalance_every: Micros::from_millis(rebalance_ms),
+            stop_workloads_on_exit: self.stop_workloads_on_exit,
+            membership: self.profile.unwrap_or_default().config(),
+            learning: self.learning.unwrap_or_default(),
+            load_step_ms: load_step_ms(self.load_step_ms)?,
+            warnings: self.warnings(load_replay.as_deref()),
+            load_replay,
+            faults: self.faults,
+            wall_clock_off_by,
+        })
+    }
+
+    /// Returns warnings about likely mistakes: `m` (milli) where `M` was meant, and an unusable load trace.
+    fn warnings(&self, load_replay: Option<&Path>) -> Vec<String> {
+        let rates = [("link", &self.link), ("uplink", &self.uplink)];
+        let rates = rates.into_iter().filter_map(|(option, text)| {
+            Some(format!("{option}: {}", milli_bandwidth_warning(text.as_deref()?)?))
+        });
+        let memory = self.memory.as_deref().and_then(|text| text.strip_suffix('m'));
+        let memory =
+            memory.map(|number| format!("memory: m is a thousandth of a byte; did you mean {number}Mi?"));
+        let replay = load_replay
+            .and_then(|file| Some(format!("load-replay: {}: {}", file.display(), replay_problem(file)?)));
+        rates.chain(memory).chain(replay).collect()
+    }
+
+    fn energy(&self) -> Result<EnergyConfig, ConfigError> {
+        if let Some(port) = self.kepler_port.filter(|_| self.runtime != Some(RuntimeKind::Kubernetes)) {
+            let expected = "none without --runtime kubernetes: use --kepler URL";
+            return Err(invalid_value("kepler-port", &port.to_string(), expected));
+        }
+        let energy = EnergyConfig::new(self.kepler.as_deref(), self.rapl.as_deref(), self.energy_ms)?;
+        Ok(EnergyConfig { kepler_port: self.kepler_port, ..energy })
+    }
+
+    fn server(&self, field: &'static str, url: Option<&str>) -> Result<Option<Server>, ConfigError> {
+        let access = Access {
+            ca: self.prometheus_ca.clone(),
+            token: self.prometheus_token_file.clone(),
+            proxy_ca: self.proxy_ca.clone(),
+        };
+        url.map(|url| Server::new(field, url, &access)).transpose()
+    }
+
+    fn remote_write(&self) -> Result<Option<RemoteWriteConfig>, ConfigError> {
+        let Some(server) = self.server("remote-write", self.remote_write.as_deref())? else {
+            return Ok(None);
+        };
+        let (seconds, rate) = (self.remote_write_seconds, self.remote_write_rate);
+        let mut config = RemoteWriteConfig::new(server, &self.remote_write_metrics, seconds, rate)?;
+        config.poll = self.remote_write_poll_ms.map_or(config.poll, |ms| Duration::from_millis(ms.max(1)));
+        Ok(Some(config))
+    }
+
+    fn ocm(&self) -> Result<Option<OcmHub>, ConfigError> {
+        let Some(kubeconfig) = &self.ocm_kubeconfig else { return Ok(None) };
+        let cluster = self.ocm_cluster.clone().unwrap_or_default();
+        ClusterName::new(&cluster)
+            .map_err(|_| invalid_value("ocm-cluster", &cluster, "the name of the ManagedCluster"))?;
+        Ok(Some(OcmHub { kubeconfig: kubeconfig.clone(), cluster, proxy_ca: self.proxy_ca.clone() }))
+    }
+
+    fn traits(&self) -> Result<NodeTraits, ConfigError> {
+        Ok(NodeTraits {
+            security: self.security.as_deref().map(|text| level("security", text)).transpose()?,
+            compliance: self.compliance.as_deref().map(|text| level("compliance", text)).transpose()?,
+            portability: self.portability.as_deref().map(|text| level("portability", text)).transpose()?,
+            cost: self.cost.as_deref().map(cost).transpose()?,
+            link: self.link.as_deref().map(|text| bandwidth("link", text)).transpose()?,
+            // A node is unfenced if it cannot stop copies when its lease expires. This is determined when the
+            // runtime starts.
+            unfenced: false,
+        })
+    }
+
+    fn capacity(&self) -> Result<Resources, ConfigError> {
+        let (host_cpu, host_memory) = host_size();
+        let cpu = match &self.cpu {
+            Some(text) => MilliCpu::parse_quantity(text)
+                .map_err(|e| invalid_value("cpu", &e.found, "a quantity such as 4 or 500m"))?,
+            None => host_cpu,
+        };
+        let memory = match &self.memory {
+            Some(text) => Bytes::parse_quantity(text)
+                .map_err(|e| invalid_value("memory", &e.found, "a quantity such as 8Gi"))?,
+            None => host_memory,
+        };
+        Ok(Resources::new(cpu, memory))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codeco_protocol::demands::Level;
+
+    use super::*;
+
+    #[test]
+    fn hand_written_file_is_parsed_and_its_mistakes_are_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("agent.toml");
+        let read = |text: &str| {
+            // With a byte order mark and a CRLF, as Windows editors write them.
+            std::fs::write(&path, format!("\u{feff}name = 'n'\r\n{text}")).unwrap();
+            AgentOptions { config: Some(path.clone()), ..Default::default() }.layered()
+        };
+        let text =
+            "cpu = 4\ncost = 0.05\nlog = 'debug'\nlink = '100m'\nlabels = ['zone = north', 'rack=2,row=7']";
+        let options = read(text).unwrap();
+        let config = options.resolve().unwrap();
+        // The cost is in thousandths.
+        assert_eq!((config.capacity.cpu, config.traits.cost), (MilliCpu(4_000), Some(50)));
+        assert_eq!(options.log.as_deref(), Some("debug"));
+        let labels = [("zone", "north"), ("rack", "2"), ("row", "7")];
+        assert_eq!(config.labels, labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        assert_eq!(config.warnings, ["link: 100m is 1 bit/s: m is a thousandth; did you mean 100M?"]);
+        assert_eq!(read("hub = ['hub.example:7300']").unwrap().hubs[0].to_string(), "hub.example:7300");
+        let error = read("peer = ['node.example:7400']").unwrap_err().to_string();
+        assert!(error.contains("names of hosts are not looked up"), "{error}");
+    }
+
+    #[test]
+    fn flags_override_the_file_and_invalid_options_are_named() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("agent.toml");
+        std::fs::write(&path, "name = \"from-file\"\ncpu = \"2\"\nlease-ms = 900\n").unwrap();
+        let options =
+            AgentOptions { config: Some(path.clone()), cpu: Some("500m".into()), ..Default::default() };
+        let config = options.layered().unwrap().resolve().unwrap();
+        assert_eq!(config.name.as_str(), "from-file");
+        assert_eq!(config.capacity.cpu, MilliCpu(500));
+        assert_eq!(config.lease.duration, Micros::from_millis(900));
+
+        std::fs::write(&path, "nmae = \"x\"\n").unwrap();
+        let error = options.layered().unwrap_err().to_string();
+        assert!(error.contains("nmae") && error.contains("agent.toml"), "{error}");
+
+        let declared = AgentOptions {
+            security: Some("good".into()),
+            cost: Some("0.05".into()),
+            link: Some("1G".into()),
+            ..Default::default()
+        };
+        let config = declared.resolve().unwrap();
+        assert_eq!(config.traits.security, Some(Level::Good));
+        assert_eq!(config.traits.compliance, None, "unknown, not none");
+        // The cost is in thousandths.
+        assert_eq!((config.traits.cost, config.traits.link), (Some(50), Some(BitsPerSecond(1_000_000_000))));
+        for (bad, option) in [
+            (AgentOptions { security: Some("best".into()), ..Default::default() }, "security"),
+            (AgentOptions { cost: Some("1.2345".into()), ..Default::default() }, "cost"),
+            (AgentOptions { uplink: Some("fast".into()), ..Default::default() }, "uplink"),
+        ] {
+            let error = bad.resolve().unwrap_err().to_string();
+            assert!(error.contains(option), "{error}");
+        }
+
+        let bad = AgentOptions { cpu: Some("lots".into()), ..Default::default() };
+        let error = bad.resolve().unwrap_err().to_string();
+        assert!(error.contains("cpu") && error.contains("lots"), "{error}");
+    }
+}

@@ -1,0 +1,309 @@
+//! Options of the agent: one struct for flags, environment, file and `--print-config`. `config` validates them, with
+//! the parsers in `values`.
+
+mod config;
+mod values;
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use codeco_actors::pdlc::evaluator::Learning;
+use codeco_actors::process::{
+    ConfigError, HubAddress, LogFormat, MembershipProfile, addresses, load_file, parse_address, parse_listen,
+    resolve_options, text_or_number,
+};
+use serde::{Deserialize, Serialize};
+
+pub use config::AgentConfig;
+
+/// Total time for which the agent retries joining.
+pub(super) const JOIN_DEADLINE: Duration = Duration::from_secs(30);
+
+/// The runtime that runs replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum RuntimeKind {
+    /// Simulate replicas without starting anything.
+    Simulated,
+    /// Run each container's command as a process on this machine.
+    Process,
+    /// Run replicas as Kubernetes pods, on the node that has this agent's name.
+    Kubernetes,
+}
+
+/// Options of the node agent. Flags override environment variables, which override the configuration file.
+#[derive(Debug, Clone, Default, PartialEq, Args, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default, rename_all = "kebab-case")]
+pub struct AgentOptions {
+    /// Configuration file (TOML). It can set any of these options.
+    #[arg(long, env = "CODECO_AGENT_CONFIG")]
+    #[serde(skip)]
+    pub config: Option<PathBuf>,
+    /// Print the merged configuration and exit.
+    #[arg(long)]
+    #[serde(skip)]
+    pub print_config: bool,
+    /// Directory for the agent's persistent state [default: /var/lib/codeco/agent].
+    #[arg(long, env = "CODECO_STATE")]
+    pub state: Option<PathBuf>,
+    /// Name of this node within its cluster [default: the host name].
+    #[arg(long, env = "CODECO_NODE_NAME")]
+    pub name: Option<String>,
+    /// UDP address for incoming and outgoing connections [default: 0.0.0.0:7400].
+    #[arg(long, env = "CODECO_LISTEN", value_parser = parse_listen)]
+    pub listen: Option<SocketAddr>,
+    /// Address of this agent's pod. If it is an IPv6 address, `0.0.0.0` in --listen, --http and --api stands for
+    /// `[::]` [default: none].
+    #[arg(long, env = "CODECO_POD_IP", value_name = "IP")]
+    pub pod_ip: Option<IpAddr>,
+    /// TCP address that serves /healthz, /readyz and /metrics [default: 127.0.0.1:7401].
+    #[arg(long, env = "CODECO_HTTP")]
+    pub http: Option<SocketAddr>,
+    /// TCP address that serves the API over TLS, or `none` to disable the API [default: 127.0.0.1:7402].
+    #[arg(long, env = "CODECO_API")]
+    pub api: Option<String>,
+    /// Address at which clients reach the API, if it is not that of --api, as with a port of a pod's node
+    /// [default: that of --api].
+    #[arg(long, env = "CODECO_API_ADVERTISE", value_parser = parse_listen, value_name = "ADDRESS")]
+    pub api_advertise: Option<SocketAddr>,
+    /// Other clusters whose nodes may place applications in this one: `all`, `none`, or their names. Hubs and
+    /// this cluster's own nodes always may. Used while this node is the lead [default: all].
+    #[arg(long, env = "CODECO_ACCEPT_HOMES", value_delimiter = ',', value_name = "CLUSTERS")]
+    pub accept_homes: Vec<String>,
+    /// UDP addresses of the hubs, as HOST:PORT. A name is looked up again whenever its hub does not answer.
+    #[arg(long = "hub", env = "CODECO_HUBS", value_delimiter = ',')]
+    #[serde(alias = "hub")]
+    pub hubs: Vec<HubAddress>,
+    /// UDP addresses of other agents in this cluster, used when no hub is reachable.
+    #[arg(long = "peer", env = "CODECO_PEERS", value_delimiter = ',', value_parser = parse_address)]
+    #[serde(alias = "peer", deserialize_with = "addresses")]
+    pub peers: Vec<SocketAddr>,
+    /// UDP addresses of hubs or leads that relay traffic to members this agent cannot connect to directly.
+    /// They are tried before the agent's own hubs and lead.
+    #[arg(long = "relay", env = "CODECO_RELAYS", value_delimiter = ',', value_parser = parse_address)]
+    #[serde(alias = "relay", deserialize_with = "addresses")]
+    pub relays: Vec<SocketAddr>,
+    /// Declare that members of other clusters cannot connect to this agent, for example behind a NAT. They
+    /// reach it over connections that it has opened, or through a relay.
+    #[arg(long, env = "CODECO_DIAL_OUT_ONLY")]
+    pub dial_out_only: bool,
+    /// Join token. Needed only until the agent has obtained a certificate.
+    #[arg(long, env = "CODECO_JOIN", hide_env_values = true)]
+    #[serde(skip_serializing)]
+    pub join: Option<String>,
+    /// Kubeconfig of the hub of Open Cluster Management. Without --join, the join token is fetched from there
+    /// [default: none].
+    #[arg(long, env = "CODECO_OCM_KUBECONFIG", value_name = "FILE")]
+    pub ocm_kubeconfig: Option<String>,
+    /// Name of this cluster in Open Cluster Management; needed with --ocm-kubeconfig.
+    #[arg(long, env = "CODECO_OCM_CLUSTER", value_name = "NAME")]
+    pub ocm_cluster: Option<String>,
+    /// Instead of running an agent, wait until the cluster runs no `fence` replica: the add-on's pre-delete hook.
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub pre_delete: bool,
+    /// Runtime that runs the replicas [default: process].
+    #[arg(long, env = "CODECO_RUNTIME")]
+    pub runtime: Option<RuntimeKind>,
+    /// Kubeconfig file for the `kubernetes` runtime, or in-cluster to use the credentials of the agent's pod
+    /// [default: in-cluster].
+    #[arg(long, env = "CODECO_KUBECONFIG", value_name = "FILE")]
+    pub kubeconfig: Option<String>,
+    /// Socket of the node's container runtime, such as /run/containerd/containerd.sock. When this node is
+    /// disconnected, the guard uses it to stop pods that must run at most once. Without it, the `kubernetes`
+    /// runtime does not accept such replicas [default: none].
+    #[arg(long, env = "CODECO_CRI_SOCKET", value_name = "FILE")]
+    pub cri_socket: Option<PathBuf>,
+    /// CPU available to replicas, such as 4 or 500m [default: all CPUs of the machine].
+    #[arg(long, env = "CODECO_CPU")]
+    #[serde(deserialize_with = "text_or_number")]
+    pub cpu: Option<String>,
+    /// Memory available to replicas, such as 8Gi [default: all memory of the machine, or the limit of the agent's control group].
+    #[arg(long, env = "CODECO_MEMORY")]
+    #[serde(deserialize_with = "text_or_number")]
+    pub memory: Option<String>,
+    /// Labels of this node, as key=value.
+    #[arg(long = "label", env = "CODECO_LABELS", value_delimiter = ',')]
+    #[serde(alias = "label")]
+    pub labels: Vec<String>,
+    /// Data sources available at this node, as name=value, such as camera-1=rtsp://10.0.0.9/1. Find such
+    /// nodes with `get nodes -l data-source/camera-1`.
+    #[arg(long = "data-source", env = "CODECO_DATA_SOURCES", value_delimiter = ',')]
+    #[serde(alias = "data-source")]
+    pub data_sources: Vec<String>,
+    /// Labels of the cluster, as key=value. Used while this node is the lead.
+    #[arg(long = "cluster-label", env = "CODECO_CLUSTER_LABELS", value_delimiter = ',')]
+    #[serde(alias = "cluster-label")]
+    pub cluster_labels: Vec<String>,
+    /// Power draw of this node when idle and at full load, in watts, such as 60,180.
+    #[arg(long, env = "CODECO_POWER_WATTS")]
+    pub power_watts: Option<String>,
+    /// URL of Kepler's metrics on this node, such as http://10.0.0.7:28282/metrics [default: read the CPU's
+    /// RAPL energy counters or, if that fails, estimate energy from --power-watts].
+    #[arg(long, env = "CODECO_KEPLER", value_name = "URL")]
+    pub kepler: Option<String>,
+    /// Port of Kepler's metrics, such as 28282, for the `kubernetes` runtime. The agent finds Kepler's pod on
+    /// its node, or else asks the node's own address. --kepler takes precedence [default: none].
+    #[arg(long, env = "CODECO_KEPLER_PORT", value_name = "PORT")]
+    pub kepler_port: Option<u16>,
+    /// Directory of the CPU's RAPL energy counters, or `none` to disable them [default: /sys/class/powercap].
+    #[arg(long, env = "CODECO_RAPL", value_name = "FOLDER")]
+    pub rapl: Option<PathBuf>,
+    /// Interval between energy readings, in milliseconds [default: 30000].
+    #[arg(long, env = "CODECO_ENERGY_MS")]
+    pub energy_ms: Option<u64>,
+    /// Carbon intensity of this node's electricity in g/kWh, such as 319 [default: unknown].
+    #[arg(long, env = "CODECO_CARBON_INTENSITY", value_name = "GRAMS")]
+    pub carbon_intensity: Option<u16>,
+    /// Table of carbon intensities by time or zone. It is read again when it changes [default: none].
+    #[arg(long, env = "CODECO_CARBON_FILE", value_name = "FILE")]
+    pub carbon_file: Option<PathBuf>,
+    /// Zone to take from that table [default: the label topology.kubernetes.io/region].
+    #[arg(long, env = "CODECO_CARBON_ZONE", value_name = "ZONE")]
+    pub carbon_zone: Option<String>,
+    /// Query of --prometheus that gives one series: the carbon intensity in g/kWh [default: none].
+    #[arg(long, env = "CODECO_CARBON_QUERY", value_name = "QUERY")]
+    pub carbon_query: Option<String>,
+    /// URL of a Prometheus or Thanos Query, for --carbon-query [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS", value_name = "URL")]
+    pub prometheus: Option<String>,
+    /// PEM file with the authorities of --prometheus and --remote-write [default: the system's].
+    #[arg(long, env = "CODECO_PROMETHEUS_CA", value_name = "FILE")]
+    pub prometheus_ca: Option<PathBuf>,
+    /// File with a bearer token for --prometheus and --remote-write [default: none].
+    #[arg(long, env = "CODECO_PROMETHEUS_TOKEN_FILE", value_name = "FILE")]
+    pub prometheus_token_file: Option<PathBuf>,
+    /// PEM file with the authorities of the proxy in `HTTPS_PROXY`, for --prometheus, --remote-write and
+    /// --ocm-kubeconfig [default: none].
+    // The variable is the one that OCM sets for a `caBundle` (pkg/addon/templateagent/decorator.go).
+    #[arg(long, env = "CA_BUNDLE_FILE_PATH", value_name = "FILE")]
+    pub proxy_ca: Option<PathBuf>,
+    /// Name of the fleet. With it, all metrics get the labels `fleet` and `cluster` [default: none].
+    #[arg(long, env = "CODECO_FLEET", value_name = "NAME")]
+    pub fleet: Option<String>,
+    /// URL to which the lead sends its cluster's samples, also days late, such as
+    /// http://thanos:19291/api/v1/receive [default: none].
+    #[arg(long, env = "CODECO_REMOTE_WRITE", value_name = "URL")]
+    pub remote_write: Option<String>,
+    /// Metrics to send, the most important first; at most 50 series [default: the cluster's nodes, replicas,
+    /// free resources, power and carbon intensity].
+    #[arg(
+        long = "remote-write-metric",
+        env = "CODECO_REMOTE_WRITE_METRICS",
+        value_delimiter = ',',
+        value_name = "NAME"
+    )]
+    #[serde(alias = "remote-write-metric")]
+    pub remote_write_metrics: Vec<String>,
+    /// Seconds between two samples [default: 60].
+    #[arg(long, env = "CODECO_REMOTE_WRITE_SECONDS", value_name = "SECONDS")]
+    pub remote_write_seconds: Option<u64>,
+    /// Bytes a second that the whole cluster may send [default: 1000].
+    #[arg(long, env = "CODECO_REMOTE_WRITE_RATE", value_name = "BYTES")]
+    pub remote_write_rate: Option<u64>,
+    /// Milliseconds between two looks at the wall clock, for tests that make it jump.
+    #[arg(long, hide = true)]
+    pub remote_write_poll_ms: Option<u64>,
+    /// Security level of this node: None, Low, Medium, Good or High [default: not declared].
+    #[arg(long, env = "CODECO_SECURITY")]
+    pub security: Option<String>,
+    /// Compliance level of this node: None, Low, Medium, Good or High [default: not declared].
+    #[arg(long, env = "CODECO_COMPLIANCE")]
+    pub compliance: Option<String>,
+    /// Portability level of this node: None, Low, Medium, Good or High [default: not declared].
+    #[arg(long, env = "CODECO_PORTABILITY")]
+    pub portability: Option<String>,
+    /// Price of one CPU core per hour on this node, such as 0.05. Use the same currency across the fleet
+    /// [default: unknown].
+    #[arg(long, env = "CODECO_COST")]
+    #[serde(deserialize_with = "text_or_number")]
+    pub cost: Option<String>,
+    /// Capacity of this node's link to its cluster's network in bit/s, both directions combined, such as 1G.
+    /// A link of unknown capacity carries no ASSURED channels [default: unknown].
+    #[arg(long, env = "CODECO_LINK")]
+    #[serde(deserialize_with = "text_or_number")]
+    pub link: Option<String>,
+    /// Capacity of the cluster's uplink in bit/s, both directions combined, such as 100M. Give every
+    /// node the same. An uplink of unknown capacity carries no ASSURED channels [default: unknown].
+    #[arg(long, env = "CODECO_UPLINK")]
+    #[serde(deserialize_with = "text_or_number")]
+    pub uplink: Option<String>,
+    /// Duration of a node lease, in milliseconds. If a node and its lead differ, the shorter value applies
+    /// [default: 2000].
+    #[arg(long, env = "CODECO_LEASE_MS")]
+    pub lease_ms: Option<u64>,
+    /// Time in milliseconds for which a node's replicas stay where they are after its agent has stopped in order,
+    /// as for an update. Used while this node is the lead [default: 0, no longer than after a crash].
+    #[arg(long, env = "CODECO_RESTART_GRACE_MS")]
+    pub restart_grace_ms: Option<u64>,
+    /// Maximum number of replicas from lost nodes to reschedule per second. Used while this node is the lead
+    /// [default: 1000].
+    #[arg(long, env = "CODECO_MOVES_PER_SECOND")]
+    pub moves_per_second: Option<u64>,
+    /// Maximum number of replicas per hour that the cluster moves automatically, without downtime, to improve
+    /// placement. With 0, only `codeco rebalance` makes such moves. Used while this node is the lead
+    /// [default: 8].
+    #[arg(long, env = "CODECO_MOVES_PER_HOUR")]
+    pub moves_per_hour: Option<u32>,
+    /// Interval between checks for poorly placed replicas, in milliseconds [default: 60000].
+    #[arg(long, env = "CODECO_REBALANCE_MS")]
+    pub rebalance_ms: Option<u64>,
+    /// Stop all replicas when the agent shuts down gracefully, instead of leaving them running under the
+    /// guard.
+    #[arg(long, env = "CODECO_STOP_WORKLOADS_ON_EXIT")]
+    pub stop_workloads_on_exit: bool,
+    /// Failure detection profile: `lan` detects failures quickly, `metered` uses little bandwidth. Must be
+    /// the same on all members of a cluster [default: lan].
+    #[arg(long, env = "CODECO_PROFILE")]
+    pub profile: Option<MembershipProfile>,
+    /// Number of other clusters to which this node stays connected while it leads or is a home. It also
+    /// connects to those that its applications need [default: 8].
+    #[arg(long, env = "CODECO_NEIGHBOURS")]
+    pub neighbours: Option<usize>,
+    /// Load forecasting mode: `off` disables measuring and forecasting, and `shadow` makes forecasts without
+    /// using them [default: on].
+    #[arg(long, env = "CODECO_LEARNING")]
+    pub learning: Option<Learning>,
+    /// Length of one step of the load history, in milliseconds. Must be a multiple of 60 and the same on all
+    /// members [default: 300000].
+    #[arg(long, env = "CODECO_LOAD_STEP_MS")]
+    pub load_step_ms: Option<u32>,
+    /// Directory of load traces to replay, for simulated nodes. The file named after this node has one line
+    /// per step with its CPU and memory utilization, such as `0.25 0.5` [default: measure the machine's
+    /// load].
+    #[arg(long, env = "CODECO_LOAD_REPLAY")]
+    pub load_replay: Option<PathBuf>,
+    /// The value of `--log` in the configuration file.
+    #[arg(skip)]
+    pub log: Option<String>,
+    /// The value of `--log-format` in the configuration file.
+    #[arg(skip)]
+    pub log_format: Option<LogFormat>,
+    /// Allow fault injection.
+    #[arg(long, env = "CODECO_FAULTS")]
+    pub faults: bool,
+    /// Offset of the wall clock in seconds, for testing. Requires --faults.
+    #[arg(long, env = "CODECO_WALL_CLOCK_OFF_BY", allow_negative_numbers = true, hide = true)]
+    pub wall_clock_off_by: Option<i64>,
+}
+
+impl AgentOptions {
+    /// Reads the configuration file and merges it with flags and environment variables.
+    ///
+    /// # Errors
+    /// [`ConfigError`].
+    pub fn layered(&self) -> Result<Self, ConfigError> {
+        let file = match &self.config {
+            Some(path) => Some((path.as_path(), load_file::<Self>(path)?)),
+            None => None,
+        };
+        // `join` is never serialized, so `resolve_options` would drop it. It is merged by hand.
+        let join = self.join.clone().or_else(|| file.as_ref().and_then(|(_, options)| options.join.clone()));
+        let mut merged = resolve_options(self, file)?;
+        merged.join = join;
+        merged.pre_delete = self.pre_delete;
+        Ok(merged)
+    }
+}
