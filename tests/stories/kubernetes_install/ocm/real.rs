@@ -34,6 +34,15 @@ fn controller(folder: &Path, command: &str, kubeconfig: &Path, more: &str) -> Da
     Daemon::start(ocm_program(program), &arguments, &folder.join(format!("{program}.log")))
 }
 
+/// Starts or stops the signer of client certificates in the hub's cluster.
+fn set_signer(stage: &mut Stage, is_on: bool) {
+    let flags = [("cert", "ca.crt"), ("key", "ca.key")].map(|(kind, name)| {
+        let file = if is_on { stage.folder.path().join(name) } else { PathBuf::new() };
+        format!("--cluster-signing-{kind}-file={}", file.display())
+    });
+    stage.cluster.restart_with(KubernetesComponent::ControllerManager, &flags).unwrap();
+}
+
 /// Gives the hub's cluster a signer of client certificates and OCM's definitions. Returns the conversion webhook.
 fn prepare_hub(stage: &mut Stage) -> Daemon {
     let folder = stage.folder.path().to_owned();
@@ -43,11 +52,10 @@ fn prepare_hub(stage: &mut Stage) -> Daemon {
     };
     let (key, mut signer) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
     signer.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let (ca, key) =
-        (write("ca.crt", &signer.self_signed(&key).unwrap().pem()), write("ca.key", &key.serialize_pem()));
+    let ca = write("ca.crt", &signer.self_signed(&key).unwrap().pem());
+    write("ca.key", &key.serialize_pem());
     stage.cluster.restart_with(KubernetesComponent::ApiServer, &[format!("--client-ca-file={ca}")]).unwrap();
-    let signing = [format!("--cluster-signing-cert-file={ca}"), format!("--cluster-signing-key-file={key}")];
-    stage.cluster.restart_with(KubernetesComponent::ControllerManager, &signing).unwrap();
+    set_signer(stage, true);
     let serving = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     write("tls.crt", &serving.cert.pem());
     write("tls.key", &serving.signing_key.serialize_pem());
@@ -114,10 +122,7 @@ impl Managed {
         kubectl(&self.cluster, &format!("-n {KLUSTERLET} delete secret --all")).unwrap();
         // The folder does not exist at first.
         let _ = std::fs::remove_dir_all(&credentials);
-        let common = format!(
-            "--namespace={KLUSTERLET} --spoke-cluster-name={name} --agent-id={name} --hub-kubeconfig-dir={}",
-            credentials.display()
-        );
+        let common = self.common_options();
         let (bootstrap, driver) = (stage.cluster.kubeconfig(), MANAGED[self.index].1);
         let registers = format!(
             "{common} --bootstrap-kubeconfig={} --addon-kubeclient-registration-auth={driver}",
@@ -127,8 +132,21 @@ impl Managed {
         let available =
             "-o jsonpath={.status.conditions[?(@.type==\"ManagedClusterConditionAvailable\")].status}";
         await_output(&stage.cluster, &format!("get managedcluster {name} {available}"), "True");
-        let works = format!("{common} --workload-source-config={}", credentials.join("kubeconfig").display());
-        self.klusterlet.push(controller(&self.folder, "work agent", &own, &works));
+        self.start_work_agent();
+    }
+
+    fn start_work_agent(&mut self) {
+        let source = self.folder.join("hub-kubeconfig/kubeconfig");
+        let works = format!("{} --workload-source-config={}", self.common_options(), source.display());
+        self.klusterlet.push(controller(&self.folder, "work agent", &self.cluster.kubeconfig(), &works));
+    }
+
+    fn common_options(&self) -> String {
+        let (name, credentials) = (self.name(), self.folder.join("hub-kubeconfig"));
+        format!(
+            "--namespace={KLUSTERLET} --spoke-cluster-name={name} --agent-id={name} --hub-kubeconfig-dir={}",
+            credentials.display()
+        )
     }
 
     fn agent_pods(&self) -> Vec<Value> {
@@ -284,6 +302,31 @@ fn deployment_config_is_honoured(stage: &Stage, managed: &Managed) {
     );
 }
 
+/// A new version reaches the canary first, and the other clusters only when it runs there.
+fn update_waits_for_the_canary(stage: &Stage, managed: &mut [Managed]) {
+    let images = "get daemonsets --all-namespaces -o jsonpath={..image}";
+    kubectl(&stage.cluster, "label managedcluster east codeco.he-codeco.eu/canary=true").unwrap();
+    let canaries = format!(
+        "get placementdecisions -A -l {CLUSTERS}/decision-group-name=canary -o jsonpath={{..clusterName}}"
+    );
+    await_output(&stage.cluster, &canaries, "east");
+    // Without its work agent, the canary cannot finish.
+    managed[0].klusterlet.pop();
+    install(stage, &["--agent-image", "codeco-agent:next"]).unwrap();
+    await_output(&stage.cluster, "-n east get manifestworks -o jsonpath={..image}", ":next");
+    await_output(
+        &stage.cluster,
+        "get clustermanagementaddon codeco -o jsonpath={..message}",
+        "configured addons 1/",
+    );
+    let sent = |name| {
+        kubectl(&stage.cluster, &format!("-n {name} get manifestworks -o jsonpath={{..image}}")).unwrap()
+    };
+    assert_eq!(["north", "west"].map(|name| sent(name).contains(":next")), [false, false]);
+    managed[0].start_work_agent();
+    managed.iter().for_each(|managed| await_output(&managed.cluster, images, ":next"));
+}
+
 /// A cluster without agents gets a service as a `ManifestWork`, keeps it while detached, and loses it with the application.
 fn work_travels(stage: &Stage, managed: &mut Managed) {
     let label = "label managedcluster west codeco.he-codeco.eu/delivery=manifestwork kind=walled";
@@ -319,15 +362,21 @@ pub(super) fn ocm_installs_the_fleet_chooses_by_its_scores_and_stops_no_workload
     let mut controllers = Some(hub_controllers(&stage));
     let mut managed = [0, 1, 2].map(|index| Managed::start(&stage, index));
     managed.iter_mut().for_each(|cluster| cluster.attach(&stage));
+    // The klusterlets have their certificates. The add-on of `west` needs none, and comes up without a signer.
+    set_signer(&mut stage, false);
     let began = Instant::now();
     let mut hub = install_and_start_hub(&stage, &[]);
-    bring_up(&stage, &mut managed);
+    bring_up(&stage, &mut managed[2..]);
+    let of_the_addon = "get csr -l open-cluster-management.io/addon-name=codeco -o";
+    await_output(&stage.cluster, &format!("{of_the_addon} jsonpath={{..type}}"), "Approved");
+    assert_eq!(kubectl(&stage.cluster, &format!("{of_the_addon} jsonpath={{..certificate}}")).unwrap(), "");
+    set_signer(&mut stage, true);
+    bring_up(&stage, &mut managed[..2]);
     println!(
         "three add-ons are available, and their agents ready, {:.0?} after the command began",
         began.elapsed()
     );
-    let requests =
-        kubectl(&stage.cluster, "get csr -l open-cluster-management.io/addon-name=codeco -o name").unwrap();
+    let requests = kubectl(&stage.cluster, &format!("{of_the_addon} name")).unwrap();
     assert!(requests.contains("east") && !requests.contains("west"), "{requests}");
 
     kubectl(&stage.cluster, "create namespace shop").unwrap();
@@ -377,6 +426,8 @@ pub(super) fn ocm_installs_the_fleet_chooses_by_its_scores_and_stops_no_workload
     settled.unwrap();
     assert_eq!(managed.each_ref().map(Managed::workload), running, "no pod is lost or doubled");
 
+    update_waits_for_the_canary(&stage, &mut managed);
+    assert_eq!(managed.each_ref().map(Managed::workload), running);
     kubectl(&stage.cluster, "label managedcluster west kind-").unwrap();
     work_travels(&stage, &mut managed[2]);
     deployment_config_is_honoured(&stage, &managed[0]);
