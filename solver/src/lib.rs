@@ -11,6 +11,7 @@
 
 mod anneal;
 mod checker;
+mod emptying;
 mod moves;
 mod pairwise;
 mod problem;
@@ -25,6 +26,7 @@ mod tests;
 use std::sync::Arc;
 
 pub use checker::{ConstraintViolation, Costs, check};
+pub use emptying::empty_nodes;
 pub use moves::{Move, moves};
 pub use problem::{Balance, Channel, Node, Problem, Replica, Resource, Service};
 pub use repair::repair;

@@ -382,23 +382,9 @@ pub(super) fn step<const W: usize>(state: &mut State<W>, replica: usize, to: usi
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{problem, searched};
-    use super::super::{Node, Replica, Resource, Service, check};
+    use super::super::tests::{problem, replay, searched};
+    use super::super::{Node, Replica, Resource, Service};
     use super::*;
-
-    /// Applies the moves one by one, verifying each with the checker. Returns the cost of each placement.
-    fn replay(problem: &Problem, before: &[u32], moves: &[Move]) -> Vec<u64> {
-        let mut now = before.to_vec();
-        let mut costs = vec![check(problem, before, before).unwrap().total()];
-        for step in moves {
-            let mut next = now.clone();
-            assert_eq!(std::mem::replace(&mut next[step.replica as usize], step.to), step.from);
-            check(problem, &now, &next).unwrap();
-            costs.push(check(problem, before, &next).unwrap().total());
-            now = next;
-        }
-        costs
-    }
 
     #[test]
     fn each_move_keeps_all_rules_and_the_last_one_leads_to_the_least_cost() {

@@ -130,6 +130,20 @@ pub(super) fn searched(problem: &Arc<Problem>, before: &[u32], seed: u64, blocks
     (placement.to_vec(), cost)
 }
 
+/// Applies the moves one by one, verifying each with the checker. Returns the cost of each placement.
+pub(crate) fn replay(problem: &Problem, before: &[u32], moves: &[Move]) -> Vec<u64> {
+    let mut now = before.to_vec();
+    let mut costs = vec![check(problem, before, before).unwrap().total()];
+    for step in moves {
+        let mut next = now.clone();
+        assert_eq!(std::mem::replace(&mut next[step.replica as usize], step.to), step.from);
+        check(problem, &now, &next).unwrap();
+        costs.push(check(problem, before, &next).unwrap().total());
+        now = next;
+    }
+    costs
+}
+
 #[test]
 fn search_keeps_all_rules_and_agrees_with_the_checker() {
     for seed in 0..20 {

@@ -17,7 +17,7 @@ use codeco_protocol::messages::Profile;
 use crate::clock::wall_now;
 
 /// Name and version of the placement policy; changes whenever the decision logic does.
-pub const POLICY: &str = "weighted-parts/2";
+pub const POLICY: &str = "weighted-parts/3";
 
 /// Converts a decision to its API view.
 #[must_use]

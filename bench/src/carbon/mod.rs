@@ -157,11 +157,9 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
                 3.0,
             );
             report.add(&row("live, beside the model, margin of 95 %", "points", vec![margin]));
-            report.add(&row(
-                "live, beside the model, each world",
-                "points",
-                gaps.into_iter().map(f64::abs).collect(),
-            ));
+            let each =
+                row("live, beside the model, each world", "points", gaps.into_iter().map(f64::abs).collect());
+            report.against(&each, "allowed: 3 points", 3.0);
         }
         let values = lived.iter().map(|outcome| 1e6 * outcome.badly_served).collect();
         report.add(&Samples { case: "live".into(), metric: "work badly served", unit: "millionths", values });

@@ -1,11 +1,11 @@
 //! Runs a world hour by hour under one policy. CODECO's choices come from the functions that homes and leads use.
 
 use codeco_actors::energy::Intensity;
-use codeco_placement::ranking::carbon::{cleaner_start, is_worth_moving, stay_ms};
+use codeco_placement::ranking::carbon::{cleaner_start, has_room_to_wait, is_worth_moving, stay_ms};
 use codeco_placement::ranking::score::{Site, rank};
 use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::messages::Profile;
-use codeco_protocol::units::{Micros, WallTime};
+use codeco_protocol::units::{Micros, MilliCpu, WallTime};
 use codeco_workloads::policies::lead::{resources, site};
 use codeco_workloads::policies::{Cluster, Lead, Place, Pod, Policy, State};
 
@@ -85,13 +85,18 @@ impl Home {
         bids.iter().find(|(index, _)| *index as u128 == best).map(|(_, bid)| bid.place)
     }
 
-    fn defers(&self, cluster: &Cluster, work: &Work) -> bool {
-        let has_room = |index: &usize| {
-            cluster.nodes()[nodes_of(*index)].iter().map(|state| state.cpu).sum::<u32>() >= work.pod.cpu
+    /// Returns `true` if a job waits. It then adds its claim to those on each site.
+    fn defers(&self, cluster: &Cluster, work: &Work, claims: &mut [u32; SITES]) -> bool {
+        let free = |site: usize| cluster.nodes()[nodes_of(site)].iter().map(|state| state.cpu).sum::<u32>();
+        let sites: Vec<usize> = (0..SITES).filter(|site| free(*site) >= work.pod.cpu).collect();
+        let forecasts: Vec<_> = sites.iter().map(|site| &self.forecasts[*site]).collect();
+        let may_await = |index: usize| {
+            has_room_to_wait(MilliCpu(claims[sites[index]].into()), MilliCpu(free(sites[index]).into()))
         };
-        let forecasts: Vec<_> = (0..SITES).filter(has_room).map(|index| &self.forecasts[index]).collect();
         let limit = (time_of(work.arrives), Micros::from_secs(WAIT_HOURS * 3_600));
-        work.is_job && work.is_flexible && cleaner_start(&forecasts, self.now, limit).is_some()
+        let start =
+            cleaner_start(&forecasts, may_await, self.now, limit).filter(|_| work.is_job && work.is_flexible);
+        start.inspect(|start| claims[sites[start.index]] += work.pod.cpu).is_some()
     }
 
     /// Moves a flexible service if that is worth it. Returns `true` if it has moved.
@@ -136,10 +141,11 @@ pub(super) fn run(world: &World, placer: &mut Placer) -> Outcome {
             Placer::Other(_) => (None, false),
         };
         waiting.extend(world.work.iter().filter(|work| work.arrives == hour));
+        let mut claims = [0; SITES];
         waiting.retain(|work| {
             let place = match (&mut *placer, &home) {
                 (Placer::Other(policy), _) => policy.choose(&cluster, &work.pod),
-                (_, Some(home)) if shifts && home.defers(&cluster, work) => return true,
+                (_, Some(home)) if shifts && home.defers(&cluster, work, &mut claims) => return true,
                 (_, home) => home.as_ref().and_then(|home| home.choose(&cluster, &work.pod, |_| true)),
             };
             let place = place.filter(|place| cluster.place(&work.pod, *place).is_ok());

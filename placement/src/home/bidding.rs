@@ -17,7 +17,7 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::index::include;
 use super::pacing::SMALL_FLEET_MAX;
 use super::sampling::KeysByPin;
-use super::shifting::Shift;
+use super::shifting::{Claims, Shift, Wait};
 use super::{App, ClusterFacts, Home, HomeNote, HomeOutput, HomeRecord, HomeReplica, ServiceSpec};
 use crate::ranking::decision::{Decision, Level, describe_intents};
 use crate::ranking::score::{Ranking, ScoreWeights};
@@ -67,6 +67,7 @@ impl Home {
         self.pull_forward(now, lowest_priority);
         let mut highest_bidding =
             self.rounds().filter_map(|(uid, _)| Some(self.apps.get(&uid)?.priority())).max();
+        let mut claims = self.claims(now);
         for (Reverse(priority), uid) in all_due(self) {
             self.agenda.wake(uid);
             // Wait while a higher-priority application is bidding, so that it gets the room if there is not
@@ -78,7 +79,7 @@ impl Home {
             include(&mut self.agenda.held_back, uid, !may_start);
             if may_start {
                 app.held_back_since = None;
-                self.start_round(now, uid, out);
+                self.start_round(now, uid, &mut claims, out);
                 let is_bidding = self.apps.get(&uid).is_some_and(|app| app.bidding.is_some());
                 highest_bidding = highest_bidding.max(is_bidding.then_some(priority));
             }
@@ -109,16 +110,20 @@ impl Home {
     }
 
     /// Starts one application's round of bids, or records why its replicas must wait.
-    fn start_round(&mut self, now: BootTime, uid: AppUid, out: &mut Vec<HomeOutput>) {
+    fn start_round(&mut self, now: BootTime, uid: AppUid, claims: &mut Claims, out: &mut Vec<HomeOutput>) {
         let request = self.next_request;
         let cluster_count = self.clusters.len();
         let Some(app) = self.apps.get(&uid) else { return };
-        let (mut wanted, mut blocked) = (Vec::new(), Vec::new());
+        let (mut wanted, mut blocked, mut judged) = (Vec::new(), Vec::new(), Vec::new());
         let recheck = Micros(self.stretched(RETRY_MAX).0 / 10);
         // A lead does not answer larger requests.
         for key in self.due_replicas(app, now).take(REPLICAS_PER_APP_MAX as usize) {
-            let waits = self.wait_reason(now, app, key).map(|reason| (reason, recheck));
-            match waits.or_else(|| self.deferral(now, app, key)) {
+            let (wait, obstacle) = match self.wait_reason(now, app, key) {
+                Some(reason) => (Wait::No, Some((reason, recheck))),
+                None => self.deferral(now, app, key, claims).unwrap_or_default(),
+            };
+            judged.extend((app.replicas[key].wait != wait).then(|| (key.clone(), wait)));
+            match obstacle {
                 Some((reason, pause)) => blocked.push((key.clone(), reason, pause)),
                 None => wanted.push(key.clone()),
             }
@@ -140,6 +145,9 @@ impl Home {
         let (bid_wait, has_no_bidders) = (self.bid_wait(bidders.len()), bidders.is_empty());
         let retry_max = self.stretched(RETRY_MAX);
         let Some(app) = self.apps.get_mut(&uid) else { return };
+        for (key, wait) in judged {
+            app.replicas.get_mut(&key).into_iter().for_each(|replica| replica.wait = wait.clone());
+        }
         for (key, reason, pause) in blocked {
             if let Some(replica) = app.replicas.get_mut(&key) {
                 replica.waiting = Some(reason);
@@ -384,9 +392,13 @@ impl Home {
         let facts = chosen.as_ref().and_then(|name| self.clusters.get(&ClusterName::new(name.clone()).ok()?));
         let facts = facts.or_else(|| self.clusters.values().next());
         let rules = service.zip(facts).map(|(service, facts)| self.rules_for(app, &key, service, facts));
-        let cause = match app.replicas.get(&key).and_then(|entry| entry.mandate.as_ref()) {
+        let entry = app.replicas.get(&key);
+        let cause = match entry.and_then(|entry| entry.mandate.as_ref()) {
             Some(held) if held.shift == Shift::Leaves => "replica to move to cleaner electricity",
             Some(_) => "replica to leave its cluster",
+            None if entry.is_some_and(|entry| entry.wait == Wait::Crowded) => {
+                "job that does not wait for cleaner electricity, since others have claimed the room"
+            }
             None => "replica without mandate",
         };
         // The best come first. A round that asked a large fleet would fill the log with the others.

@@ -389,6 +389,7 @@ pub struct HomeReplica {
     finished: Option<u64>,
     /// The reason why the replica is not placed.
     pub waiting: Option<String>,
+    wait: shifting::Wait,
     /// The reason last reported in an event, without its figures.
     reported_waiting: Option<String>,
     // The id of the next mandate; 0 before the first.

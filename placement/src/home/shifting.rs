@@ -4,17 +4,17 @@
 //! A move is a drain of one copy, so budgets and mandates work as in any drain. Nothing here is journalled:
 //! after a restart, a move that has not recalled its mandate simply ends.
 
+use std::collections::BTreeMap;
+
 use codeco_protocol::api::rfc3339;
 use codeco_protocol::carbon::CarbonForecast;
-use codeco_protocol::ids::{AppUid, ServiceName};
+use codeco_protocol::ids::{AppUid, ClusterName, ServiceName};
 use codeco_protocol::messages::Profile;
-use codeco_protocol::units::{BootTime, Micros};
+use codeco_protocol::units::{BootTime, Micros, MilliCpu};
 
 use super::{App, ClusterFacts, Home, HomeMandate, HomeReplica, ServiceSpec};
-use crate::ranking::carbon::{cleaner_start, is_worth_moving, stay_ms};
+use crate::ranking::carbon::{cleaner_start, has_room_to_wait, is_worth_moving, stay_ms};
 
-/// Start of the reason of a job that waits.
-const WAITS: &str = "waits for cleaner electricity";
 /// Bounds on the time between two looks at the forecasts, which is otherwise their shortest step.
 const LOOK_EVERY: (Micros, Micros) = (Micros::from_millis(100), Micros::from_secs(60));
 /// Number of the cleanest clusters that are always asked for a bid.
@@ -34,11 +34,26 @@ pub(super) enum Shift {
     Leaves,
 }
 
+/// The latest judgement of a job that may wait for cleaner electricity.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) enum Wait {
+    /// It has no reason to wait.
+    #[default]
+    No,
+    /// It waits for this cluster.
+    For(ClusterName),
+    /// It would wait, but other jobs have claimed the room.
+    Crowded,
+}
+
+/// The CPU of the jobs that wait for each cluster.
+pub(super) type Claims = BTreeMap<ClusterName, MilliCpu>;
+
 impl HomeReplica {
     /// Returns `true` for a job that waits by choice.
     #[must_use]
     pub fn waits_for_cleaner_electricity(&self) -> bool {
-        self.mandate.is_none() && self.waiting.as_ref().is_some_and(|reason| reason.starts_with(WAITS))
+        self.mandate.is_none() && matches!(self.wait, Wait::For(_))
     }
 }
 
@@ -77,21 +92,56 @@ impl Home {
         known.into_iter().take(CLEANEST_ASKED).map(|(_, facts)| facts).collect()
     }
 
-    /// Returns the reason why a job should not start yet, and the time until it is judged again. A job with a
-    /// schedule is left to its lead.
-    pub(super) fn deferral(&self, now: BootTime, app: &App, key: &Key) -> Option<(String, Micros)> {
+    /// Returns the claims of the jobs that wait and are not due. Those that are due claim anew.
+    pub(super) fn claims(&self, now: BootTime) -> Claims {
+        let mut claims = Claims::new();
+        for app in self.agenda.waiting.iter().filter_map(|uid| self.apps.get(uid)) {
+            for (key, replica) in self.needy_replicas(app).filter(|(_, replica)| now < replica.next_try) {
+                if let (Wait::For(cluster), Some(service)) = (&replica.wait, app.service(&key.0)) {
+                    *claims.entry(cluster.clone()).or_default() += service.spec.resources.cpu;
+                }
+            }
+        }
+        claims
+    }
+
+    /// Judges a job that is due. If it should not start yet, adds its claim, and also returns the reason and the
+    /// time until it is judged again. A job with a schedule is left to its lead.
+    pub(super) fn deferral(
+        &self,
+        now: BootTime,
+        app: &App,
+        key: &Key,
+        claims: &mut Claims,
+    ) -> Option<(Wait, Option<(String, Micros)>)> {
         let service = app.service(&key.0)?;
         let within = service.spec.start_within().filter(|_| service.spec.schedule().is_none())?;
         let replica = app.replicas.get(key).filter(|replica| replica.mandate.is_none())?;
         let may_run = |facts: &ClusterFacts| replica.pin.as_ref().is_none_or(|pin| pin.cluster == facts.name);
-        let forecasts = self.forecasts_for(app, service).filter(|(facts, _)| may_run(facts));
-        let forecasts: Vec<&CarbonForecast> = forecasts.map(|(_, forecast)| forecast).collect();
-        let wall = self.wall.at(now)?;
-        let start = cleaner_start(&forecasts, wall, (app.created, within))?;
-        let reason = format!("{WAITS}: {} g/kWh now, {} at {}", start.now, start.then, rfc3339(start.at));
+        let (clusters, forecasts): (Vec<_>, Vec<_>) =
+            self.forecasts_for(app, service).filter(|(facts, _)| may_run(facts)).unzip();
+        let (wall, limit) = (self.wall.at(now)?, (app.created, within));
+        let may_await = |index: usize| {
+            has_room_to_wait(
+                claims.get(&clusters[index].name).copied().unwrap_or_default(),
+                clusters[index].free.cpu,
+            )
+        };
+        let Some(start) = cleaner_start(&forecasts, may_await, wall, limit) else {
+            return cleaner_start(&forecasts, |_| true, wall, limit).map(|_| (Wait::Crowded, None));
+        };
+        let cluster = &clusters[start.index].name;
+        *claims.entry(cluster.clone()).or_default() += service.spec.resources.cpu;
+        let reason = format!(
+            "waits for cleaner electricity: {} g/kWh now, {} at {}",
+            start.now,
+            start.then,
+            rfc3339(start.at)
+        );
         let step_of = |forecast: &&CarbonForecast| forecast.steps().map(|(at, _)| at).find(|at| *at > wall);
         let next_step = forecasts.iter().filter_map(step_of).min().unwrap_or(start.at);
-        Some((reason, Micros::from_millis(next_step.0 - wall.0).min(LOOK_EVERY.1)))
+        let pause = Micros::from_millis(next_step.0 - wall.0).min(LOOK_EVERY.1);
+        Some((Wait::For(cluster.clone()), Some((reason, pause))))
     }
 
     /// Returns `true` if a copy seeks cleaner electricity, and `facts` does not offer it.

@@ -77,7 +77,9 @@ impl Lead {
     /// Returns `true` if a run that was due at `due` should still wait for cleaner electricity.
     fn is_deferred(&self, m: &Mandate, due: WallTime, wall: WallTime) -> bool {
         let known = self.carbon.as_ref().zip(m.spec.start_within());
-        known.is_some_and(|(forecast, within)| cleaner_start(&[forecast], wall, (due, within)).is_some())
+        known.is_some_and(|(forecast, within)| {
+            cleaner_start(&[forecast], |_| true, wall, (due, within)).is_some()
+        })
     }
 
     /// Journals the jobs that have ended, and restarts those whose scheduled time has come.

@@ -17,8 +17,8 @@ use super::replace::HomeReport;
 use super::state::{HomeExchange, PlacementHolds, Replacement};
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, MANDATES_MAX};
 use crate::ranking::joint_placement::place_jointly;
+use crate::ranking::score;
 use crate::ranking::score_scale::ScoreScale;
-use crate::ranking::{advice, score};
 use crate::rules::attempt::Stage;
 
 /// Work limit for placing a bid's replicas jointly, which takes several rounds over them. Rounds after the
@@ -460,14 +460,12 @@ impl Lead {
         let sites = self.sites(now, request);
         let ranking =
             score::rank_nodes(&sites, request.resources, request.selector, weighing(request.context), scale);
-        // Leave out the part of the score that comes from forecasts: other clusters bid without them, or with
-        // another model's.
-        let best = ranking.best().map(|best| (best.id, advice::total_without_advice(best)));
-        let facts = best.and_then(|(id, _)| self.members.get(&id)?.facts.as_ref());
+        let best = ranking.best();
+        let facts = best.and_then(|best| self.members.get(&best.id)?.facts.as_ref());
         let mut line = BidLine {
             replica: request.replica.clone(),
             answer: match best {
-                Some((id, total)) => Ok((total, self.name_of(id))),
+                Some(best) => Ok((score::bid_of(best), self.name_of(best.id))),
                 None => Err(ranking.reasons()),
             },
             filter_reasons: Vec::new(),
@@ -475,7 +473,7 @@ impl Lead {
             cost: facts.and_then(|facts| cost_of(facts, request.resources.cpu)),
         };
         if best.is_some() {
-            return (best.map(|(id, _)| id), line, false);
+            return (best.map(|best| best.id), line, false);
         }
         let lacks_resources = |candidate: &score::Candidate| {
             matches!(candidate.filter_reason, Some(FilterReason::Insufficient(_)))

@@ -21,9 +21,9 @@ use super::preempt::EarmarkedNodes;
 use super::replace::is_available;
 use super::{Cause, Lead, LeadNote, LeadOutput, LeadRecord, Mandate, Member};
 use crate::ranking::decision::{Decision, Level, describe_intents};
+use crate::ranking::score;
 use crate::ranking::score::{Ranking, ScoreWeights, Site};
 use crate::ranking::score_scale::ScoreScale;
-use crate::ranking::{advice, score};
 use crate::rules::attempt::{Placement, Stage};
 
 /// Time before a replica that fits nowhere is tried again.
@@ -153,10 +153,10 @@ impl Lead {
             Some(node) => if_feasible(node),
             None => {
                 // The hint is the node that the bid chose. It holds only while that node's score has not
-                // risen much since (lower is better). The bid's score excludes advice, so this one does too.
+                // risen much since (lower is better), in the parts that a bid has.
                 let hint = self.bid_hints.node(now, m.home.owner, replica);
                 let hinted = hint.and_then(|(node, score_max)| {
-                    if_feasible(node).filter(|c| advice::total_without_advice(c) <= score_max)
+                    if_feasible(node).filter(|c| score::bid_of(c) <= score_max)
                 });
                 // In order of preference: the node with the last copy's files, the hint, the best score.
                 m.search.returns_to.and_then(if_feasible).or(hinted).or_else(|| ranking.best())

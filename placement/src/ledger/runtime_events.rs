@@ -8,8 +8,7 @@ use codeco_protocol::workload::{Workload, WorkloadSpec};
 
 use super::{Entry, Ledger, LedgerNote, LedgerOutput, LedgerRecord, RuntimeFact, SLOTS_MAX};
 
-/// Maximum delay before the room freed by a finished job is reported. Jobs that finish within it are reported
-/// together.
+/// Maximum delay before the room freed by a copy is reported. Copies that end within it are reported together.
 const FREED_ROOM_REPORT_DELAY: Micros = Micros::from_millis(100);
 
 impl Ledger {
@@ -142,6 +141,7 @@ impl Ledger {
             entry.slot.on_stopped(token);
             out.push(LedgerOutput::Journal(LedgerRecord::Closed { replica: replica.clone(), token }));
             self.prune();
+            self.report_freed_room(now);
             if let Some(lead) = self.lead {
                 self.send_closed(lead, replica, token, reason, out);
             }
@@ -164,8 +164,7 @@ impl Ledger {
             self.journal_finished(replica, token, before, out);
         }
         if run == RunPhase::Finished {
-            // Report the freed room to the lead promptly.
-            self.next_lease_request = self.next_lease_request.min(now + FREED_ROOM_REPORT_DELAY);
+            self.report_freed_room(now);
         }
         if let Some(lead) = self.lead {
             let order = self.next_report_order();
@@ -174,6 +173,11 @@ impl Ledger {
         }
         // Restart the copy if it was stopped by a lease expiry and the lease has since been renewed.
         self.start(now, replica, out);
+    }
+
+    /// Brings the next report forward. Until it has that, the lead takes the room for used and bids with a worse node.
+    fn report_freed_room(&mut self, now: BootTime) {
+        self.next_lease_request = self.next_lease_request.min(now + FREED_ROOM_REPORT_DELAY);
     }
 
     /// Journals that a copy has finished, or no longer has. The runtime forgets this on reboot, and finished

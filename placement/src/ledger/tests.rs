@@ -559,3 +559,15 @@ fn ledger_permanently_frees_the_room_of_a_finished_job() {
     }
     assert_eq!((count_starts(&node.restart()), node.ledger.free()), (0, empty));
 }
+
+#[test]
+fn room_of_a_stopped_copy_is_reported_before_the_next_renewal() {
+    let (mut node, token) = (Node::new(), token(1, 1));
+    node.obtain_lease();
+    node.reserve(0, token, 400);
+    node.commit(0, token, spec(400, PartitionPolicy::Fence));
+    node.order(ControlMessage::Close { term: token.term, replica: replica(0), token });
+    let renewal = node.ledger.next_tick();
+    node.feed(LedgerInput::Runtime { replica: replica(0), token, fact: RuntimeFact::Stopped });
+    assert!(node.ledger.next_tick() < renewal);
+}

@@ -4,7 +4,7 @@
 use codeco_protocol::api::Footprint;
 use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::messages::Profile;
-use codeco_protocol::units::{Micros, WallTime};
+use codeco_protocol::units::{Micros, MilliCpu, WallTime};
 
 use super::score::{APART_WEIGHT, Candidate, PARTS, Part, Ranking, Site, weights};
 
@@ -15,6 +15,9 @@ const GRAMS_PER_HOUR: &str = "g/h";
 const WEIGHT: f64 = 6.0;
 /// Share of the intensity that waiting must save, beyond the forecast's error.
 const WAIT_SAVING_MIN: f64 = 0.1;
+/// Share of a cluster's free CPU that waiting jobs may claim. They start together, and with more they would spill
+/// over to dirtier clusters and sleeping nodes (`codeco-bench carbon`).
+const CLAIMED_SHARE_MAX: f64 = 0.25;
 /// Share of the intensity that a move must save, beyond the forecasts' errors.
 const MOVE_SAVING_MIN: f64 = 0.3;
 /// Hours for which a move must pay, and after which a copy may move again.
@@ -96,28 +99,36 @@ pub struct CleanerStart {
     pub now: u16,
     /// The intensity then.
     pub then: u16,
+    /// Index of that time's forecast.
+    pub index: usize,
+}
+
+/// Returns `true` if one more job may wait for a cluster, of whose `free` CPU others have `claimed` some.
+#[must_use]
+pub fn has_room_to_wait(claimed: MilliCpu, free: MilliCpu) -> bool {
+    claimed.as_f64() <= CLAIMED_SHARE_MAX * free.as_f64()
 }
 
 /// Returns the cleanest time up to `within` after `due`, if a job should wait for it. `forecasts` are those of
-/// the clusters that could run the job. Without a known intensity nothing waits.
+/// the clusters that could run the job; `may_await` tells by their index which have room for one more that waits.
+/// Without a known intensity nothing waits.
 #[must_use]
 pub fn cleaner_start(
     forecasts: &[&CarbonForecast],
+    may_await: impl Fn(usize) -> bool,
     now: WallTime,
     (due, within): (WallTime, Micros),
 ) -> Option<CleanerStart> {
     let deadline = WallTime(due.0.saturating_add(within.0 / 1_000));
     let present = forecasts.iter().filter_map(|forecast| forecast.at(now)).min()?;
-    let ahead = forecasts.iter().flat_map(|forecast| {
+    let open = forecasts.iter().enumerate().filter(|(index, _)| may_await(*index));
+    let ahead = open.flat_map(|(index, forecast)| {
         let steps = forecast.steps().filter(|(at, _)| now < *at && *at <= deadline);
-        steps.map(|(at, value)| (value.saturating_add(forecast.error.unwrap_or(0)), at, value))
+        steps.map(move |(at, value)| (value.saturating_add(forecast.error.unwrap_or(0)), at, value, index))
     });
-    let (cautious, at, then) = ahead.min()?;
-    (f64::from(cautious) < f64::from(present) * (1.0 - WAIT_SAVING_MIN)).then_some(CleanerStart {
-        at,
-        now: present,
-        then,
-    })
+    let (cautious, at, then, index) = ahead.min()?;
+    let start = CleanerStart { at, now: present, then, index };
+    (f64::from(cautious) < f64::from(present) * (1.0 - WAIT_SAVING_MIN)).then_some(start)
 }
 
 /// Returns the time in milliseconds for which a copy stays in a cluster with this forecast.
@@ -141,7 +152,7 @@ pub fn is_worth_moving(here: &CarbonForecast, there: &CarbonForecast, now: WallT
 #[cfg(test)]
 mod tests {
     use codeco_protocol::resources::Resources;
-    use codeco_protocol::units::{Bytes, MilliCpu, MilliWatts};
+    use codeco_protocol::units::{Bytes, MilliWatts};
 
     use super::super::score::rank;
     use super::super::score::tests::site;
@@ -176,6 +187,11 @@ mod tests {
     }
 
     #[test]
+    fn fuller_cluster_wins_by_a_little_cleaner_electricity() {
+        assert_eq!(ranked([Some(420), Some(400)], Profile::Greenness).best().unwrap().name, "b");
+    }
+
+    #[test]
     fn footprints_compare_the_choice_with_that_of_latency() {
         let ranking = ranked([Some(600), Some(50)], Profile::Greenness);
         let other = choice_of_latency(&ranking).unwrap();
@@ -190,7 +206,8 @@ mod tests {
     fn job_waits_for_the_cleanest_time_before_its_deadline() {
         let start = |forecast: &CarbonForecast, now: u64, hours: u64| {
             let limit = (WallTime(0), Micros::from_secs(hours * 3_600));
-            cleaner_start(&[forecast], WallTime(now * HOUR_MS), limit).map(|start| start.at.0 / HOUR_MS)
+            cleaner_start(&[forecast], |_| true, WallTime(now * HOUR_MS), limit)
+                .map(|start| start.at.0 / HOUR_MS)
         };
         let day = hourly(&[400, 390, 200, 100, 300]);
         assert_eq!([1, 2, 9].map(|hours| start(&day, 0, hours)), [None, Some(2), Some(3)]);

@@ -4,18 +4,29 @@
 use codeco_protocol::messages::Profile;
 use codeco_protocol::resources::Resources;
 
+use super::advice::total_without_advice;
 use super::score::{Candidate, Part, Site};
 
 pub(super) const NAME: &str = "idle";
-/// Weight of `load` among nodes. Any more would spread the work, and keep every node awake.
-const LOAD_WEIGHT: f64 = 0.02;
+/// Weight of `load`, which only breaks ties. More would keep nodes awake for the top fifth of the others.
+const LOAD_WEIGHT: f64 = 0.002;
 const IDLE_WEIGHT: f64 = 6.0;
 /// Share of its CPU from which a node no longer counts as one that could be emptied.
 const NEARLY_EMPTY: f64 = 0.25;
 
-/// Returns the weight of `load` among the nodes of a cluster. `usual` is the profile's weight among clusters.
+/// Returns the weight of `load`, `room` or `balance`, which spread work. `usual` is the profile's.
 pub(crate) fn load_weight(profile: Profile, knows_power: bool, usual: f64) -> f64 {
     if profile == Profile::Greenness && knows_power { LOAD_WEIGHT } else { usual }
+}
+
+/// Returns the bid of a cluster whose best node is `best`. It leaves out:
+/// - `advice`, because other clusters bid without forecasts, or with another model's; and
+/// - `energy` and `idle` if the cluster packs. They are relative to its other nodes, while the home compares watts.
+#[must_use]
+pub fn bid_of(best: &Candidate) -> f64 {
+    let packs = best.parts.iter().any(|part| part.name == NAME);
+    let of_power = best.parts.iter().filter(|part| packs && [NAME, "energy"].contains(&part.name));
+    of_power.fold(total_without_advice(best), |bid, part| (bid - part.contribution).max(0.0))
 }
 
 /// Adds the part `idle`: the replica's share of a node's idle power, the more the emptier the node is. `typical` is

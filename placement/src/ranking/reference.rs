@@ -6,7 +6,7 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::units::{Bytes, Micros, MilliCpu, WallTime};
 
 use super::delay::Delay;
-use super::score::{Partner, Ranking, Site, rank, rank_nodes};
+use super::score::{Partner, Ranking, Site, bid_of, rank, rank_nodes};
 use super::score_scale::ClusterTotals;
 use crate::home::ClusterFacts;
 use crate::lead::{cost_of, power_of};
@@ -54,6 +54,7 @@ impl ClusterState {
         let used = self.facts.capacity.cpu.saturating_sub(self.facts.free.cpu);
         totals.add_service(f64::from(self.replicas) + 1.0, (used + wanted.cpu).as_f64());
         let open = self.nodes.iter().filter(|node| !node.cordoned).map(|node| Site {
+            power: node.power,
             expected_power: power_of(node, wanted.cpu),
             cost: cost_of(node, wanted.cpu),
             ..site(node.name.to_string(), &self.facts, &node.capacity, &node.free)
@@ -61,7 +62,7 @@ impl ClusterState {
         let sites: Vec<Site> = open.collect();
         let ranking = rank_nodes(&sites, &wanted, &[], profile, &totals.score_scale());
         let best = ranking.best()?;
-        Some((best.total, sites.into_iter().find(|site| site.name == best.name)?))
+        Some((bid_of(best), sites.into_iter().find(|site| site.name == best.name)?))
     }
 
     fn as_candidate(&self, profile: Profile, now: WallTime) -> Site {

@@ -219,14 +219,21 @@ fn search(
     if problem.nodes.len() > 1 && problem.replicas.iter().any(|replica| !replica.pinned) {
         search = run_search(search, &mut progress);
     }
-    let moves = solver::moves(&problem, before, search.best().0, moves_max);
+    let searched = plan_of(survey, &model, solver::moves(&problem, before, search.best().0, moves_max))?;
+    let emptying = plan_of(survey, &model, solver::empty_nodes(&problem, before, moves_max))?;
+    Ok(if emptying.totals().1 < searched.totals().1 { emptying } else { searched })
+}
+
+/// Verifies the moves, and computes the gain of each.
+fn plan_of(survey: &Survey, model: &terms::Model, moves: Vec<solver::Move>) -> Result<Plan, InvalidProblem> {
+    let (problem, before) = (&model.problem, &model.before);
     let mut after = before.clone();
-    let mut cost = checked_costs(&problem, before, &after)?;
+    let mut cost = checked_costs(problem, before, &after)?;
     let initial_cost = cost;
     let mut steps = Vec::with_capacity(moves.len());
     for step in moves {
         after[step.replica as usize] = step.to;
-        let next = checked_costs(&problem, before, &after)?;
+        let next = checked_costs(problem, before, &after)?;
         steps.push(survey.step(&step, Some(model.value(cost.total()) - model.value(next.total()))));
         cost = next;
     }

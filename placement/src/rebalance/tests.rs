@@ -338,3 +338,15 @@ fn forecast_moves_replicas_only_if_harmless_without_it() {
     });
     assert_eq!(planned(&survey, 10).steps, [], "forecasts may be wrong");
 }
+
+#[test]
+fn plan_of_few_moves_empties_a_node_rather_than_half_of_a_costlier_one() {
+    let mut survey = survey(&[&[0], &[0], &[0], &[0], &[1], &[1], &[2]]);
+    survey.services.iter_mut().for_each(|service| service.weights = Profile::Greenness.into());
+    survey.running[6].may_move = false;
+    for (node, (idle, full)) in survey.nodes.iter_mut().zip([(90, 190), (60, 70), (5, 15)]) {
+        node.power = Some((MilliWatts(idle * 1_000), MilliWatts(full * 1_000)));
+    }
+    let sources: Vec<_> = planned(&survey, 2).steps.iter().map(|step| step.from.1.to_string()).collect();
+    assert_eq!(sources, ["n1", "n1"]);
+}

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use codeco_placement::ranking::score::{Site, rank_nodes};
+use codeco_placement::ranking::score::{Site, bid_of, rank_nodes};
 use codeco_placement::ranking::score_scale::ClusterTotals;
 use codeco_placement::rebalance::{Step, Survey, SurveyNode, SurveyReplica, SurveyService, plan};
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
@@ -30,7 +30,7 @@ pub struct Lead {
 pub struct Bid {
     /// The best node.
     pub place: Place,
-    /// Its score.
+    /// The cluster's bid.
     pub total: f64,
     /// The pod's expected power there.
     pub power: Option<MilliWatts>,
@@ -146,7 +146,7 @@ impl Lead {
         let power = sites.iter().find(|site| site.id == best.id)?.expected_power;
         Some(Bid {
             place: tightest_place(cluster, pod, NodeId(u32::try_from(best.id.0).ok()?))?,
-            total: best.total,
+            total: bid_of(best),
             power,
         })
     }

@@ -57,6 +57,33 @@ fn job_waits_for_the_cleanest_hour_within_its_deadline_and_goes_there() {
     assert_eq!(fixture.holder(0), WEST);
 }
 
+#[test]
+fn jobs_wait_only_for_a_quarter_of_the_free_room() {
+    let mut fixture = with_intensities([&[400; 3], &[500, 500, 200]]);
+    let tenth = facts(cluster(WEST), term(1, WEST), true).free.cpu.0 / 10;
+    let asks: Vec<bool> = (1..=4)
+        .map(|number| {
+            let mut spec = green("CODECO_START_WITHIN_US", &(3 * HOUR.0).to_string());
+            (spec.context.uid, spec.context.name) =
+                (AppUid(number), format!("job-{number}").parse().unwrap());
+            spec.services[0].spec.resources.cpu.0 = tenth;
+            asks_for_bids(&fixture.apply(spec))
+        })
+        .collect();
+    assert_eq!(asks, [false, false, false, true]);
+    fixture.advance(HOUR);
+    let waits = |number| {
+        fixture
+            .home
+            .app(AppUid(number))
+            .unwrap()
+            .replicas
+            .values()
+            .all(|it| it.waits_for_cleaner_electricity())
+    };
+    assert_eq!([1, 2, 3, 4].map(waits), [true, true, true, false], "a job does not count its own claim");
+}
+
 /// Returns a home whose copy serves in `EAST`, and its messages five hours later, when `WEST` is cleaner.
 fn five_hours_later(follows: &str) -> (Fixture, Vec<(MemberId, M)>) {
     let mut fixture = with_intensities([&[[100; 1].as_slice(), &[500; 20]].concat(), &[200; 21]]);

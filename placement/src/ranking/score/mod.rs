@@ -19,6 +19,7 @@ use codeco_protocol::units::{Micros, MilliWatts};
 use crate::ranking::advice::Outlook;
 use crate::ranking::delay::Delay;
 use crate::ranking::feasibility::shortages;
+pub use crate::ranking::packing::bid_of;
 pub use crate::ranking::score_scale::SAFETY_SHARE;
 use crate::ranking::score_scale::{ScoreScale, delay_in_limits};
 use crate::ranking::{advice, carbon, packing};
@@ -255,11 +256,14 @@ fn rank_by(
     let mut weights = score_weights.weights();
     // Index 4 is `energy`; its typical value is zero if no node knows its power.
     let typical_power = scale.map(|scale| scale.parts[4]).filter(|watts| *watts > 0.0);
-    if scale.is_some() {
-        weights[0] = packing::load_weight(score_weights.profile, typical_power.is_some(), weights[0]);
-        // `room` (index 1) is future load, so it has the weight of `load` (index 0).
-        weights[1] = weights[0];
-    }
+    let knows_power = match scale {
+        Some(_) => typical_power.is_some(),
+        None => sites.iter().any(|site| site.expected_power.is_some()),
+    };
+    // Among nodes, index 1 is `room`. That is future load, so it has the weight of `load` (index 0).
+    let spreading = [weights[0], if scale.is_some() { weights[0] } else { weights[1] }];
+    [weights[0], weights[1]] =
+        spreading.map(|usual| packing::load_weight(score_weights.profile, knows_power, usual));
     let raw_values_of =
         |site: &Site| scale.map_or_else(|| raw_parts(site, wanted), |scale| scale.raw_values(site, wanted));
     let mut candidates: Vec<Candidate> = Vec::with_capacity(sites.len());

@@ -67,6 +67,22 @@ fn ranking_of_nodes_adds_up_and_anticipates_load() {
 }
 
 #[test]
+fn bid_of_a_cluster_that_packs_does_not_depend_on_its_other_nodes() {
+    let bid = |other_watts: u64, profile| {
+        let (mut totals, capacity) =
+            (crate::ranking::score_scale::ClusterTotals::default(), site("", 0).capacity);
+        let power = Some((MilliWatts(40_000), MilliWatts(100_000)));
+        totals.add_node(&capacity, power, None);
+        totals.add_node(&capacity, Some((MilliWatts(0), MilliWatts(other_watts * 1_000))), None);
+        totals.add_service(1.0, 100.0);
+        let best = Site { power, expected_power: Some(MilliWatts(10_000)), ..site("best", 1_000) };
+        bid_of(&rank_nodes(&[best], &wanted(), &[], profile, &totals.score_scale()).candidates[0])
+    };
+    let gain = |profile| bid(100, profile) - bid(900, profile);
+    assert!(gain(Profile::Greenness).abs() < 1e-9 && gain(Profile::Balanced) > 0.1);
+}
+
+#[test]
 fn ranking_of_an_unknown_delay_takes_the_worst_known_not_zero() {
     let mut near = site("near", 1_000);
     let delay = |micros, estimated| Some(Delay { one_way: Micros(micros), estimated });
