@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -55,7 +55,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -74,7 +74,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 automountServiceAccountToken: false
 
 ---
@@ -88,7 +88,7 @@ metadata:
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
   name: codecoapps.codeco.he-codeco.eu
 spec:
   group: codeco.he-codeco.eu
@@ -778,7 +778,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   - apiGroups: [codeco.he-codeco.eu]
     resources: [codecoapps]
@@ -800,7 +800,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -822,7 +822,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -839,7 +839,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -861,7 +861,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   type: ClusterIP
   selector:
@@ -889,7 +889,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   clusterIP: None
   selector:
@@ -915,7 +915,7 @@ metadata:
     app.kubernetes.io/name: codeco-hub
     app.kubernetes.io/instance: codeco-hub
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   replicas: 1
   serviceName: codeco-hub-metrics
@@ -929,7 +929,7 @@ spec:
         app.kubernetes.io/name: codeco-hub
         app.kubernetes.io/instance: codeco-hub
         app.kubernetes.io/part-of: codeco
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
       annotations:
         kubectl.kubernetes.io/default-container: hub
     spec:
@@ -947,7 +947,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: hub
-          image: "codeco-hub:0.1.0"
+          image: "codeco-hub:0.3.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: CODECO_HUB_NAME

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -68,7 +68,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   hard:
     pods: 10k
@@ -89,7 +89,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   minAvailable: 1
   selector:
@@ -108,7 +108,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 automountServiceAccountToken: false
 
 ---
@@ -122,7 +122,7 @@ metadata:
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.3.0
   name: edgeclusters.codeco.he-codeco.eu
 spec:
   group: codeco.he-codeco.eu
@@ -364,7 +364,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -423,7 +423,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -445,7 +445,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -466,7 +466,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -487,7 +487,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   selector:
     matchLabels:
@@ -504,7 +504,7 @@ spec:
         app.kubernetes.io/name: codeco-node-agent
         app.kubernetes.io/instance: codeco-node-agent
         app.kubernetes.io/part-of: codeco
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
       annotations:
         kubectl.kubernetes.io/default-container: agent
     spec:
@@ -521,7 +521,7 @@ spec:
       initContainers:
         # Kubelet makes the folder for root. This gives it to the agent, and may do nothing else.
         - name: folder
-          image: "codeco-agent:0.1.0"
+          image: "codeco-agent:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [give, /var/lib/codeco/agent, "65532"]
           resources:
@@ -543,7 +543,7 @@ spec:
               mountPath: /var/lib/codeco/agent
       containers:
         - name: agent
-          image: "codeco-agent:0.1.0"
+          image: "codeco-agent:0.3.0"
           imagePullPolicy: IfNotPresent
           env:
             - name: CODECO_NODE_NAME
@@ -637,7 +637,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   matchConstraints:
     matchPolicy: Equivalent
@@ -685,7 +685,7 @@ metadata:
     app.kubernetes.io/name: codeco-node-agent
     app.kubernetes.io/instance: codeco-node-agent
     app.kubernetes.io/part-of: codeco
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   policyName: codeco-node-agent
   validationActions: [Deny]
