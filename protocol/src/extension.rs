@@ -1,0 +1,289 @@
+//! Extensions: the way in which facts, control messages, specifications and journal records grow.
+//!
+//! bincode writes fields by position, so a type that a release has sent or stored can never gain one. An
+//! [`Extension`] is a number and bytes, which a member can store and pass on without knowing them. Its
+//! content is a Protocol Buffers message, so that it can gain fields in its turn.
+//!
+//! ```text
+//! extension  = number varint | length varint | content, `length` bytes
+//! extensions = count varint  | extension, `count` times, by ascending number
+//! ```
+
+use std::fmt;
+
+use bincode::de::Decoder;
+use bincode::error::DecodeError;
+use bincode::{Decode, Encode};
+
+use crate::wire::Opaque;
+
+/// Maximum number of extensions on one value. Their bytes count against the limit of the message or record
+/// that carries them.
+pub const EXTENSIONS_MAX: usize = 64;
+
+/// The registry of all extension numbers. Append only: a number keeps its meaning for ever, also after its
+/// extension has gone out of use.
+pub mod numbers {
+    /// Defines the constants and the list of them together, so that the test for duplicates sees each one.
+    macro_rules! registry {
+        ($($(#[$doc:meta])* $name:ident = $number:literal;)*) => {
+            $($(#[$doc])* pub const $name: u16 = $number;)*
+
+            /// Every number that this version knows, in the order of the registry.
+            pub const ALL: &[u16] = &[$($name,)*];
+        };
+    }
+
+    registry! {
+        // 1 to 999: facts and control messages.
+
+        // 1000 to 1999: specifications and journal records.
+
+        /// Never given a meaning, so that tests can play a later version.
+        UNASSIGNED = 65535;
+    }
+}
+
+/// The typed content of an extension.
+///
+/// A reader skips the fields that it does not know, and [`Extensions::set`] writes only those that it knows.
+/// A member that merely passes a value on MUST therefore leave its extensions alone.
+pub trait Content: prost::Message + Default {
+    /// The extension's number, from [`numbers`].
+    const NUMBER: u16;
+}
+
+/// Error from reading or adding an extension. The list is unchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ExtensionError {
+    /// The bytes do not fit the type that the number stands for.
+    #[error("extension {number} cannot be decoded: {detail}")]
+    Undecodable {
+        /// Number of the extension.
+        number: u16,
+        /// The decoder's error message.
+        detail: String,
+    },
+    /// The list holds [`EXTENSIONS_MAX`] other extensions.
+    #[error("extension {number} cannot be added: at most {EXTENSIONS_MAX} are allowed")]
+    Full {
+        /// Number of the extension.
+        number: u16,
+    },
+}
+
+/// One field or kind that the first layout of a type did not have.
+#[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Extension {
+    /// The meaning of the bytes, from [`numbers`].
+    pub number: u16,
+    /// The encoded [`Content`].
+    pub bytes: Opaque,
+}
+
+impl Extension {
+    /// Encodes `content` under its number.
+    #[must_use]
+    pub fn of<C: Content>(content: &C) -> Self {
+        Self { number: C::NUMBER, bytes: content.encode_to_vec().into() }
+    }
+
+    /// Decodes the content; `None` if the extension has another number than `C`.
+    ///
+    /// # Errors
+    /// [`ExtensionError::Undecodable`].
+    pub fn get<C: Content>(&self) -> Result<Option<C>, ExtensionError> {
+        if self.number != C::NUMBER {
+            return Ok(None);
+        }
+        <C as prost::Message>::decode(&self.bytes[..])
+            .map(Some)
+            .map_err(|error| ExtensionError::Undecodable { number: self.number, detail: error.to_string() })
+    }
+}
+
+/// The content may hold an application's secrets, so only its length and a checksum are printed.
+impl fmt::Debug for Extension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "#{} {:?}", self.number, self.bytes)
+    }
+}
+
+/// The extensions of one value: at most [`EXTENSIONS_MAX`], each number once, in ascending order.
+///
+/// The order gives equal lists equal bytes, which signatures and hashes rely on. An empty list allocates
+/// nothing.
+#[derive(Clone, PartialEq, Eq, Hash, Default, Encode)]
+pub struct Extensions(Vec<Extension>);
+
+impl Extensions {
+    /// The empty list.
+    pub const NONE: Self = Self(Vec::new());
+
+    /// Returns `true` if the list holds no extension.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Iterates over known and unknown extensions alike, by ascending number.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Extension> {
+        self.0.iter()
+    }
+
+    /// Decodes the extension of type `C`, if the list has it.
+    ///
+    /// # Errors
+    /// [`ExtensionError::Undecodable`].
+    pub fn get<C: Content>(&self) -> Result<Option<C>, ExtensionError> {
+        self.position(C::NUMBER).map_or(Ok(None), |index| self.0[index].get())
+    }
+
+    /// Adds `content`, or replaces the extension that has its number.
+    ///
+    /// # Errors
+    /// [`ExtensionError::Full`].
+    pub fn set<C: Content>(&mut self, content: &C) -> Result<(), ExtensionError> {
+        self.insert(Extension::of(content))
+    }
+
+    /// Like [`Self::set`], for an extension that is encoded already.
+    ///
+    /// # Errors
+    /// [`ExtensionError::Full`].
+    pub fn insert(&mut self, extension: Extension) -> Result<(), ExtensionError> {
+        match self.position(extension.number) {
+            Ok(index) => self.0[index] = extension,
+            Err(_) if self.0.len() == EXTENSIONS_MAX => {
+                return Err(ExtensionError::Full { number: extension.number });
+            }
+            Err(index) => self.0.insert(index, extension),
+        }
+        Ok(())
+    }
+
+    /// Takes the extension with `number` out of the list.
+    pub fn remove(&mut self, number: u16) -> Option<Extension> {
+        let index = self.position(number).ok()?;
+        Some(self.0.remove(index))
+    }
+
+    fn position(&self, number: u16) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&number, |extension| extension.number)
+    }
+}
+
+impl fmt::Debug for Extensions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(&self.0).finish()
+    }
+}
+
+impl<Context> Decode<Context> for Extensions {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let list: Vec<Extension> = Decode::decode(decoder)?;
+        if list.len() > EXTENSIONS_MAX {
+            return Err(DecodeError::Other("too many extensions"));
+        }
+        if !list.is_sorted_by(|earlier, later| earlier.number < later.number) {
+            return Err(DecodeError::Other("extensions are not in ascending order"));
+        }
+        Ok(Self(list))
+    }
+}
+
+bincode::impl_borrow_decode!(Extensions);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, PartialEq, prost::Message)]
+    struct Password {
+        #[prost(string, tag = "1")]
+        text: String,
+    }
+
+    impl Content for Password {
+        const NUMBER: u16 = 7;
+    }
+
+    /// [`Password`] as a later version has it.
+    #[derive(Clone, PartialEq, prost::Message)]
+    struct ExpiringPassword {
+        #[prost(string, tag = "1")]
+        text: String,
+        #[prost(uint32, tag = "2")]
+        days: u32,
+    }
+
+    impl Content for ExpiringPassword {
+        const NUMBER: u16 = Password::NUMBER;
+    }
+
+    fn raw(number: u16) -> Extension {
+        Extension { number, bytes: vec![0xff].into() }
+    }
+
+    fn encoded(value: &impl Encode) -> Vec<u8> {
+        bincode::encode_to_vec(value, bincode::config::standard()).unwrap()
+    }
+
+    fn decoded(bytes: &[u8]) -> Result<Extensions, DecodeError> {
+        bincode::decode_from_slice(bytes, bincode::config::standard()).map(|(list, _)| list)
+    }
+
+    #[test]
+    fn no_number_is_registered_twice() {
+        assert!(numbers::ALL.is_sorted_by(|earlier, later| earlier < later), "{:?}", numbers::ALL);
+    }
+
+    #[test]
+    fn list_has_its_golden_bytes_in_whatever_order_it_was_filled() {
+        let mut list = Extensions::NONE;
+        list.insert(raw(9)).unwrap();
+        list.set(&Password { text: "old".into() }).unwrap();
+        list.set(&Password { text: "pw".into() }).unwrap();
+        let golden = [2, 7, 4, 0x0a, 2, b'p', b'w', 9, 1, 0xff];
+        assert_eq!(encoded(&list), golden);
+        assert_eq!(decoded(&golden).unwrap(), list);
+    }
+
+    #[test]
+    fn field_of_a_later_version_is_skipped_by_the_reader_and_kept_in_the_list() {
+        let later = ExpiringPassword { text: "pw".into(), days: 3 };
+        let mut list = Extensions::NONE;
+        list.set(&later).unwrap();
+        let passed_on = decoded(&encoded(&list)).unwrap();
+        assert_eq!(passed_on.get(), Ok(Some(Password { text: "pw".into() })));
+        assert_eq!(passed_on.get(), Ok(Some(later)));
+    }
+
+    #[test]
+    fn absent_content_differs_from_damaged_content() {
+        let mut list = Extensions::NONE;
+        assert_eq!(list.get::<Password>(), Ok(None));
+        list.insert(raw(Password::NUMBER)).unwrap();
+        assert!(matches!(list.get::<Password>(), Err(ExtensionError::Undecodable { number: 7, .. })));
+    }
+
+    #[test]
+    fn list_that_is_too_long_or_out_of_order_is_refused() {
+        let too_many: Vec<Extension> = (0..).take(EXTENSIONS_MAX + 1).map(raw).collect();
+        assert!(decoded(&encoded(&too_many)).is_err());
+        assert!(decoded(&encoded(&vec![raw(2), raw(1)])).is_err());
+        assert!(decoded(&encoded(&vec![raw(1), raw(1)])).is_err());
+
+        let mut full = decoded(&encoded(&too_many[..EXTENSIONS_MAX].to_vec())).unwrap();
+        assert_eq!(full.insert(raw(900)), Err(ExtensionError::Full { number: 900 }));
+        assert_eq!(full.insert(raw(0)), Ok(()));
+    }
+
+    #[test]
+    fn debug_prints_no_content() {
+        let mut list = Extensions::NONE;
+        list.set(&Password { text: "hunter2".into() }).unwrap();
+        let printed = format!("{list:?}");
+        assert!(printed.starts_with("[#7 (9 bytes, sum "), "{printed}");
+    }
+}
