@@ -99,7 +99,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let testbed = Testbed::start_with_hub_args(shape, POLLING, arguments)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let client =
-        runtime.block_on(codeco_actors::kubernetes::client(&cluster.kubeconfig().display().to_string()))?;
+        runtime.block_on(codeco_fabric::kubernetes::client(&cluster.kubeconfig().display().to_string()))?;
     let kind = GroupVersionKind::gvk("codeco.he-codeco.eu", "v1alpha1", "CodecoApp");
     let api = Api::default_namespaced_with(client, &ApiResource::from_gvk(&kind));
     let mut seconds = Vec::new();

@@ -15,14 +15,14 @@ mod ridge;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use codeco_actors::pdlc::baseline::{BASELINES, baselines};
-use codeco_actors::pdlc::forecaster::Forecaster;
-use codeco_actors::pdlc::gate::{GateDecision, Round, TrackRecord};
-use codeco_actors::pdlc::history::SEASON;
-use codeco_actors::pdlc::input::ForecastInput;
-use codeco_actors::pdlc::loss::{loss, quantile};
-use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::{Example, Training, TrainingConfig};
+use codeco_learning::baseline::{BASELINES, baselines};
+use codeco_learning::forecaster::Forecaster;
+use codeco_learning::gate::{GateDecision, Round, TrackRecord};
+use codeco_learning::history::SEASON;
+use codeco_learning::input::ForecastInput;
+use codeco_learning::loss::{loss, quantile};
+use codeco_learning::{HORIZON, WINDOW};
 use codeco_protocol::text;
 
 use crate::bars::Bars;

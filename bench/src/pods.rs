@@ -243,7 +243,7 @@ pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Er
     let runtime = tokio::runtime::Runtime::new()?;
     let log = cluster.audit_log();
     runtime.block_on(async {
-        let client = codeco_actors::kubernetes::client_as("codeco-bench", &kubeconfig).await?;
+        let client = codeco_fabric::kubernetes::client_as("codeco-bench", &kubeconfig).await?;
         for side in &sides {
             // Warm-up: afterwards both schedulers have seen the whole cluster.
             submit(&client, side.scheduler, 10).await?;

@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use codeco_actors::energy::power_at;
+use codeco_actors::mdm::energy::power_at;
 use codeco_protocol::units::MilliWatts;
 use codeco_workloads::energy::cells;
 

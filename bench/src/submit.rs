@@ -7,8 +7,8 @@
 
 use std::time::{Duration, Instant};
 
-use codeco_actors::clock::wall_now;
 use codeco_console::local::RuntimeKind;
+use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::ReplicaView;
 
 use crate::bars::Bars;

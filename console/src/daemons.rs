@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Args;
-use codeco_actors::process::{DaemonOptions, run_daemon};
+use codeco_fabric::process::{DaemonOptions, run_daemon};
 use codeco_hub::process::HubOptions;
 use codeco_node_agent::agent::{AgentOptions, Helpers};
 use codeco_node_agent::guard::{self, GuardOptions};
@@ -110,7 +110,7 @@ impl SchedulerCommand {
         // The report compares this scheduler's choices with the cluster's. The latest one is printed at exit.
         let (report, latest_report) = tokio::sync::watch::channel(ShadowReport::default());
         run_daemon(&daemon, |stop| async move {
-            let client = codeco_actors::kubernetes::client(&kubeconfig).await;
+            let client = codeco_fabric::kubernetes::client(&kubeconfig).await;
             let client = client.map_err(|error| format!("kubeconfig {kubeconfig}: {error}"))?;
             let options = SchedulerOptions { names, authority };
             // `holds` would carry capacity that an agent has reserved. No agent runs here, so it stays empty.

@@ -1,7 +1,7 @@
 //! The hub of CODECO: its process, the Kubernetes controller, and the learner, which trains load forecasts.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub use codeco_actors::acm::{api, fleet};
+pub use codeco_api::{self as api, fleet};
 
 pub mod kubernetes;
 pub mod learner;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use codeco_actors::process::{DaemonOptions, run_daemon};
+use codeco_fabric::process::{DaemonOptions, run_daemon};
 
 use crate::process::{HubOptions, read_access, read_authority, run};
 

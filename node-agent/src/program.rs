@@ -4,10 +4,11 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use clap::Parser;
+use codeco_fabric::process::{DaemonOptions, run_daemon};
+
 use crate::agent::{AgentOptions, Helpers, run};
 use crate::guard::{self, GuardOptions};
-use clap::Parser;
-use codeco_actors::process::{DaemonOptions, run_daemon};
 
 /// Run a CODECO node agent.
 #[derive(Debug, Parser)]

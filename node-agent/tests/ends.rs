@@ -7,13 +7,14 @@ mod support;
 
 use std::fs::File;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_node_agent::guard::probe_namespaces;
 use codeco_node_agent::replica::RuntimeEventKind;
 use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::PartitionPolicy;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
+
 use support::*;
 
 /// Pod specs with a PID namespace (if the machine allows one) and without.

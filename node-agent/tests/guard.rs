@@ -9,12 +9,13 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind, StartError};
 use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, Workload};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process};
+
 use support::*;
 
 const AGENT_FOLDER: &str = "TEST_AGENT_FOLDER";

@@ -8,12 +8,13 @@ mod pod_spec;
 mod probes;
 mod support;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_node_agent::replica::{Exit, LogsError, ReplicaPhase, RuntimeEventKind, StartError, StopError};
 use codeco_node_agent::runtime::{ProcessRuntime, Runtime};
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};
+
 use support::*;
 
 async fn log_of(runtime: &dyn Runtime, service: &str) -> String {

@@ -2,10 +2,11 @@
 //! its only remotely reachable actor.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use codeco_protocol::ids::Identity;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ractor::ActorRef;
 use ractor_cluster::NodeSessionMessage;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -123,7 +124,7 @@ impl Session {
 
     /// Process number of the peer's facade while the session is up.
     pub(super) fn facade_pid(&self) -> Option<u64> {
-        match &*lock(&self.phase) {
+        match &*self.phase.lock() {
             Phase::Up(facade) => Some(*facade),
             _ => None,
         }
@@ -131,7 +132,7 @@ impl Session {
 
     /// Returns `true` if requests with this session's binding are accepted.
     pub(super) fn accepts_requests(&self) -> bool {
-        matches!(&*lock(&self.phase), Phase::Named | Phase::Up(_))
+        matches!(&*self.phase.lock(), Phase::Named | Phase::Up(_))
     }
 
     /// Registers a call, and returns its tag and the receiver of its answer. `None` if the session is not up.
@@ -139,22 +140,22 @@ impl Session {
         let (sender, receiver) = oneshot::channel();
         let tag = self.next_tag.fetch_add(1, Relaxed);
         // Hold the lock so that the session cannot be closed between the check and the insert.
-        let phase = lock(&self.phase);
+        let phase = self.phase.lock();
         if !matches!(*phase, Phase::Up(_)) {
             return None;
         }
-        lock(&self.calls).insert(tag, sender);
+        self.calls.lock().insert(tag, sender);
         Some((tag, receiver))
     }
 
     /// Unregisters a call, answered or not.
     pub(super) fn end_call(&self, tag: u64) {
-        lock(&self.calls).remove(&tag);
+        self.calls.lock().remove(&tag);
     }
 
     /// Delivers an answer to the waiting caller. Late answers are dropped.
     pub(super) fn answer_call(&self, tag: u64, answer: Vec<u8>) {
-        if let Some(caller) = lock(&self.calls).remove(&tag) {
+        if let Some(caller) = self.calls.lock().remove(&tag) {
             // The caller may just have given up.
             let _ = caller.send(answer);
         }
@@ -162,19 +163,19 @@ impl Session {
 
     /// Remembers ractor_cluster's actor, and stops it if the session was closed meanwhile.
     pub(super) fn set_actor(&self, actor: ActorRef<NodeSessionMessage>) {
-        *lock(&self.actor) = Some(actor);
-        if matches!(&*lock(&self.phase), Phase::Closed) {
+        *self.actor.lock() = Some(actor);
+        if matches!(&*self.phase.lock(), Phase::Closed) {
             self.stop_actor();
         }
     }
 
     pub(super) fn actor(&self) -> Option<ActorRef<NodeSessionMessage>> {
-        lock(&self.actor).clone()
+        self.actor.lock().clone()
     }
 
     /// Records that the peer's name is verified.
     pub(super) fn set_named(&self) {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Opening) {
             *phase = Phase::Named;
         }
@@ -182,7 +183,7 @@ impl Session {
 
     /// Marks the session as up. Returns `false` if it was closed meanwhile.
     pub(super) fn mark_up(&self, facade: u64) -> bool {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         if !matches!(*phase, Phase::Named) {
             return false;
         }
@@ -193,7 +194,7 @@ impl Session {
 
     /// Closes the session for `reason`, unless it is already closed, and stops ractor_cluster's actor.
     pub(super) fn close(&self, reason: DownReason) -> CloseOutcome {
-        let mut phase = lock(&self.phase);
+        let mut phase = self.phase.lock();
         let closed = match *phase {
             Phase::Closed => return CloseOutcome::AlreadyClosed,
             Phase::Up(_) => CloseOutcome::WhileUp,
@@ -202,7 +203,7 @@ impl Session {
         *phase = Phase::Closed;
         drop(phase);
         self.send_outcome(Err(reason));
-        lock(&self.calls).clear();
+        self.calls.lock().clear();
         self.lane.close();
         self.closed.notify_one();
         self.stop_actor();
@@ -222,14 +223,14 @@ impl Session {
     }
 
     fn send_outcome(&self, outcome: Result<(), DownReason>) {
-        if let Some(opened) = lock(&self.opened).take() {
+        if let Some(opened) = self.opened.lock().take() {
             // The caller of `attach` may have stopped waiting.
             let _ = opened.send(outcome);
         }
     }
 
     fn stop_actor(&self) {
-        if let Some(actor) = &*lock(&self.actor) {
+        if let Some(actor) = &*self.actor.lock() {
             actor.stop(Some("session closed".to_owned()));
         }
     }
@@ -287,17 +288,12 @@ impl Table {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Indexes> {
-        self.indexes.read().unwrap_or_else(PoisonError::into_inner)
+        self.indexes.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Indexes> {
-        self.indexes.write().unwrap_or_else(PoisonError::into_inner)
+        self.indexes.write()
     }
-}
-
-/// Ignores poisoning: no code panics while holding these locks, and the guarded data is always valid.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

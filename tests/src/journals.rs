@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use codeco_actors::journal::Journal;
-use codeco_actors::swm::actor::WRITER;
+use codeco_fabric::cores::shell::WRITER;
+use codeco_fabric::journal::Journal;
 use codeco_node_agent::guard::replica_label;
 use codeco_placement::election::elector::{ElectionRecord, RecoveredJournal};
 use codeco_placement::election::voter::Position;

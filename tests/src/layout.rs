@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A crate may depend only on crates of earlier layers.
-const LAYERS: [&[&str]; 7] = [
+const LAYERS: [&[&str]; 9] = [
     &["protocol", "solver"],
     &["membership", "transport"],
     &["placement", "session"],
-    &["actors", "simulations", "workloads"],
+    &["learning", "fabric", "workloads"],
+    &["api", "simulations"],
+    &["actors"],
     &["node-agent", "hub"],
     &["console"],
     &["bench", "tests", "fuzz"],
@@ -81,7 +83,7 @@ fn cores_and_simulator_depend_on_no_runtime_and_no_socket_library() {
         input_and_output.into_iter().filter(|name| tree.contains(*name)).collect::<Vec<_>>()
     };
     assert!(used_by("codeco-transport").contains(&"tokio"), "the check finds a runtime where there is one");
-    for package in ["codeco-placement", "codeco-membership", "codeco-simulations"] {
+    for package in ["codeco-placement", "codeco-membership", "codeco-learning", "codeco-simulations"] {
         assert_eq!(used_by(package), [""; 0], "{package}");
     }
 }
@@ -91,7 +93,7 @@ fn cores_use_no_clock_socket_file_or_thread_of_the_standard_library() {
     let forbidden = ["Instant", "SystemTime", "TcpStream", "TcpListener", "UdpSocket", "std::fs", "thread::"];
     let uses_one = |line: &str| !line.starts_with("//") && forbidden.iter().any(|name| line.contains(name));
     assert!(!lines_where(&root().join("transport"), uses_one).is_empty(), "the check finds them in a shell");
-    for folder in ["placement", "membership"] {
+    for folder in ["placement", "membership", "learning"] {
         assert_eq!(lines_where(&root().join(folder), uses_one), [""; 0]);
     }
 }

@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::manifest::FENCED;
 use crate::process_table::{ProcessScanner, WorkloadProcess, is_alive, is_stopped};
@@ -50,7 +52,7 @@ impl Watch {
     /// Returns the findings so far.
     #[must_use]
     pub fn so_far(&self) -> WatchReport {
-        self.report.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.report.lock().clone()
     }
 
     /// Ends the watch.
@@ -96,7 +98,7 @@ fn watch(state: &Path, stop: &AtomicBool, report: &Mutex<WatchReport>) {
         let doubles: Vec<String> =
             by_replica.values().filter_map(|processes| find_double_run(processes)).collect();
         {
-            let mut report = report.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut report = report.lock();
             report.scans = scan;
             report.seen += seen;
             report.doubles.extend(doubles);
@@ -161,7 +163,8 @@ mod tests {
                 let _watch = Watch { stop: Arc::default(), report, thread: None };
                 panic!("waited in vain");
             };
-            catch_unwind(story).is_err() && catch_unwind(panic_on_violation).is_err()
+            catch_unwind(std::panic::AssertUnwindSafe(story)).is_err()
+                && catch_unwind(panic_on_violation).is_err()
         };
         assert!(!records_violation([].into()));
         assert!(records_violation(["db-0 ran twice".to_owned()].into()));

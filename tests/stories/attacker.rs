@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::fabric::inspect;
+use codeco_fabric::peers::inspect;
 use codeco_protocol::gossip::{GossipMessage, Probe, SealedDelta};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, Role};
 use codeco_protocol::messages::{ControlBatch, ControlMessage};
@@ -191,7 +191,7 @@ pub(crate) async fn flood_of_probes(credentials: &Credentials, to: SocketAddr, c
         }
     }
     // A round trip on a stream shows that the earlier datagrams have been sent.
-    let _ = inspect(&connection, &codeco_actors::fabric::InspectRequest::Events).await;
+    let _ = inspect(&connection, &codeco_fabric::peers::InspectRequest::Events).await;
     OpenConnection { connection, _transport }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use codeco_actors::clock::wall_now;
+use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::{ClusterView, EventView};
 use codeco_protocol::carbon::Consumption;
 use codeco_tests::{Fleet, FleetShape, Lease, Story, story};

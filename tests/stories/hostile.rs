@@ -7,8 +7,8 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use codeco_actors::fabric::{InspectRequest, inspect};
 use codeco_console::local::{RuntimeKind, free_address};
+use codeco_fabric::peers::{InspectRequest, inspect};
 use codeco_protocol::gossip::{GossipMessage, Rumor, SealedDelta};
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, Role, ServiceName};
 use codeco_protocol::messages::ControlMessage;

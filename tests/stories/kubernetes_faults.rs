@@ -246,7 +246,7 @@ fn start_testbed() -> (tempfile::TempDir, Testbed) {
         local.add_hub_arg(format!("--kubeconfig={}", kubeconfig.display()).into());
     });
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let client = runtime.block_on(codeco_actors::kubernetes::client(&kubeconfig.display().to_string()));
+    let client = runtime.block_on(codeco_fabric::kubernetes::client(&kubeconfig.display().to_string()));
     let api = Api::default_namespaced(client.unwrap());
     (folder, Testbed { runtime, api, cluster, fleet: fleet.unwrap(), earlier_events: 0 })
 }

@@ -59,7 +59,7 @@ struct RunningScheduler {
 fn start_scheduler(cluster: &Cluster, authority: Authority) -> RunningScheduler {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let kubeconfig = cluster.kubeconfig().display().to_string();
-    let client = runtime.block_on(codeco_actors::kubernetes::client(&kubeconfig)).unwrap();
+    let client = runtime.block_on(codeco_fabric::kubernetes::client(&kubeconfig)).unwrap();
     let names = scheduler::SCHEDULER_NAMES.map(str::to_owned).to_vec();
     let (report, reports) = watch::channel(ShadowReport::default());
     let (stop, stopped) = oneshot::channel::<()>();

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use codeco_actors::fabric::{InspectRequest, inspect};
 use codeco_console::local::RuntimeKind;
+use codeco_fabric::peers::{InspectRequest, inspect};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::ids::{AppName, Namespace, ReplicaId};
 use codeco_protocol::wire;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use codeco_actors::clock::wall_now;
-use codeco_actors::monitoring::{Access, Series, Server};
 use codeco_console::local::{self, free_address};
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::monitoring::{Access, Series, Server};
 use codeco_protocol::api::{ClusterView, EventView};
 use codeco_protocol::units::WallTime;
 use codeco_tests::netlab::faketime_prefix;

@@ -3,12 +3,13 @@
 //! started with faults enabled.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bincode::{Decode, Encode};
 use codeco_protocol::units::Micros;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::AsyncUdpSocket;
 use quinn::udp::Transmit;
 
@@ -199,7 +200,7 @@ impl Impairments {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Adds a rule that ends by itself after `duration`.

@@ -16,9 +16,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use aws_lc_rs::hmac;
+use parking_lot::{Mutex, MutexGuard};
 use quinn::AsyncUdpSocket;
 use quinn::udp::Transmit;
 use subtle::ConstantTimeEq;
@@ -38,7 +39,7 @@ pub(super) type Secret = [u8; 36];
 type Id = [u8; 4];
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 struct Direction {

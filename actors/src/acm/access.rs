@@ -2,17 +2,17 @@
 //! stores them.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_api::{ApiTokens, EndpointView};
+use codeco_fabric::peers::SharedState;
+use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child, periodic_child};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::MemberId;
 use futures::FutureExt as _;
-
-use super::api::{ApiTokens, EndpointView};
-use crate::fabric::SharedState;
-use crate::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child, periodic_child};
-use crate::supervision::{ChildRef, ChildSpec, Policy};
+use parking_lot::Mutex;
 
 /// Interval between checks of the tokens.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -96,7 +96,7 @@ pub fn token_sync_child(
             });
             let (tokens, last_stored) = (Arc::clone(&tokens), Arc::clone(&last_stored));
             async move {
-                if *last_stored.lock().unwrap_or_else(PoisonError::into_inner) == published {
+                if *last_stored.lock() == published {
                     return Ok(());
                 }
                 let received = published.clone();
@@ -105,7 +105,7 @@ pub fn token_sync_child(
                 });
                 // The first error is a failure of the task, the second a failure of the write.
                 write.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-                *last_stored.lock().unwrap_or_else(PoisonError::into_inner) = published;
+                *last_stored.lock() = published;
                 Ok(())
             }
             .boxed()

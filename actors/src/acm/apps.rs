@@ -1,13 +1,12 @@
 //! Transfers a home's applications, page by page, to other members that list them.
 
 use bincode::{Decode, Encode};
+use codeco_api::fleet::Filter;
+use codeco_fabric::peers::{InspectRequest, inspect};
 use codeco_placement::home::{App, AppRecords, Home, HomeRecord, ReportedCopy};
 use codeco_protocol::gossip::AppFact;
 use codeco_protocol::ids::{AppUid, MemberId, Namespace};
 use codeco_protocol::wire::{self, WireMessage};
-
-use super::fleet::Filter;
-use crate::fabric::{InspectRequest, inspect};
 
 /// Size limit of a page.
 const PAGE_BYTES: usize = 768 << 10;
@@ -109,7 +108,7 @@ impl PagedApp {
 /// # Errors
 /// A message for the user if the member could not be queried.
 pub async fn ask_apps(
-    shared_state: &crate::fabric::SharedState,
+    shared_state: &codeco_fabric::peers::SharedState,
     link: &codeco_transport::PeerConnection,
     window: Window,
     is_wanted: impl Fn(&App) -> bool,

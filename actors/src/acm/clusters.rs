@@ -1,20 +1,21 @@
 //! The home's inputs about clusters, nodes and other members, derived from gossip views.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::{CoreMessage, Job};
+use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
-use codeco_placement::clusters::{PeerConnectivity, clusters_of, keepers_of, members_of, peer_changes_of};
+use codeco_placement::clusters::{clusters_of, keepers_of, members_of, peer_changes_of};
 use codeco_placement::home::{ClusterFacts, Home, HomeInput, PeerOverview, ReportedNode};
-use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
+use parking_lot::Mutex;
 
 use super::directory::own_node_view;
 use super::home::HomeRef;
-use crate::clock::{boot_now, wall_now};
-use crate::fabric::SharedState;
-use crate::swm::actor::{CoreMessage, Job};
+use crate::acm::managed_clusters::ManagedClusters;
 
 /// Pause between two updates of the home, for each member that an update reads.
 const PAUSE_PER_MEMBER: Micros = Micros(200);
@@ -25,15 +26,19 @@ const PAUSE_MAX: Micros = Micros::from_secs(1);
 /// Time after which a large fleet is read again although nothing has changed but ages and round trips.
 const REFRESH: Micros = Micros::from_secs(5);
 
+/// True if this member's home has a service with one replica per node, and so needs the list of all nodes.
+#[derive(Debug, Default)]
+pub(super) struct WantsNodes(pub(super) std::sync::atomic::AtomicBool);
+
 /// The time of the last update of the home, and the counts of changes to the fleet and to sessions by then.
 #[derive(Debug, Default)]
-pub(crate) struct HomeFeed(Mutex<Option<(BootTime, [u64; 2])>>);
+struct HomeFeed(Mutex<Option<(BootTime, [u64; 2])>>);
 
 impl HomeFeed {
     /// Returns `true` if an update is due, and notes it.
     fn try_update(&self, now: BootTime, members: usize, changes: [u64; 2]) -> bool {
         let pause = Micros(PAUSE_PER_MEMBER.0 * members as u64).min(PAUSE_MAX);
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let is_due = pause < PAUSE_MIN
             || last.is_none_or(|(at, seen)| now.since(at) >= if seen == changes { REFRESH } else { pause });
         if is_due {
@@ -43,32 +48,12 @@ impl HomeFeed {
     }
 }
 
-impl PeerConnectivity for SharedState {
-    fn has_session(&self, other: &Identity) -> bool {
-        // The connection of a revoked member stays open for up to a second. A revoked lead must not count as
-        // reachable meanwhile: right after `cluster lost`, the home would record again that the cluster has
-        // an electorate.
-        self.sessions.is_up(other) && !self.transport.trust().is_member_revoked(other.id)
-    }
-
-    fn liveness(&self, other: MemberId) -> Option<Liveness> {
-        SharedState::liveness(self, other)
-    }
-
-    fn round_trip(&self, other: MemberId) -> Option<Micros> {
-        self.link(other).map(|link| link.rtt().into())
-    }
-
-    fn coordinate(&self, other: MemberId) -> Option<Coordinate> {
-        SharedState::point(self, other)
-    }
-}
-
 /// Sends the home the current clusters, keepers and other members. A restarting home gets them on the next
 /// update. In a large fleet most calls are skipped.
 pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
     let changes = [shared_state.fleet_change_count(), *shared_state.sessions.subscribe_changes().borrow()];
-    if !shared_state.home_feed.try_update(boot_now(), shared_state.links().len(), changes) {
+    if !shared_state.components.get::<HomeFeed>().try_update(boot_now(), shared_state.links().len(), changes)
+    {
         return;
     }
     let inputs = [
@@ -77,8 +62,12 @@ pub fn update_home(shared_state: &Arc<SharedState>, home: &HomeRef) {
         HomeInput::Keepers(keepers(shared_state)),
     ];
     // The list of all nodes is built only if the home has asked for it.
-    let nodes =
-        shared_state.home_wants_nodes.load(Ordering::Relaxed).then(|| HomeInput::Nodes(nodes(shared_state)));
+    let nodes = shared_state
+        .components
+        .get::<WantsNodes>()
+        .0
+        .load(Ordering::Relaxed)
+        .then(|| HomeInput::Nodes(nodes(shared_state)));
     let shared_state = Arc::clone(shared_state);
     // The changes are read inside the actor, against what the home has, so a lost update loses none.
     let job: Job<Home> = Box::new(move |home, now, out| {
@@ -115,7 +104,8 @@ pub fn cluster_facts(shared_state: &SharedState, now: BootTime) -> Vec<ClusterFa
     let own_view = own_node_view(shared_state, now);
     let mut clusters = shared_state.with_views(|views| clusters_of(views, &own_view, shared_state, now));
     for facts in &mut clusters {
-        facts.taint = shared_state.managed_clusters.add_labels(&facts.name, &mut facts.labels);
+        facts.taint =
+            shared_state.components.get::<ManagedClusters>().add_labels(&facts.name, &mut facts.labels);
     }
     if let Some(rules) = shared_state.router.rules.get() {
         clusters.iter_mut().for_each(|facts| rules.correct_labels(&facts.name, &mut facts.labels));

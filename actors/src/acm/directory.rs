@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use codeco_api::fleet::Filter;
+use codeco_fabric::peers::SharedState;
 use codeco_membership::{OwnState, View, Views};
 use codeco_placement::clusters::apps_version;
 use codeco_placement::home::AppsVersion;
 use codeco_protocol::gossip::{APPS_METERED_MAX, AppFact, Fact, MapVersion};
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
 use codeco_protocol::units::BootTime;
-
-use super::fleet::Filter;
-use crate::fabric::SharedState;
+use parking_lot::Mutex;
 
 /// The index. It catches up with the views when it is read, so it costs nothing between questions.
 #[derive(Debug, Default)]
@@ -42,7 +42,8 @@ pub(super) struct Entries {
 impl Directory {
     /// Reads the index, and the views that it agrees with.
     pub(super) fn read<T>(shared_state: &SharedState, read: impl FnOnce(&Entries, &Views) -> T) -> T {
-        let mut entries = shared_state.directory.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let directory = shared_state.components.get::<Self>();
+        let mut entries = directory.0.lock();
         shared_state.with_views(|views| {
             entries.catch_up(views);
             read(&entries, views)

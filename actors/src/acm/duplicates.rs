@@ -3,8 +3,11 @@
 //! the reports of their nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::SharedState;
+use codeco_fabric::process::{Member, Metric, catalog};
 use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, AppBackup, Home};
 use codeco_protocol::api::{Condition, ConditionStatus, EventType};
@@ -12,13 +15,10 @@ use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 use codeco_protocol::messages::{HeldPhase, RunPhase};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::PartitionPolicy;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::answers::{display_name, tracking_failure};
 use super::directory::own_node_view;
-use crate::clock::{boot_now, wall_now};
-use crate::evidence::NewEvent;
-use crate::fabric::SharedState;
-use crate::process::{Member, Metric, catalog};
 
 /// Interval between scans.
 const SCAN_INTERVAL: Micros = Micros::from_secs(1);
@@ -47,7 +47,7 @@ pub struct DuplicateReplicas(Mutex<(BootTime, BTreeMap<Name, Duplicate>)>);
 
 impl DuplicateReplicas {
     fn state(&self) -> MutexGuard<'_, (BootTime, BTreeMap<Name, Duplicate>)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Scans if a scan is due, and emits an event for each newly confirmed duplicate.

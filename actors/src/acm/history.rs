@@ -1,13 +1,12 @@
 //! The energy and carbon of applications in the last day, from a Prometheus. Nodes keep only running totals.
 
 use std::collections::BTreeMap;
-use std::sync::{PoisonError, RwLock};
 
+use codeco_fabric::monitoring::Server;
+use codeco_fabric::process::{MetricSpec, catalog};
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::units::{MicroGrams, MicroJoules, WallTime};
-
-use crate::monitoring::Server;
-use crate::process::{MetricSpec, catalog};
+use parking_lot::RwLock;
 
 /// Values by namespace and application.
 type ByApp<T> = BTreeMap<(String, String), T>;
@@ -44,17 +43,13 @@ impl LastDay {
             Ok(combined.collect())
         };
         let result = read();
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = result.clone().unwrap_or_default();
+        *self.0.write() = result.clone().unwrap_or_default();
         result.map(drop)
     }
 
     /// Returns an application's consumption, if known.
     #[must_use]
     pub fn of(&self, namespace: &str, app: &str) -> Option<Consumption> {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&(namespace.to_owned(), app.to_owned()))
-            .copied()
+        self.0.read().get(&(namespace.to_owned(), app.to_owned())).copied()
     }
 }

@@ -1,22 +1,24 @@
 //! The home actor of a member: recovery from its journal, and the effects of its outputs.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::cores::shell::{CoreMessage, Effects, Restore, RestoredCore, WRITER, core_child};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::journal::Journal;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_membership::sites::Needs;
-use std::sync::{Arc, Mutex, PoisonError};
-
 use codeco_placement::facts::PublishedApps;
 use codeco_placement::home::{Home, HomeConfig, HomeInput, HomeNote, HomeOutput};
 use codeco_protocol::api::EventType;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 
-use crate::clock::wall_now;
-use crate::evidence::NewEvent;
-use crate::journal::Journal;
-use crate::process::Member;
-use crate::supervision::{ChildRef, ChildSpec, Policy};
-use crate::swm::actor::{CoreMessage, Effects, Restore, RestoredCore, WRITER, core_child};
+use super::clusters::WantsNodes;
+use crate::acm::duplicates::DuplicateReplicas;
 
 /// The home's actor.
 pub type HomeRef = ChildRef<CoreMessage<Home>>;
@@ -74,11 +76,16 @@ impl HomeEffects {
 
     /// Publishes facts about the applications that this member owns or keeps backups of.
     fn publish_apps(&self, home: &Home) {
-        let updates = self.published.lock().unwrap_or_else(PoisonError::into_inner).updates(home);
+        let updates = self.published.lock().updates(home);
         if updates.is_empty() {
             return;
         }
-        self.member.shared_state.home_wants_nodes.store(home.wants_nodes(), Ordering::Relaxed);
+        self.member
+            .shared_state
+            .components
+            .get::<WantsNodes>()
+            .0
+            .store(home.wants_nodes(), Ordering::Relaxed);
         self.changes.fetch_add(1, Ordering::Relaxed);
         for (uid, fact) in &updates {
             fact.iter().for_each(|fact| self.member.learn_app(*uid, &fact.name));
@@ -117,7 +124,7 @@ impl Effects<Home> for HomeEffects {
         self.member.readiness.met("home");
         self.publish_apps(home);
         self.publish_needs(home);
-        self.member.duplicates.scan(&self.member, home);
+        self.member.components.get::<DuplicateReplicas>().scan(&self.member, home);
     }
 }
 

@@ -1,9 +1,10 @@
 //! The labels and taints that clusters have in Open Cluster Management. Only a hub with the add-on knows any.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use codeco_protocol::ids::ClusterName;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 /// One cluster, as Open Cluster Management describes it.
@@ -25,13 +26,13 @@ pub struct ManagedClusters(RwLock<Arc<ByName>>);
 impl ManagedClusters {
     /// Replaces all.
     pub fn set(&self, clusters: ByName) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(clusters);
+        *self.0.write() = Arc::new(clusters);
     }
 
     /// Returns all.
     #[must_use]
     pub fn get(&self) -> Arc<ByName> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.read())
     }
 
     /// Adds a cluster's labels to those that its lead publishes, and returns its taint. A lead cannot select

@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::process::{Member, Metric, MetricSpec, catalog};
 use codeco_membership::{Liveness, View};
 use codeco_placement::home::{App, Home};
 use codeco_protocol::ids::ClusterName;
@@ -12,9 +15,6 @@ use codeco_protocol::messages::RunPhase;
 use codeco_protocol::units::BootTime;
 
 use super::home::HomeRef;
-use crate::clock::boot_now;
-use crate::process::{Member, Metric, MetricSpec, catalog};
-use crate::swm::actor::ask;
 
 /// Returns the metrics of clusters.
 #[must_use]

@@ -6,10 +6,9 @@
 //!
 //! | module | concept |
 //! |---|---|
-//! | [`api`] | the HTTP API: roles, limits, refusals |
-//! | [`fleet`] | the interface between the API server and the member |
 //! | [`access`] | API access on members that issue no tokens |
 //! | [`answers`] | a member's answers to API requests |
+//! | [`doctor`] | a member's checks of itself |
 //! | [`home`] | the home actor: recovery and effects |
 //! | [`serve`] | the API server of a member |
 //! | [`orders`] | the orders that members give each other |
@@ -23,12 +22,11 @@
 
 pub mod access;
 pub mod answers;
-pub mod api;
 pub mod apps;
 pub mod clusters;
 pub(crate) mod directory;
+pub mod doctor;
 pub mod duplicates;
-pub mod fleet;
 pub mod history;
 pub mod home;
 pub mod managed_clusters;

@@ -5,30 +5,20 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use codeco_api::{ApiRole, ApiTokens, AuditEntry, AuditQuery, Bearer};
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::peers::{InspectRequest, Inspector, SharedState};
+use codeco_fabric::process::Member;
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::{Identity, MemberId, Namespace};
 use codeco_protocol::wire;
 use codeco_transport::identity::TokenKey;
 
 use super::answers::display_name;
-use super::api::{ApiRole, ApiTokens, AuditEntry, AuditQuery, Bearer};
 use super::apps::page;
-use crate::fabric::{InspectRequest, Inspector, SharedState};
-use crate::process::Member;
-use crate::swm::actor::ask;
 
 /// Maximum number of entries of the trail that fit into one answer.
 const AUDIT_ENTRIES_MAX: u32 = 1_000;
-
-tokio::task_local! {
-    /// The token or proof of the API request that this task serves.
-    static CREDENTIAL: String;
-}
-
-/// Runs `work`, so that the orders that it gives name the person with this token or proof.
-pub(super) async fn on_behalf_of<T>(credential: String, work: impl Future<Output = T>) -> T {
-    CREDENTIAL.scope(credential, work).await
-}
 
 /// The senders of an order besides hubs and the member itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +73,7 @@ pub(super) fn with_person(
         None => TokenKey::of(credential).map(|key| key.proof_for(own)),
     };
     match is_needed
-        .then(|| CREDENTIAL.try_with(proof).ok().flatten().zip(wire::encode(&request).ok()))
+        .then(|| codeco_api::with_credential(proof).flatten().zip(wire::encode(&request).ok()))
         .flatten()
     {
         Some((proof, request)) => InspectRequest::ForPerson { proof, request },

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_api::fleet::Fleet;
+use codeco_api::{
+    Access, ApiServer, ApiTokens, IdentityProvider, Limits, RefusalReport, Refusals, tls_config,
+};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::{Member, Metric, catalog};
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::CredentialsSlot;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-
-use super::api::{
-    Access, ApiServer, ApiTokens, IdentityProvider, Limits, RefusalReport, Refusals, tls_config,
-};
-use super::fleet::Fleet;
-use crate::evidence::NewEvent;
-use crate::process::{Member, Metric, catalog};
 
 /// Time after a reported refusal in which its repeats are collected, with a margin.
 const REPEATS_FOLLOW: Duration = Duration::from_secs(70);

@@ -6,10 +6,12 @@
 //!
 //! | file | concept |
 //! |---|---|
+//! | [`energy`] | measures power, and accounts for energy and carbon |
 //! | `host` | derives facts from the kernel's data |
 //! | `scanner` | reads the kernel's data |
 //! | `views` | API views of facts, and node selection |
 
+pub mod energy;
 mod host;
 mod scanner;
 mod views;

@@ -1,10 +1,10 @@
 //! Reads host information from the kernel.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use codeco_protocol::gossip::{HOST_ITEMS_MAX, HostFact};
 use codeco_protocol::units::Bytes;
+use parking_lot::Mutex;
 
 use super::host::{Readings, facts, free_percent};
 
@@ -33,7 +33,7 @@ impl HostScanner {
     #[must_use]
     pub fn scan(&self) -> HostFact {
         let mut readings = read_host(&self.state);
-        let mut published = self.published_free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut published = self.published_free.lock();
         readings.disk_free_percent = free_percent(readings.disk, *published);
         *published = readings.disk_free_percent;
         drop(published);

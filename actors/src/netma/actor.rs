@@ -5,22 +5,24 @@
 //! datagram that the peer sends back, to time one round trip.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_api::alto::{History, Network};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::peers::SharedState;
+use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_membership::network::{LinkState, Netma, PeerSample};
 use codeco_protocol::api::LinkView;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use futures::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::alto::{History, Network};
-use crate::clock::{boot_now, wall_now};
-use crate::fabric::SharedState;
-use crate::process::{IntervalBounds, PeriodicMessage, change_driven_child};
-use crate::supervision::{ChildRef, ChildSpec, Policy};
+use super::channels::serve_subscription;
 
 /// Interval between samples; shorter when a connection has opened or closed.
 const SAMPLE_INTERVAL: IntervalBounds =
@@ -51,22 +53,26 @@ impl std::fmt::Debug for NetworkMonitor {
 }
 
 impl NetworkMonitor {
-    /// Creates a monitor without measurements.
+    /// Returns the monitor of a member.
     #[must_use]
-    pub fn new(shared_state: Arc<SharedState>) -> Arc<Self> {
+    pub fn of(member: &Member) -> Arc<Self> {
+        member.components.get_or_insert_with(|| Self::new(Arc::clone(&member.shared_state)))
+    }
+
+    fn new(shared_state: Arc<SharedState>) -> Self {
         // The seed is the lower half of the member's id.
         let seed = u64::try_from(shared_state.own.id.0 & u128::from(u64::MAX)).unwrap_or(0);
         let core = Mutex::new(Netma::new(seed, boot_now()));
-        Arc::new(Self { shared_state, core, history: Mutex::default(), exposed: Default::default() })
+        Self { shared_state, core, history: Mutex::default(), exposed: Default::default() }
     }
 
     fn core(&self) -> MutexGuard<'_, Netma> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.lock()
     }
 
     /// Returns the coordinates of the last day.
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 
     /// Samples all links once and gossips any significant changes. Returns the updates for this process.
@@ -133,6 +139,9 @@ pub fn netma_child(
     on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
 ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
     monitor.core().set_pace(pace);
+    monitor.shared_state.copies_server.get_or_init(|| {
+        |shared_state, peer, send, receive| serve_subscription(shared_state, peer, send, receive).boxed()
+    });
     let unfinished = watch::Sender::new(0);
     let triggers = vec![monitor.shared_state.subscribe_link_changes(), unfinished.subscribe()];
     let (shared_monitor, shared_callback) = (Arc::clone(monitor), Arc::new(on_update));

@@ -1,11 +1,9 @@
 //! Network Management and Adaptation (NetMA). It measures round trips between members, with the actor around
-//! [`codeco_membership::network`]; carries the traffic of [`channels`]; and exposes the network through [`alto`].
+//! [`codeco_membership::network`]; carries the traffic of [`channels`]; and exposes the network through [`codeco_api::alto`].
 
 mod actor;
-pub mod alto;
 pub mod channels;
 mod views;
 
 pub use actor::{NetworkMonitor, NetworkUpdate, netma_child};
-pub(crate) use views::name_of;
 pub use views::{ESTIMATES_MAX, MemberLocation, estimates};

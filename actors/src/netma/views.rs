@@ -4,13 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use codeco_fabric::peers::SharedState;
 use codeco_membership::network::{Link, LinkState, Netma};
 use codeco_protocol::api::{LinkSource, LinkStatus, LinkView};
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
-
-use crate::fabric::SharedState;
 
 /// Maximum number of estimated pairs in one response.
 pub const ESTIMATES_MAX: usize = 4_096;
@@ -26,29 +24,10 @@ pub(super) fn link_views(
         let connection = shared_state.link(member);
         let status = status(link.state(), connection.is_some());
         let relay = connection.and_then(|connection| shared_state.via(&connection));
-        let via = relay.map(|relay| name_of(shared_state, relay));
-        LinkView { via, ..link_view(from, name_of(shared_state, member), status, link, now) }
+        let via = relay.map(|relay| shared_state.name_of(relay));
+        LinkView { via, ..link_view(from, shared_state.name_of(member), status, link, now) }
     });
     views.collect()
-}
-
-/// Returns the display name of a member: `CLUSTER/NODE`, a hub's name, or the identity if it has not
-/// published a name yet.
-pub(crate) fn name_of(shared_state: &SharedState, member: MemberId) -> String {
-    let view = shared_state.view(member);
-    let identity = view
-        .as_ref()
-        .map(|view| view.identity.clone())
-        .or_else(|| shared_state.link(member).map(|connection| connection.identity().clone()));
-    let name = view.as_ref().and_then(|view| Some(view.member()?.name.clone()));
-    match (identity, name) {
-        (Some(identity), Some(name)) => match identity.cluster() {
-            Some(cluster) => format!("{cluster}/{name}"),
-            None => name,
-        },
-        (Some(identity), None) => identity.to_string().trim_start_matches('/').to_owned(),
-        (None, _) => member.to_string(),
-    }
 }
 
 /// Combines the last sampled state with the current connection. Otherwise a relayed connection that has since

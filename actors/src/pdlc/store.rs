@@ -9,11 +9,10 @@ use std::io::{Read, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use codeco_learning::forecaster::Forecaster;
+use codeco_learning::history::{History, RINGS_LEN, SlotWrite};
 use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::wire::{self, WireMessage as _};
-
-use super::forecaster::Forecaster;
-use super::history::{History, RINGS_LEN, SlotWrite};
 
 const MAGIC: &[u8; 8] = b"cdcoLD01";
 /// Size of the header: the magic and the step length.
@@ -90,8 +89,8 @@ mod tests {
     use codeco_protocol::units::WallTime;
 
     use super::*;
-    use crate::pdlc::forecaster::WEIGHTS;
-    use crate::pdlc::history::LoadSample;
+    use codeco_learning::forecaster::WEIGHTS;
+    use codeco_learning::history::LoadSample;
 
     #[test]
     fn history_file_survives_reopening_and_resets_for_another_step_length() {

@@ -3,11 +3,10 @@
 //! A learner is a hub that trains a model. A gate is a cluster's check that lets placement use a model only
 //! while it beats simple baselines.
 
+use codeco_fabric::peers::SharedState;
 use codeco_protocol::api::{LossView, ModelState, ModelView};
 use codeco_protocol::gossip::{FULL_LOAD, Fact, FactKey, GateFact, GateState, LossPpm, ModelFact};
 use codeco_protocol::units::BootTime;
-
-use crate::fabric::SharedState;
 
 /// Name of the model.
 const MODEL: &str = "load-forecast";

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use codeco_actors::evidence::decision_view;
+use codeco_fabric::evidence::decision_view;
 use codeco_placement::home::{ClusterFacts, Home, HomeConfig, HomeInput, HomeOutput, Plan};
 use codeco_placement::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
 use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput, RuntimeFact};

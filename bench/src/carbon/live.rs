@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use codeco_actors::clock::wall_now;
 use codeco_console::local::{self, LocalFleet, RuntimeKind};
+use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::{ReplicaView, rfc3339};
 use codeco_protocol::units::WallTime;
 use serde_json::{Value, json};

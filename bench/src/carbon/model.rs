@@ -1,6 +1,6 @@
 //! Runs a world hour by hour under one policy. CODECO's choices come from the functions that homes and leads use.
 
-use codeco_actors::energy::Intensity;
+use codeco_actors::mdm::energy::Intensity;
 use codeco_placement::ranking::carbon::{cleaner_start, has_room_to_wait, is_worth_moving, stay_ms};
 use codeco_placement::ranking::score::{Site, rank};
 use codeco_protocol::carbon::CarbonForecast;

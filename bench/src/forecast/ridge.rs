@@ -1,8 +1,8 @@
 //! Ridge autoregression: the strongest of the simple models.
 
-use codeco_actors::pdlc::input::ForecastInput;
-use codeco_actors::pdlc::{HORIZON, WINDOW};
 use codeco_hub::learner::Example;
+use codeco_learning::input::ForecastInput;
+use codeco_learning::{HORIZON, WINDOW};
 
 /// Number of features: the older values of the window, as differences from the newest value, and a constant.
 const FEATURES: usize = WINDOW;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use codeco_actors::clock::wall_now;
-use codeco_actors::mailbox::Tracked;
-use codeco_actors::process::Member;
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::CoreMessage;
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::mailbox::Tracked;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_placement::election::elector::Elector;
 use codeco_placement::lead::remind_pause_max;
 use codeco_protocol::gossip::{ClusterFact, Fact, FactKey, ReplicaFact, ReplicaState};

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use codeco_actors::acm::home::home_child;
-use codeco_actors::clock::wall_now;
-use codeco_actors::fabric::{InspectRequest, Inspector, LinksConfig, LinksObserver, links_child};
-use codeco_actors::process::{Member, MemberConfig};
-use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
-use codeco_actors::swm::router::Cores;
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::cores::router::Cores;
+use codeco_fabric::peers::{InspectRequest, Inspector, LinksConfig, LinksObserver, links_child};
+use codeco_fabric::process::{Member, MemberConfig};
+use codeco_fabric::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_transport::identity::{JoinToken, MemberKey, Trust, TrustClock};
@@ -64,7 +64,7 @@ pub(super) async fn start(
     let site = Arc::new(Site(shared_state.own.id));
     let seed = u64::try_from(shared_state.own.id.0 >> 64)?;
     let links = LinksConfig {
-        hubs: codeco_actors::process::Hubs::new(&[codeco_actors::process::HubAddress::Numeric(hub)]),
+        hubs: codeco_fabric::process::Hubs::new(&[codeco_fabric::process::HubAddress::Numeric(hub)]),
         peers: Vec::new(),
         relays: Vec::new(),
         observer: site.clone(),
@@ -79,7 +79,7 @@ pub(super) async fn start(
     shared_state.router.set_cores(Cores { ledger: None, elector: Some(lead_ref), home: Some(home_ref) });
     shared_state.inspector.get_or_init(|| site);
     let (events, supervision) = tokio::sync::mpsc::channel(64);
-    tokio::spawn(codeco_actors::process::report_supervision(supervision, Arc::clone(&member)));
+    tokio::spawn(codeco_fabric::process::report_supervision(supervision, Arc::clone(&member)));
     let children = vec![home, lead, links];
     let spec = SupervisorSpec { name: "site".into(), strategy: Strategy::OneForOne, children, events, seed };
     let tree = Supervisor::start(spec, &member.actors).await?;

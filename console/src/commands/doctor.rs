@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use codeco_actors::process::udp;
+use codeco_actors::acm::doctor::udp;
 use codeco_hub::fleet::Filter;
 use codeco_protocol::api::{CheckView, DoctorView, Verdict, codes};
 

@@ -6,7 +6,6 @@ mod schedules;
 use std::io::{IsTerminal as _, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -15,6 +14,7 @@ use codeco_simulations::fleet::{
     Batch, Convergence, Failure as RunFailure, KpiResult, Outcome, Progress, Scenario, SimulationOptions,
     Times, builtin, builtin_by_name, report, run, run_seeds, shrink,
 };
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::failure::{ExitClass, Failure};
@@ -194,7 +194,7 @@ impl SimulateArgs {
         let (began, last_drawn) = (Instant::now(), Mutex::new(Instant::now()));
         let (total, is_terminal) = (seeds.end - seeds.start, std::io::stderr().is_terminal());
         let progress = |progress: Progress| {
-            let mut last_drawn = last_drawn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut last_drawn = last_drawn.lock();
             if is_terminal && (last_drawn.elapsed() >= PROGRESS_EVERY || progress.done == total) {
                 *last_drawn = Instant::now();
                 let _ = write!(std::io::stderr(), "\r{}", progress_bar(progress, total, began.elapsed()));

@@ -33,7 +33,7 @@ pub(super) fn watch_cluster(
             .next("name the kubeconfig file of a cluster that `kubectl --kubeconfig FILE get nodes` reaches")
     };
     let runtime = tokio::runtime::Runtime::new()?;
-    let client = runtime.block_on(codeco_actors::kubernetes::client(&path)).map_err(failed)?;
+    let client = runtime.block_on(codeco_fabric::kubernetes::client(&path)).map_err(failed)?;
     let version =
         runtime.block_on(async { tokio::time::timeout(API_TIMEOUT, client.apiserver_version()).await });
     let version = version.map_err(|_| failed(format!("no answer within {} s", API_TIMEOUT.as_secs())))?;

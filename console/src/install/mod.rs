@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use codeco_actors::process::HubAddress;
+use codeco_fabric::process::HubAddress;
 use codeco_hub::api::TokenRequest;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, Role};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use codeco_actors::process::HubAddress;
+use codeco_fabric::process::HubAddress;
 use serde_json::Value;
 
 use super::addon::{self, AddonSettings};

@@ -87,7 +87,7 @@ impl Fixture {
             let ahead = offset.load(std::sync::atomic::Ordering::Relaxed);
             codeco_protocol::units::WallTime(TrustClock::system().now().0 + ahead)
         });
-        let audit = Arc::new(codeco_hub::api::AuditTrail::new(&folder.path().join("audit")));
+        let audit = Arc::new(codeco_fabric::evidence::AuditTrail::new(&folder.path().join("audit")));
         let access = codeco_hub::api::Access {
             tokens: tokens.clone(),
             own: identity.id,

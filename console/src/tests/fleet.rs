@@ -583,7 +583,7 @@ impl Fleet for FakeFleet {
         Ok(serde_json::from_value(view).unwrap())
     }
 
-    async fn network(&self) -> std::sync::Arc<codeco_actors::netma::alto::Network> {
+    async fn network(&self) -> std::sync::Arc<codeco_api::alto::Network> {
         std::sync::Arc::default()
     }
 

@@ -17,14 +17,15 @@ mod state;
 mod tests;
 
 use std::io::IsTerminal as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use codeco_hub::fleet::Filter;
 use codeco_transport::identity::TrustClock;
+use parking_lot::{Condvar, Mutex};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
 
@@ -79,15 +80,14 @@ struct PollerControl {
 
 impl PollerControl {
     fn wake(&self) {
-        *self.poll_now.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.poll_now.lock() = true;
         self.woken.notify_all();
     }
 
     /// Waits until the next poll is due.
     fn wait(&self, pause: Duration) {
-        let guard = self.poll_now.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.woken.wait_timeout_while(guard, pause, |requested| !*requested);
-        let (mut requested, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut requested = self.poll_now.lock();
+        self.woken.wait_while_for(&mut requested, |requested| !*requested, pause);
         *requested = false;
     }
 }

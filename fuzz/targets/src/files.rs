@@ -2,7 +2,7 @@
 
 /// Parses files of contexts, join tokens and API tokens.
 pub(crate) mod private_files {
-    use codeco_actors::hostile::api_tokens;
+    use codeco_api::api_tokens;
     use codeco_console::hostile::{contexts, contexts_sample};
     use codeco_transport::hostile::token_book;
 
@@ -35,7 +35,7 @@ pub(crate) mod private_files {
 pub(crate) mod journal {
     use std::fmt::Debug;
 
-    use codeco_actors::hostile::journal;
+    use codeco_fabric::hostile::journal;
     use codeco_placement::election::elector::ElectionRecord;
     use codeco_placement::home::HomeRecord;
     use codeco_placement::ledger::LedgerRecord;
@@ -45,7 +45,7 @@ pub(crate) mod journal {
     use crate::input::{Input, Seed};
     use crate::samples;
 
-    /// The file header, as [`codeco_actors::journal`] writes it.
+    /// The file header, as [`codeco_fabric::journal`] writes it.
     fn header() -> Vec<u8> {
         // The magic bytes, the format version 1, and the name `fuzz` padded with zeros.
         [&b"CODECOJ\0\x01\0fuzz"[..], &[0; 18]].concat()

@@ -44,7 +44,7 @@ pub(crate) mod wire_channels {
 
 /// A request for an update stream, which holds requests for all other resources.
 pub(crate) mod alto_requests {
-    use codeco_actors::netma::alto::{History, Network, Node, UpdateStream, parse};
+    use codeco_api::alto::{History, Network, Node, UpdateStream, parse};
     use codeco_protocol::ids::MemberId;
     use codeco_protocol::units::WallTime;
 

@@ -4,16 +4,16 @@ mod control;
 mod identity;
 mod records;
 
-use codeco_protocol::gossip::FactKey;
 use std::sync::Arc;
 
 use codeco_actors::acm::apps::{AppPages, PagedApp};
-use codeco_actors::fabric::InspectRequest;
+use codeco_fabric::peers::InspectRequest;
 use codeco_membership::{OwnState, Signer};
 use codeco_placement::home::HomeRecord;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::demands::{Demands, Level, NodeTraits, PlaceRules, SpreadLimits};
+use codeco_protocol::gossip::FactKey;
 use codeco_protocol::gossip::{
     Delta, Fact, GateFact, GateState, GossipMessage, HORIZON, Hint, Life, LoadFact, LoadSeries, MapVersion,
     ModelFact, NOWHERE, ReplicaFact, ReplicaState, Rumor, WINDOW, Weights,

@@ -43,7 +43,7 @@ pub(crate) mod pulses {
 
 /// Parses requests, responses, and the frames that carry them.
 pub(crate) mod session_frames {
-    use codeco_actors::hostile::{session_answer, session_frame, session_request, session_samples};
+    use codeco_fabric::hostile::{session_answer, session_frame, session_request, session_samples};
 
     use crate::input::body;
     use crate::samples;

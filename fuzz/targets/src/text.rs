@@ -78,7 +78,7 @@ pub(crate) mod texts {
 
 /// Parses tables of carbon intensities, and forecasts from them.
 pub(crate) mod intensities {
-    use codeco_actors::energy::read_intensities;
+    use codeco_actors::mdm::energy::read_intensities;
     use codeco_protocol::units::WallTime;
 
     pub(crate) fn run(data: &[u8]) {

@@ -202,7 +202,7 @@ pub(crate) mod wire_control {
 pub(crate) mod wire_inspection {
     use super::{extremes_of, read, samples, seeds_of};
     use codeco_actors::acm::apps::AppPages;
-    use codeco_actors::fabric::{InspectReply, InspectRequest};
+    use codeco_fabric::peers::{InspectReply, InspectRequest};
 
     pub(crate) fn run(data: &[u8]) {
         let _ = (read::<InspectRequest>(data), read::<InspectReply>(data));
@@ -232,7 +232,7 @@ pub(crate) mod wire_inspection {
 /// Load facts, forecast models and gate facts. A gate decides whether a cluster uses the model.
 pub(crate) mod wire_learning {
     use super::{GossipMessage, read, samples, seeds_of};
-    use codeco_actors::pdlc::forecaster::Forecaster;
+    use codeco_learning::forecaster::Forecaster;
     use codeco_protocol::gossip::{Fact, ModelFact, Weights};
 
     pub(crate) fn run(data: &[u8]) {

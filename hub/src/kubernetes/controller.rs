@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::acm::fleet::Fleet;
-use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::kubernetes::WatchBackoff;
-use codeco_actors::kubernetes::lease::{self, Candidacy, LeaseExpiry};
+use codeco_api::fleet::Fleet;
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::kubernetes::WatchBackoff;
+use codeco_fabric::kubernetes::lease::{self, Candidacy, LeaseExpiry};
 use codeco_protocol::api::{AppPhase, AppView, ReplicaView, rfc3339};
 use codeco_protocol::ids::{AppName, MemberId, Namespace};
 use codeco_protocol::units::{BootTime, Micros};
@@ -62,7 +62,7 @@ pub struct KubernetesError {
 /// A client for the cluster whose applications are to be served.
 pub(crate) async fn connect(from: &str) -> Result<Client, KubernetesError> {
     let failed = |detail| KubernetesError { from: from.to_owned(), detail };
-    codeco_actors::kubernetes::client(from).await.map_err(failed)
+    codeco_fabric::kubernetes::client(from).await.map_err(failed)
 }
 
 /// An object and the state of its reconciliation.

@@ -3,7 +3,7 @@
 //! | file | concept |
 //! |---|---|
 //! | `controller` | applies objects to the fleet and writes their status back |
-//! | `claim` | assigns objects to hubs; the holder of a [`Lease`](codeco_actors::kubernetes::lease) takes new
+//! | `claim` | assigns objects to hubs; the holder of a [`Lease`](codeco_fabric::kubernetes::lease) takes new
 //! ones |
 //! | `objects`, `status`, `events` | writes to the API server |
 //! | `definitions` | the definition of the resource |

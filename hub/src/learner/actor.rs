@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use codeco_actors::clock::wall_now;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::mailbox::Tracked;
 use codeco_actors::pdlc::store::{load_model, save_model};
-use codeco_actors::process::Member;
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::mailbox::Tracked;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::MemberId;
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::{Learner, LearnerConfig, PastLoad};
@@ -96,7 +97,7 @@ impl Actor for LearnerActor {
 impl LearnerActor {
     /// Gives the learner the nodes' summaries, if a poll is due. Returns the highest model version known.
     fn feed_if_due(&self, learner: &mut Learner) -> u64 {
-        let mut polled = self.polled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut polled = self.polled.lock();
         if Instant::now() >= polled.0 {
             let (summaries, highest_version) = self.poll_fleet();
             learner.dataset().retain_nodes(|node| summaries.contains_key(&node));

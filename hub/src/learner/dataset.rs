@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use codeco_actors::pdlc::input::ForecastInput;
+use codeco_learning::input::ForecastInput;
 use codeco_protocol::gossip::{HORIZON, LoadFact, WINDOW};
 use codeco_protocol::ids::MemberId;
 

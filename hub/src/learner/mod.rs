@@ -12,10 +12,10 @@ mod training;
 
 use std::sync::Arc;
 
-use codeco_actors::pdlc::baseline::{BASELINES, baselines};
-use codeco_actors::pdlc::evaluator::losses;
-use codeco_actors::pdlc::forecaster::Forecaster;
-use codeco_actors::pdlc::loss::loss;
+use codeco_learning::baseline::{BASELINES, baselines};
+use codeco_learning::evaluator::losses;
+use codeco_learning::forecaster::Forecaster;
+use codeco_learning::loss::loss;
 use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::units::WallTime;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use codeco_actors::monitoring::{Series, Server};
-use codeco_actors::pdlc::history::{History, LoadSample, thousandths};
-use codeco_actors::process::catalog;
+use codeco_fabric::monitoring::{Series, Server};
+use codeco_fabric::process::catalog;
+use codeco_learning::history::{History, LoadSample, thousandths};
 use codeco_protocol::gossip::LoadFact;
 use codeco_protocol::units::WallTime;
 

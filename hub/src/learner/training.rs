@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use burn_tensor::activation::{relu, softplus};
 use burn_tensor::{Device, Tensor, TensorData};
-use codeco_actors::pdlc::forecaster::{self, Forecaster, HIDDEN, OUTPUTS, PARTS};
-use codeco_actors::pdlc::input::INPUTS;
-use codeco_actors::pdlc::loss::quantile;
+use codeco_learning::forecaster::{self, Forecaster, HIDDEN, OUTPUTS, PARTS};
+use codeco_learning::input::INPUTS;
+use codeco_learning::loss::quantile;
 use codeco_protocol::gossip::HORIZON;
 
 use super::dataset::Example;

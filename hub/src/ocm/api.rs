@@ -1,9 +1,9 @@
 //! OCM's kinds, their watches, and writes with a deadline.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::kubernetes::WatchBackoff;
+use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_protocol::ocm::ADDON;
 use futures::{FutureExt as _, StreamExt as _};
 use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams};
@@ -12,6 +12,7 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::reflector::{Store, store::Writer};
 use kube::runtime::watcher::{Config, watcher};
 use kube::{Client, ResourceExt as _};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -131,9 +132,7 @@ impl Watch {
         let (client, problem) = (client.clone(), Arc::clone(&watch.problem));
         let note = move |error: &dyn std::fmt::Display| {
             let text = format!("{}: {error}", versions[0].2);
-            if std::mem::replace(&mut *problem.lock().unwrap_or_else(PoisonError::into_inner), text.clone())
-                != text
-            {
+            if std::mem::replace(&mut *problem.lock(), text.clone()) != text {
                 tracing::warn!(problem = text, "cannot watch Open Cluster Management; retrying");
             }
         };
@@ -213,7 +212,7 @@ impl Watches {
         // The check below also covers the timeout.
         let _ = tokio::time::timeout(limit, all).await;
         match self.each().into_iter().find(|watch| !watch.is_listed()) {
-            Some(watch) => Err(watch.problem.lock().unwrap_or_else(PoisonError::into_inner).clone()),
+            Some(watch) => Err(watch.problem.lock().clone()),
             None => Ok(()),
         }
     }

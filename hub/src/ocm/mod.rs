@@ -20,12 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_actors::acm::clusters::cluster_facts;
-use codeco_actors::acm::fleet::Fleet;
 use codeco_actors::acm::home::HomeRef;
-use codeco_actors::clock::boot_now;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::kubernetes::lease::LeaseExpiry;
-use codeco_actors::process::Member;
+use codeco_actors::acm::managed_clusters::ManagedClusters;
+use codeco_api::fleet::Fleet;
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::kubernetes::lease::LeaseExpiry;
+use codeco_fabric::process::Member;
 use codeco_protocol::api::EventType;
 use kube::Client;
 
@@ -53,7 +54,7 @@ pub(crate) struct Addon {
 /// The file, and the reason.
 pub(crate) fn restore_labels(member: &Member) -> Result<bool, String> {
     let saved = clusters::load(&member.state)?;
-    Ok(saved.map(|saved| member.shared_state.managed_clusters.set(saved)).is_some())
+    Ok(saved.map(|saved| member.shared_state.components.get::<ManagedClusters>().set(saved)).is_some())
 }
 
 impl Addon {
@@ -74,13 +75,13 @@ impl Addon {
         let shared_state = &self.member.shared_state;
         let known = cluster_facts(shared_state, boot_now());
         let reachable = known.into_iter().filter(|facts| facts.reachable).map(|facts| facts.name).collect();
-        let before = shared_state.managed_clusters.get();
+        let before = shared_state.components.get::<ManagedClusters>().get();
         let objects = (&self.watches.clusters.all()[..], &self.watches.decisions.all()[..]);
         let after = self.labels.next(boot_now(), &before, objects, &reachable);
         if after != *before || !clusters::is_saved(&self.member.state) {
             // A replica may be pinned by a new label at once, so the label must outlast a crash.
             clusters::save(&self.member.state, &after)?;
-            shared_state.managed_clusters.set(after);
+            shared_state.components.get::<ManagedClusters>().set(after);
             shared_state.notify_fleet_change();
         }
         Ok(())

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use codeco_actors::acm::clusters::{cluster_facts, nodes};
-use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::fabric::SharedState;
-use codeco_actors::pdlc::baseline::baselines;
-use codeco_actors::pdlc::forecaster::Forecaster;
-use codeco_actors::pdlc::input::ForecastInput;
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::peers::SharedState;
+use codeco_learning::baseline::baselines;
+use codeco_learning::forecaster::Forecaster;
+use codeco_learning::input::ForecastInput;
 use codeco_placement::home::ReportedNode;
 use codeco_placement::ranking::reference::{ClusterState, rank_clusters};
 use codeco_placement::ranking::score::Ranking;

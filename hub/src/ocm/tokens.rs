@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codeco_actors::acm::fleet::Fleet;
-use codeco_actors::clock::wall_now;
+use codeco_api::fleet::Fleet;
+use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, Role};
 use codeco_protocol::ocm::JOIN_SECRET;

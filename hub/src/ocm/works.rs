@@ -4,12 +4,13 @@
 //! them back, and is deleted when the work agent has confirmed that.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use codeco_actors::acm::home::HomeRef;
 use codeco_actors::acm::managed_clusters::ByName;
-use codeco_actors::clock::boot_now;
-use codeco_actors::swm::actor::ask;
+use codeco_actors::acm::managed_clusters::ManagedClusters;
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::cores::shell::ask;
 use codeco_placement::home::{Home, ServiceSpec};
 use codeco_protocol::api::FleetRules;
 use codeco_protocol::ids::ClusterName;
@@ -18,6 +19,7 @@ use codeco_protocol::ocm::is_placement_label;
 use codeco_protocol::units::{BootTime, Micros};
 use kube::ResourceExt as _;
 use kube::api::DynamicObject;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::Addon;
@@ -50,7 +52,7 @@ type ByApp = BTreeMap<(String, String), Vec<Delivery>>;
 
 impl Deliveries {
     pub(crate) fn of(&self, namespace: &str, app: &str) -> Vec<Delivery> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.get(&(namespace.to_owned(), app.to_owned())).cloned().unwrap_or_default()
     }
 }
@@ -195,7 +197,7 @@ impl Works {
                     .push(delivery);
             }
         }
-        *self.deliveries.0.lock().unwrap_or_else(PoisonError::into_inner) = deliveries;
+        *self.deliveries.0.lock() = deliveries;
         round.existing.retain(|(cluster, _), work| {
             let is_own = work.labels().get(HUB_LABEL) == Some(&round.hub);
             is_own && round.attached.contains_key(cluster) && work.metadata.deletion_timestamp.is_none()
@@ -223,7 +225,8 @@ impl Works {
             if is_in_use { ask(home, |home, _, _| travelling(home)).await } else { Ok(Vec::new()) };
         let Ok(services) = services else { return Ok(()) };
         let shared_state = &addon.member.shared_state;
-        let (labels, rules) = (shared_state.managed_clusters.get(), shared_state.router.rules.get());
+        let (labels, rules) =
+            (shared_state.components.get::<ManagedClusters>().get(), shared_state.router.rules.get());
         let round = Round {
             hub: shared_state.own.id.to_string(),
             attached,

@@ -1,14 +1,15 @@
 //! Checks ID tokens (OpenID Connect Core 1.0, section 3.1.3.7).
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use codeco_actors::acm::api::{IdentityProvider, Person};
-use codeco_actors::process::Member;
+use codeco_api::{IdentityProvider, Person};
+use codeco_fabric::process::Member;
 use codeco_protocol::api::SignInRule;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::Provider;
@@ -45,7 +46,7 @@ impl Verifier {
 
     /// Returns the provider's keys. An unknown `id` may be that of a new key.
     fn keys(&self, rule: &SignInRule, id: Option<&String>) -> Result<Vec<Jwk>, String> {
-        let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetched = self.fetched.lock();
         let current = fetched.take().filter(|known| {
             let has_key =
                 known.keys.iter().flatten().any(|key| id.is_none() || key.common.key_id.as_ref() == id);

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -25,6 +25,7 @@ use codeco_transport::identity::{
     SignedTrust, SpiffeId, TokenId, Trust, TrustClock, TrustList, Validity, certificate_pem, read_private,
     write_private,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use super::HubError;
 use super::options::HubConfig;
@@ -148,7 +149,7 @@ impl Authority {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Records a certified member and persists the record.

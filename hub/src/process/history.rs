@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::wall_now;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::monitoring::Server;
-use codeco_actors::process::Member;
-use codeco_actors::supervision::ChildRef;
+use codeco_actors::acm::history::LastDay;
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::monitoring::Server;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::ChildRef;
 use codeco_protocol::api::EventType;
 
 use super::HubConfig;
@@ -39,7 +40,7 @@ pub(super) async fn keep_reading(
         let (server, selector, reader) = (server.clone(), selector.clone(), Arc::clone(&member));
         let wants_past = learner.is_some();
         let read = tokio::task::spawn_blocking(move || {
-            reader.last_day.read(&server, &selector, wall_now())?;
+            reader.components.get::<LastDay>().read(&server, &selector, wall_now())?;
             wants_past
                 .then(|| read_past_load(&server, &selector, config.load_step_ms, wall_now()))
                 .transpose()

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use codeco_actors::acm::api::{ApiRole, ApiTokens};
+use codeco_api::{ApiRole, ApiTokens};
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_transport::identity::{
     Ca, Credentials, KeyError, MemberKey, Registrar, TokenBook, TokenBookLimits, TrustClock, Validity,

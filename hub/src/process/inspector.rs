@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use codeco_actors::fabric::{InspectRequest, Inspector, LinksMessage};
-use codeco_actors::supervision::ChildRef;
+use codeco_fabric::peers::{InspectRequest, Inspector, LinksMessage};
+use codeco_fabric::supervision::ChildRef;
 use codeco_protocol::ids::Identity;
 use codeco_transport::identity::{Registrar, TrustClock, Validity};
 

@@ -15,23 +15,25 @@ use std::time::Duration;
 
 use codeco_actors::acm::access::{publish_api_address, tokens_child};
 use codeco_actors::acm::answers::{CertAuthority, MemberFleet, trust_statuses};
-use codeco_actors::acm::api::{ApiTokens, ApiTokensError, Refusals};
 use codeco_actors::acm::clusters::update_home;
+use codeco_actors::acm::duplicates::DuplicateReplicas;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::acm::orders::OrderGate;
 use codeco_actors::acm::serve::{refusals_metric, serve_api};
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_actors::netma::NetworkMonitor;
 use codeco_actors::netma::netma_child;
-use codeco_actors::pdlc::evaluator::Learning;
-use codeco_actors::process::{
+use codeco_api::{ApiTokens, ApiTokensError, Refusals};
+use codeco_fabric::cores::router::Cores;
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_fabric::process::{
     Faults, IdentityState, IntervalBounds, Member, MemberConfig, MemberError, Samples, TrustUpdater,
     change_driven_child, panic_by, periodic_child, report_supervision, serve_health, with_external_labels,
 };
-use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
-use codeco_actors::swm::actor::CoreMessage;
-use codeco_actors::swm::router::Cores;
+use codeco_fabric::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
+use codeco_learning::evaluator::Learning;
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{
     CaError, ClockFile, CredentialsError, CredentialsSlot, IssueError, JoinHandler, KeyError, Registrar,
@@ -186,7 +188,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
     });
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let controller = kubernetes.map(|client| {
-        let fleet = Arc::clone(&fleet) as Arc<dyn codeco_actors::acm::fleet::Fleet>;
+        let fleet = Arc::clone(&fleet) as Arc<dyn codeco_api::fleet::Fleet>;
         let shared_state = Arc::clone(&member.shared_state);
         let alive_members = Arc::new(move || codeco_actors::acm::clusters::others(&shared_state).alive);
         let (lease, deliveries) = (tokio::sync::watch::Sender::new(None), crate::ocm::Deliveries::default());
@@ -254,10 +256,10 @@ fn lock_state(path: &Path) -> Result<File, HubError> {
 
 struct Tree {
     root: SupervisorSpec,
-    supervision: mpsc::Receiver<codeco_actors::supervision::Event>,
+    supervision: mpsc::Receiver<codeco_fabric::supervision::Event>,
     home: HomeRef,
     faults: Faults,
-    learner: Option<codeco_actors::supervision::ChildRef<LearnerMessage>>,
+    learner: Option<codeco_fabric::supervision::ChildRef<LearnerMessage>>,
 }
 
 /// Builds the supervision tree: links, identity, network measurement (`netma`), the learner (`pdlc`), and
@@ -283,7 +285,7 @@ fn build_supervision_tree(
     let links_observer: Arc<dyn LinksObserver> =
         Arc::new(observer::HubObserver { member: Arc::clone(member) });
     // A hub is given no addresses to dial.
-    let (hubs, peers, relays) = (codeco_actors::process::Hubs::default(), Vec::new(), Vec::new());
+    let (hubs, peers, relays) = (codeco_fabric::process::Hubs::default(), Vec::new(), Vec::new());
     let links_config = LinksConfig {
         hubs,
         peers,
@@ -309,7 +311,8 @@ fn build_supervision_tree(
             async { Ok(()) }.boxed()
         })
     };
-    let (netma, netma_ref) = netma_child(&member.network, policy, config.membership.period, |_| {});
+    let (netma, netma_ref) =
+        netma_child(&NetworkMonitor::of(member), policy, config.membership.period, |_| {});
     let (identity, _) = {
         let (config, member, keys) = (config.clone(), Arc::clone(member), Arc::clone(keys));
         let trust = keys.authority.trust();
@@ -328,8 +331,8 @@ fn build_supervision_tree(
     let faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
         .with("links", panic_by(&links_ref, || LinksMessage::Panic))
         .with("home", panic_by(&home_ref, || CoreMessage::Panic))
-        .with("clusters", panic_by(&clusters_ref, || codeco_actors::process::PeriodicMessage::Panic))
-        .with("netma", panic_by(&netma_ref, || codeco_actors::process::PeriodicMessage::Panic));
+        .with("clusters", panic_by(&clusters_ref, || codeco_fabric::process::PeriodicMessage::Panic))
+        .with("netma", panic_by(&netma_ref, || codeco_fabric::process::PeriodicMessage::Panic));
     let learner = (config.learning != Learning::Off).then(|| {
         let training = TrainingConfig { seed, ..TrainingConfig::default() };
         let learner_config = LearnerConfig { step_ms: config.load_step_ms, training };
@@ -392,7 +395,7 @@ impl Keys {
         if ca.key_hash() == self.authority.trust().active()
             && let Some(rules) = member.rules().signed().filter(|rules| !rules.is_signed_by(ca.certificate()))
         {
-            codeco_actors::rules::adopt(member, self.authority.sign_rules(rules.version + 1, rules.text)?)?;
+            codeco_fabric::rules::adopt(member, self.authority.sign_rules(rules.version + 1, rules.text)?)?;
         }
         let current = self.slot.get();
         let is_from_active_ca = current.ca_key_hash() == self.authority.trust().active();
@@ -417,7 +420,7 @@ fn samples(member: Arc<Member>, home: HomeRef, refusals: Arc<Refusals>) -> Sampl
         metrics.push(refusals_metric(&refusals));
         metrics.extend(cluster_metrics(&member));
         metrics.extend(app_metrics(&runtime, &home));
-        metrics.push(member.duplicates.metric());
+        metrics.push(member.components.get::<DuplicateReplicas>().metric());
         metrics
     })
 }

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::fabric::LinksObserver;
-use codeco_actors::process::Member;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::LinksObserver;
+use codeco_fabric::process::Member;
 use codeco_membership::Liveness;
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{Identity, MemberId};
@@ -53,10 +53,7 @@ impl LinksObserver for HubObserver {
 }
 /// Returns `true` if the hub's views show a member as the lead of its cluster: it publishes the cluster's
 /// summary under its own term, and no other member does so under a higher one.
-pub(super) fn leads_its_cluster(
-    shared_state: &codeco_actors::fabric::SharedState,
-    member: &Identity,
-) -> bool {
+pub(super) fn leads_its_cluster(shared_state: &codeco_fabric::peers::SharedState, member: &Identity) -> bool {
     let Some(cluster) = member.cluster() else { return false };
     shared_state.with_views(|views| {
         // Collect the term and id of each member that publishes this cluster's summary under its own term.

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use codeco_actors::monitoring::{Access, Server};
-use codeco_actors::pdlc::evaluator::Learning;
-use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
-use codeco_actors::process::{
+use codeco_fabric::monitoring::{Access, Server};
+use codeco_fabric::process::{
     ConfigError, LogFormat, MembershipProfile, fleet_name, in_family_of, load_file, resolve_options,
 };
+use codeco_learning::evaluator::Learning;
+use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_membership::RingConfig;
 use codeco_protocol::api::Quantity as _;
 use codeco_protocol::ids::HubName;

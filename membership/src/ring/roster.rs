@@ -1,9 +1,10 @@
 //! The roster maps member ids to dense indices. Ids are long, so per-member state is stored by index.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use codeco_protocol::ids::MemberId;
+use parking_lot::Mutex;
 
 use super::graph::{Graph, halves, mix};
 
@@ -139,7 +140,7 @@ impl SharedTopology {
 
     /// Returns the graph over `living`, building it if it is not cached.
     pub(super) fn graph(&self, living: &BitSet, rings: u64, mesh_max: usize) -> Arc<Graph> {
-        let mut graphs = self.graphs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut graphs = self.graphs.lock();
         if let Some(graph) = graphs.iter().find(|graph| graph.is_built_from(living, rings, mesh_max)) {
             return Arc::clone(graph);
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use codeco_actors::energy::Accounts;
-use codeco_actors::process::{Metric, MetricSpec, catalog};
+use codeco_actors::mdm::energy::Accounts;
+use codeco_fabric::process::{Metric, MetricSpec, catalog};
 use codeco_protocol::carbon::Consumption;
 use codeco_protocol::text;
 use codeco_protocol::units::MicroGrams;

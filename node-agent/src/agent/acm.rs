@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use codeco_actors::acm::access::{publish_api_address, token_sync_child};
 use codeco_actors::acm::answers::MemberFleet;
-use codeco_actors::acm::api::{ApiTokens, Refusals};
 use codeco_actors::acm::clusters::update_home;
 use codeco_actors::acm::home::{HomeRef, home_child};
 use codeco_actors::acm::serve::serve_api;
-use codeco_actors::process::{Faults, IntervalBounds, Member, change_driven_child};
-use codeco_actors::supervision::{ChildSpec, Policy};
+use codeco_api::{ApiTokens, Refusals};
+use codeco_fabric::process::{Faults, IntervalBounds, Member, change_driven_child};
+use codeco_fabric::supervision::{ChildSpec, Policy};
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

@@ -1,16 +1,16 @@
 //! The carbon intensity of this node's electricity: its source, and the forecast that a lead publishes.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::energy::{Intensity, read_intensities};
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::monitoring::Server;
-use codeco_actors::process::{ConfigError, Member, periodic_child};
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::CoreMessage;
+use codeco_actors::mdm::energy::{Intensity, read_intensities};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::monitoring::Server;
+use codeco_fabric::process::{ConfigError, Member, periodic_child};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_protocol::api::EventType;
 use codeco_protocol::carbon::{CarbonForecast, INTENSITY_MAX};
@@ -19,6 +19,7 @@ use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::text;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use futures::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::options::{AgentConfig, AgentOptions};
 
@@ -130,7 +131,7 @@ impl Carbon {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn intensity(&self) -> Option<Arc<Intensity>> {

@@ -5,23 +5,24 @@
 use std::fs::File;
 use std::io::{BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::energy::{
+use codeco_actors::mdm::energy::{
     Accounts, BODY_MAX, EnergyThrottle, Meter, MeteredReplica, NodeConsumption, PodName, PowerRange, Reading,
     power_at, read_kepler,
 };
 use codeco_actors::pdlc::sampler::Sampler;
-use codeco_actors::process::{ConfigError, Member, Metric, catalog, periodic_child};
-use codeco_actors::supervision::Policy;
-use codeco_actors::swm::actor::CoreMessage;
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::process::{ConfigError, Member, Metric, catalog, periodic_child};
+use codeco_fabric::supervision::Policy;
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::gossip::{AccountsFact, AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::{self, WireMessage as _};
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 
 use super::carbon::Carbon;
 use super::options::{AgentConfig, RuntimeKind};
@@ -267,7 +268,7 @@ impl Energy {
         capacity: MilliCpu,
     ) -> Option<(EnergyFact, Option<AccountsFact>)> {
         let now = boot_now();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let state = &mut *state;
         // The argument is the number of the current step of the load history.
         let load = state.sampler.sample(wall_now().0 / self.load_step_ms.max(1)).map(|(cpu, _)| cpu);
@@ -395,7 +396,7 @@ impl Energy {
     /// Returns the Prometheus metrics. Unknown values have no sample.
     #[allow(clippy::cast_precision_loss)]
     pub(super) fn metrics(&self) -> Vec<Metric> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let from = |source: EnergySource| ("source", source.as_str().to_owned());
         let power = self.reader.source().zip(state.power);
         let power = power.map(|(source, power)| (vec![from(source)], power.as_f64() / 1e3));
@@ -462,7 +463,7 @@ pub(super) fn energy_child(
                 }
                 member.shared_state.publish_sample(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }
-            let range = energy.state.lock().unwrap_or_else(PoisonError::into_inner).reported_range;
+            let range = energy.state.lock().reported_range;
             if let Some((idle, full)) = range {
                 // A restarting ledger misses this message and gets the next one.
                 let _ = ledger.try_send(CoreMessage::Input(LedgerInput::Power(idle, full)));

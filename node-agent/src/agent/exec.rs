@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::process::Stdio;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codeco_protocol::api::ExecView;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, oneshot};
@@ -32,7 +32,7 @@ pub(super) struct Sessions(Mutex<BTreeMap<u32, OutputRequests>>);
 
 impl Sessions {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, OutputRequests>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Starts the command line `words`, and returns a view that holds only the new session id. The program

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::fabric::{InspectRequest, Inspector, LinksMessage};
-use codeco_actors::process::{Faults, Member, check_up};
-use codeco_actors::supervision::ChildRef;
-use codeco_actors::swm::actor::{CoreMessage, ask};
+use codeco_actors::acm::doctor::check_up;
+use codeco_actors::netma::NetworkMonitor;
+use codeco_fabric::cores::shell::{CoreMessage, ask};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::{InspectRequest, Inspector, LinksMessage};
+use codeco_fabric::process::{Faults, Member};
+use codeco_fabric::supervision::ChildRef;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::lead::Lead;
 use codeco_placement::ledger::{LedgerInput, Maintenance};
@@ -101,7 +103,9 @@ impl Inspector for AgentInspector {
             InspectRequest::Unenrol { .. } | InspectRequest::Forget(_) => {
                 Err("only hubs and the lead may have a member forgotten".into())
             }
-            InspectRequest::Links => json(&self.member.network.links(&self.member.name), Keep::First),
+            InspectRequest::Links => {
+                json(&NetworkMonitor::of(&self.member).links(&self.member.name), Keep::First)
+            }
             InspectRequest::Channels => json(&self.carrier.views(), Keep::First),
             InspectRequest::Measure(agent) => {
                 serde_json::to_vec(&self.carrier.channels.measure(agent)?).map_err(|e| e.to_string())

@@ -3,18 +3,18 @@
 //! expires.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::pdlc::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
-use codeco_actors::pdlc::history::{FINE_PER_STEP, History, LoadSample, SlotWrite, thousandths};
 use codeco_actors::pdlc::sampler::Sampler;
 use codeco_actors::pdlc::store::{HistoryFile, load_model, save_model};
-use codeco_actors::process::{Member, PeriodicMessage, periodic_child};
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::CoreMessage;
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::{Member, PeriodicMessage, periodic_child};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_learning::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
+use codeco_learning::history::{FINE_PER_STEP, History, LoadSample, SlotWrite, thousandths};
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::ranking::advice::Advice;
 use codeco_protocol::api::EventType;
@@ -22,6 +22,7 @@ use codeco_protocol::gossip::{Fact, FactKey, LoadFact, ModelFact};
 use codeco_protocol::ids::{ClusterName, MemberId};
 use codeco_protocol::units::{Micros, WallTime};
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 
 use super::options::AgentConfig;
 use super::watch::{AgentWatcher, ElectorStatus};
@@ -134,7 +135,7 @@ fn load_child(
         async move {
             // Blocking is acceptable: reads of /proc and writes to the page cache are short, and the lock is
             // uncontended.
-            let changed = recorder.lock().unwrap_or_else(PoisonError::into_inner).sample(wall_now(), &member);
+            let changed = recorder.lock().sample(wall_now(), &member);
             if let Some(fact) = changed {
                 member.shared_state.publish_sample(&FactKey::Load, Fact::Load(Box::new(fact)));
             }
@@ -169,7 +170,7 @@ impl ModelStore {
             newest.filter(|model| model.version > stored_version).cloned()
         });
         let Some(newer) = newer else { return self.newest.clone() };
-        if codeco_actors::pdlc::forecaster::Forecaster::decode(&newer).is_ok() {
+        if codeco_learning::forecaster::Forecaster::decode(&newer).is_ok() {
             if let Err(error) = save_model(&self.path, &newer) {
                 tracing::warn!(%error, "the model is not saved to disk");
             }
@@ -199,7 +200,7 @@ fn pdlc_child(
         let (state, member, elector) = (Arc::clone(&state), Arc::clone(&member), elector.clone());
         let is_lead = elector_status.leading_term().is_some();
         async move {
-            let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut state = state.lock();
             let (evaluator, store) = &mut *state;
             let model = if is_off { None } else { store.refresh(&member) };
             if is_lead {
@@ -207,7 +208,7 @@ fn pdlc_child(
                 // A restarting elector decides without advice until the next poll.
                 let _ = elector.try_send(CoreMessage::Input(ElectorInput::Advice(advice)));
                 let _ = elector
-                    .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_actors::clock::wall_now())));
+                    .try_send(CoreMessage::Input(ElectorInput::Clock(codeco_fabric::clock::wall_now())));
             } else {
                 // Another node is the lead and publishes this cluster's gate: the verdict on whether to use
                 // the model.

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use codeco_actors::acm::api::Refusals;
+use codeco_actors::acm::duplicates::DuplicateReplicas;
 use codeco_actors::acm::home::HomeRef;
 use codeco_actors::acm::metrics::{app_metrics, cluster_metrics};
 use codeco_actors::acm::serve::refusals_metric;
-use codeco_actors::clock::boot_now;
-use codeco_actors::monitoring::RemoteWrite;
-use codeco_actors::process::{Member, Metric, Samples, catalog, with_external_labels};
-use codeco_actors::supervision::{ChildSpec, Policy};
+use codeco_api::Refusals;
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::monitoring::RemoteWrite;
+use codeco_fabric::process::{Member, Metric, Samples, catalog, with_external_labels};
+use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_protocol::gossip::{FULL_LOAD, LoadSeries};
 
 use super::AgentError;
@@ -73,7 +74,7 @@ impl Exporter {
             metrics.extend(carrier.metrics());
             metrics.extend(cluster_metrics(member));
             metrics.extend(app_metrics(&runtime, home));
-            metrics.push(member.duplicates.metric());
+            metrics.push(member.components.get::<DuplicateReplicas>().metric());
             metrics.extend(refusals.as_deref().map(refusals_metric));
             metrics.extend(node_metrics(member));
             metrics.extend(remote_write.iter().flat_map(|writer| writer.metrics()));

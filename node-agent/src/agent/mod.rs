@@ -22,8 +22,6 @@ mod topology;
 mod watch;
 mod workloads;
 
-use codeco_actors::acm::orders::OrderGate;
-use codeco_protocol::gossip::FactKey;
 use std::ffi::OsString;
 use std::fs::File;
 use std::path::Path;
@@ -31,21 +29,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::fabric::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_actors::acm::orders::OrderGate;
 use codeco_actors::mdm::{HostScanner, SCAN_SECONDS};
+use codeco_actors::netma::NetworkMonitor;
 use codeco_actors::netma::channels::Capacities;
 use codeco_actors::netma::{NetworkUpdate, netma_child};
-use codeco_actors::process::{
+use codeco_fabric::cores::router::Cores;
+use codeco_fabric::cores::shell::{CoreMessage, core_child};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_fabric::process::{
     Faults, IntervalBounds, Member, MemberConfig, MemberError, PeriodicMessage, change_driven_child,
     panic_by, periodic_child, report_supervision, serve_health,
 };
-use codeco_actors::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
-use codeco_actors::swm::actor::{CoreMessage, core_child};
-use codeco_actors::swm::router::Cores;
+use codeco_fabric::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::Fact;
+use codeco_protocol::gossip::FactKey;
 use codeco_protocol::ids::ClusterName;
 use codeco_transport::identity::{ClockFile, RenewHandler, TrustClock};
 use futures::FutureExt as _;
@@ -355,9 +356,9 @@ fn start_channels(
 
 struct AgentTree {
     root: SupervisorSpec,
-    supervision: mpsc::Receiver<codeco_actors::supervision::Event>,
+    supervision: mpsc::Receiver<codeco_fabric::supervision::Event>,
     home: codeco_actors::acm::home::HomeRef,
-    elector: codeco_actors::supervision::ChildRef<CoreMessage<codeco_placement::election::elector::Elector>>,
+    elector: codeco_fabric::supervision::ChildRef<CoreMessage<codeco_placement::election::elector::Elector>>,
     elector_status: Arc<watch::ElectorStatus>,
     faults: Faults,
     /// Notified when an operator asks this node to stop permanently.
@@ -373,7 +374,7 @@ fn build_supervision_tree(
     carrier: &Arc<channels::Carrier>,
     workloads: &Arc<workloads::Workloads>,
     renewals: &Arc<Renewals>,
-    tokens: &Arc<codeco_actors::acm::api::ApiTokens>,
+    tokens: &Arc<codeco_api::ApiTokens>,
     energy: &Arc<energy::Energy>,
 ) -> AgentTree {
     let member = &workloads.member;
@@ -412,7 +413,7 @@ fn build_supervision_tree(
         workloads: Arc::clone(workloads),
         actor: workloads_ref.clone(),
         carrier: Arc::clone(carrier),
-        published: std::sync::Mutex::default(),
+        published: parking_lot::Mutex::default(),
     };
     let restore = swm::restore_ledger(config, member, workloads, find_lead);
     let router = Arc::clone(&member.shared_state.router);
@@ -437,10 +438,10 @@ fn build_supervision_tree(
         name: config.name.clone(),
         labels: config.cluster_labels.clone(),
         elector_status: watcher.elector_status(),
-        braked: std::sync::Mutex::default(),
+        braked: parking_lot::Mutex::default(),
         workloads: Arc::clone(workloads),
         drained: drain_sender,
-        published: std::sync::Mutex::default(),
+        published: parking_lot::Mutex::default(),
     };
     let restore = swm::restore_elector(config, member, cluster);
     let (elector, elector_ref) = core_child(policy, restore, Arc::clone(&router), Arc::new(effects));
@@ -508,8 +509,8 @@ fn build_supervision_tree(
 }
 
 type Periodic =
-    (codeco_actors::supervision::ChildSpec, codeco_actors::supervision::ChildRef<PeriodicMessage>);
-type LedgerRef = codeco_actors::supervision::ChildRef<CoreMessage<codeco_placement::ledger::Ledger>>;
+    (codeco_fabric::supervision::ChildSpec, codeco_fabric::supervision::ChildRef<PeriodicMessage>);
+type LedgerRef = codeco_fabric::supervision::ChildRef<CoreMessage<codeco_placement::ledger::Ledger>>;
 
 /// Builds the Meta Data Manager (MDM), which reports this node's capacity and facts about its host.
 fn mdm_child(
@@ -563,7 +564,7 @@ fn netma(
     policy: Policy,
 ) -> Periodic {
     let ledger = ledger.clone();
-    netma_child(&member.network, policy, period, move |measurement| {
+    netma_child(&NetworkMonitor::of(member), policy, period, move |measurement| {
         let input = match measurement {
             NetworkUpdate::RoundTrips(list) => LedgerInput::RoundTrips(list),
             NetworkUpdate::Coordinate(coordinate) => LedgerInput::Coordinate(coordinate),

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use codeco_actors::kubernetes::{client, client_behind_proxy};
+use codeco_fabric::kubernetes::{client, client_behind_proxy};
 use codeco_protocol::ocm::JOIN_SECRET;
 use codeco_transport::identity::JoinToken;
 use k8s_openapi::api::core::v1::{Pod, Secret};

@@ -1,14 +1,15 @@
 //! Passes the failure detector's view of the cluster to the ledger and the elector, so that they may rest.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use codeco_actors::process::{Member, MembershipProfile};
-use codeco_actors::supervision::ChildRef;
-use codeco_actors::swm::actor::CoreMessage;
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::process::{Member, MembershipProfile};
+use codeco_fabric::supervision::ChildRef;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::ledger::{Ledger, LedgerInput};
 use codeco_placement::presence::{Presence, REST_INTERVAL, REST_INTERVAL_METERED};
 use codeco_protocol::units::Micros;
+use parking_lot::Mutex;
 
 use super::options::AgentConfig;
 
@@ -42,7 +43,7 @@ impl PresenceFeed {
         elector: &ChildRef<CoreMessage<Elector>>,
     ) {
         let presence = self.current();
-        let mut sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sent = self.sent.lock();
         if *sent != presence {
             let to_ledger = ledger.try_send(CoreMessage::Input(LedgerInput::Presence(presence.clone())));
             let to_elector = elector.try_send(CoreMessage::Input(ElectorInput::Presence(presence.clone())));

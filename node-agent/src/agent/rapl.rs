@@ -5,7 +5,7 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use codeco_actors::energy::{CounterKind, Zone};
+use codeco_actors::mdm::energy::{CounterKind, Zone};
 use codeco_protocol::units::MicroJoules;
 
 /// Default location of the powercap interface.

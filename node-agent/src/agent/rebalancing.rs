@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use codeco_actors::acm::api::{MoveView, RebalanceView, TermView};
-use codeco_actors::clock::boot_now;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::{CoreMessage, ask};
+use codeco_api::{MoveView, RebalanceView, TermView};
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::cores::shell::{CoreMessage, ask};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_placement::election::elector::Elector;
 use codeco_placement::lead::{Lead, LeadOutput, Transfer, TransferError};
 use codeco_placement::rebalance::{

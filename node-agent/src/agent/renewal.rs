@@ -6,12 +6,12 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::process::{IdentityState, Member, TrustUpdater};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::process::{IdentityState, Member, TrustUpdater};
 use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::units::WallTime;
@@ -23,6 +23,7 @@ use codeco_transport::identity::{
 use codeco_transport::{Backoff, BackoffBounds};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::credentials::{CERTIFICATE_FILE, KEY_FILE};
 use super::options::AgentConfig;
@@ -85,7 +86,7 @@ pub(super) struct Renewals {
     key: MemberKey,
     own: Identity,
     cluster: Option<ClusterName>,
-    hubs: codeco_actors::process::Hubs,
+    hubs: codeco_fabric::process::Hubs,
     peers: Vec<SocketAddr>,
     trust: Trust,
     trust_updater: TrustUpdater,
@@ -157,7 +158,7 @@ impl Renewals {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn renew_locally(&self) -> Option<RenewGrant> {
@@ -326,7 +327,7 @@ impl Renewals {
     fn connected_hubs(&self, member: &Member) -> Vec<RenewalSource> {
         let links = member.shared_state.links();
         let hubs = links.values().filter(|linked| linked.connection.identity().is_hub());
-        let source = |linked: &codeco_actors::fabric::PeerLink| RenewalSource {
+        let source = |linked: &codeco_fabric::peers::PeerLink| RenewalSource {
             address: linked.connection.remote_addr(),
             expected: ExpectedPeer::Hub,
         };

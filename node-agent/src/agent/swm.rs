@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use codeco_actors::clock::{boot_now, wall_now};
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::journal::Journal;
-use codeco_actors::process::Member;
-use codeco_actors::supervision::ChildRef;
-use codeco_actors::swm::actor::{Effects, Restore, RestoredCore, WRITER};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::{Effects, Restore, RestoredCore, WRITER};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::journal::Journal;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::ChildRef;
 use codeco_placement::election::elector::{
     Elector, ElectorConfig, ElectorInput, ElectorNote, ElectorOutput, founding_journal,
 };
@@ -32,6 +32,7 @@ use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 
 use super::options::AgentConfig;
 use super::presence::PresenceFeed;
@@ -100,7 +101,7 @@ pub(super) fn restore_elector(
     lead_config.plan_within = PLAN_WITHIN;
     lead_config.restart_grace = config.restart_grace;
     // The wall time at which this machine booted, in milliseconds.
-    lead_config.booted.0 = codeco_actors::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
+    lead_config.booted.0 = codeco_fabric::clock::wall_now().0.saturating_sub(boot_now().0 / 1_000);
     // The seed mixes the upper half of the member id with the time since boot.
     let seed = u64::try_from(own.0 >> 64).unwrap_or(0) ^ boot_now().0;
     let presence = PresenceFeed::new(config, member);
@@ -147,7 +148,7 @@ pub(super) fn found_electorate(folder: &std::path::Path, own: MemberId) -> Resul
 
 async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
     path: PathBuf,
-) -> Result<codeco_actors::journal::OpenedJournal<R>, String> {
+) -> Result<codeco_fabric::journal::OpenedJournal<R>, String> {
     let opened = tokio::task::spawn_blocking(move || Journal::open(&path, WRITER)).await;
     let opened: Result<_, JournalError> = opened.map_err(|e| e.to_string())?;
     let opened = opened.map_err(|e| e.to_string())?;
@@ -219,7 +220,7 @@ impl Effects<Ledger> for LedgerEffects {
             fact.term = ledger.term();
             fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; "));
         });
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut published = self.published.lock();
         let updates = published.updates(ledger, |replica, token| {
             let run = self.workloads.run_of(replica, token)?;
             Some(RunDetails { message: run.message, pid: run.pid, restarts: run.restarts, since: run.since })
@@ -349,7 +350,7 @@ impl Effects<Elector> for ElectorEffects {
                     self.drained.send_replace(now.0);
                 }
                 let digest = LeadDigest::of(lead, elector);
-                let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut published = self.published.lock();
                 let is_up_to_date = published
                     .is_some_and(|(at, known)| known == digest && now.since(at) < FULL_PUBLISH_INTERVAL);
                 if !is_up_to_date {
@@ -362,7 +363,7 @@ impl Effects<Elector> for ElectorEffects {
             Some(_) => {}
             // This node is not the lead, so it withdraws everything that a lead publishes.
             None => {
-                *self.published.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                *self.published.lock() = None;
                 self.update_service_names(None);
                 if let Some(scheduler) = self.workloads.lead_scheduler.get() {
                     scheduler.set(None);
@@ -465,7 +466,7 @@ impl ElectorEffects {
     }
 
     fn publish_brake(&self, lead: &Lead) {
-        let mut braked = self.braked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut braked = self.braked.lock();
         let Some(brake) = lead.brake() else {
             if braked.take().is_some() {
                 self.member.shared_state.publish(|state| {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::supervision::ChildRef;
-use codeco_actors::swm::actor::{CoreMessage, ask};
+use codeco_fabric::cores::shell::{CoreMessage, ask};
+use codeco_fabric::supervision::ChildRef;
 use codeco_placement::election::elector::Elector;
 use codeco_placement::lead::Lead;
 use kube::Client;

@@ -2,15 +2,15 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::fabric::LinksObserver;
-use codeco_actors::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::CoreMessage;
+use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::LinksObserver;
+use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_membership::Liveness;
 use codeco_placement::election::elector::{Elector, ElectorInput};
 use codeco_placement::election::electorate::Electorate;
@@ -20,6 +20,7 @@ use codeco_protocol::api::EventType;
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, NodeName};
 use codeco_protocol::token::Term;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 
 use super::options::AgentConfig;
 use super::presence::PresenceFeed;
@@ -54,18 +55,18 @@ impl ElectorStatus {
     /// Sets the term in which the elector is leading, and its peers: the members whose votes it may need, or
     /// that may need its vote. Returns `true` if anything changed.
     pub(super) fn set(&self, leading_term: Option<Term>, peers: Vec<MemberId>) -> bool {
-        let mut status = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut status = self.0.lock();
         let changed = *status != (leading_term, peers.clone());
         *status = (leading_term, peers);
         changed
     }
 
     pub(super) fn leading_term(&self) -> Option<Term> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).0
+        self.0.lock().0
     }
 
     fn peers(&self) -> Vec<MemberId> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.0.lock().1.clone()
     }
 }
 
@@ -115,7 +116,7 @@ impl LinksObserver for AgentWatcher {
     fn lead(&self) -> Option<MemberId> {
         let (own, leading_term) = (self.member.shared_state.own.id, self.elector_status.leading_term());
         let change_count = self.member.shared_state.fleet_change_count();
-        let mut highest = self.highest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut highest = self.highest.lock();
         if highest.checked_version != Some(change_count) {
             highest.term = highest.term.max(self.highest_published_term());
             highest.checked_version = Some(change_count);
@@ -227,7 +228,7 @@ pub(super) fn follow_lead(
                 member.update(|fact| fact.lead = lead);
             }
             let electorate = watcher.electorate();
-            let mut sent = last_sent.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut sent = last_sent.lock();
             // A changed electorate is sent to the elector, and is remembered only if sending succeeds.
             if *sent != electorate
                 && let Some((term, voters)) = electorate.clone()

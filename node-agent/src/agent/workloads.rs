@@ -9,15 +9,15 @@ mod probation;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use codeco_actors::clock::wall_now;
-use codeco_actors::evidence::NewEvent;
-use codeco_actors::mailbox::Tracked;
-use codeco_actors::process::Member;
-use codeco_actors::supervision::{ChildRef, ChildSpec, Policy};
-use codeco_actors::swm::actor::{CoreMessage, InputBatcher};
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::cores::shell::{CoreMessage, InputBatcher};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::mailbox::Tracked;
+use codeco_fabric::process::Member;
+use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_placement::ledger::{Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::api::EventType;
 use codeco_protocol::checkpoint::Reference;
@@ -25,14 +25,15 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, WallTime};
 use codeco_protocol::workload::Workload;
-use probation::Probation;
+use parking_lot::{Mutex, MutexGuard};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::{Notify, watch};
-use wanted::{DesiredCopies, StartGate};
 
 use crate::replica::{ReplicaPhase, StartError, StopError};
 use crate::runtime::{DesiredServices, NodeCapacity, Runtime};
 use crate::scheduler::LeadScheduler;
+use probation::Probation;
+use wanted::{DesiredCopies, StartGate};
 
 /// Delay before retrying a start that failed temporarily, or a stop that was not confirmed.
 const RETRY: Duration = Duration::from_millis(500);
@@ -116,7 +117,7 @@ impl Workloads {
     }
 
     fn runs(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, RunStatus>> {
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.runs.lock()
     }
 
     pub(super) fn run_of(&self, replica: &ReplicaId, token: Token) -> Option<RunStatus> {
@@ -283,17 +284,17 @@ impl Workloads {
             self.checkpoint(&replica, token).await.map_or(RuntimeFact::Stopped, RuntimeFact::Checkpointed);
         self.forget(&replica, token);
         // Remove the entry before reporting, so that a repeated stop order gets its own answer.
-        self.stops.lock().unwrap_or_else(PoisonError::into_inner).remove(&(replica.clone(), token));
+        self.stops.lock().remove(&(replica.clone(), token));
         self.report_to_ledger(&replica, token, fact).await;
     }
 
     /// Registers a stop. Returns `false` if one is already in progress.
     fn register_stop(&self, replica: &ReplicaId, token: Token) -> bool {
-        self.stops.lock().unwrap_or_else(PoisonError::into_inner).insert((replica.clone(), token))
+        self.stops.lock().insert((replica.clone(), token))
     }
 
     fn is_stopping(&self, replica: &ReplicaId, token: Token) -> bool {
-        let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        let stops = self.stops.lock();
         stops.contains(&(replica.clone(), token))
     }
 

@@ -17,7 +17,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::event::{PollFd, PollFlags, poll};

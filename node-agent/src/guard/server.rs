@@ -10,7 +10,7 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixListener;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::process::setsid;
 

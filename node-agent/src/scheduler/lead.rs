@@ -10,9 +10,9 @@
 
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
-use codeco_actors::kubernetes::WatchBackoff;
-use codeco_actors::kubernetes::lease::{self, Candidacy};
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::kubernetes::WatchBackoff;
+use codeco_fabric::kubernetes::lease::{self, Candidacy};
 use codeco_protocol::api::{EdgeClusterSpec, EdgeClusterStatus, ShadowReport, ShadowView, StatusCondition};
 use codeco_protocol::authority::Authority;
 use codeco_protocol::gossip::ClusterFact;
@@ -272,7 +272,7 @@ fn status(
     if let Some(lost) = fact.nodes_lost.first() {
         message += &format!("; {lost} does not answer");
     }
-    let now = codeco_protocol::api::rfc3339(codeco_actors::clock::wall_now());
+    let now = codeco_protocol::api::rfc3339(codeco_fabric::clock::wall_now());
     let since = previous
         .filter(|previous| previous.status == status)
         .map(|previous| previous.last_transition_time.clone());

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_placement::pods::{Amounts, COMMON, Choice, NodeSpec, PodSpec, Queue, Scheduler, Shadow};
 use codeco_protocol::api::{LabelCondition, ShadowReport};
 use codeco_protocol::authority::Authority;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use codeco_actors::kubernetes::WatchBackoff;
+use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_placement::pods::Labels;
 use futures::future::FutureExt as _;
 use futures::stream::{BoxStream, SelectAll, StreamExt as _};

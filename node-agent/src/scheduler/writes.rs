@@ -77,7 +77,7 @@ pub(super) async fn preempt(client: Client, victim: &PodSpec) -> Result<(), Call
         "status": "True",
         "reason": "PreemptionByScheduler",
         "message": "codeco: preempted for a pod of higher priority",
-        "lastTransitionTime": codeco_protocol::api::rfc3339(codeco_actors::clock::wall_now()),
+        "lastTransitionTime": codeco_protocol::api::rfc3339(codeco_fabric::clock::wall_now()),
     });
     let patch = json!({ "metadata": { "uid": victim.uid }, "status": { "conditions": [condition] } });
     call(api.patch_status(&victim.name, &PatchParams::default(), &Patch::Strategic(patch))).await?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_node_agent::guard::probe_namespaces;
 use codeco_node_agent::replica::{ReplicaPhase, RuntimeEventKind};
 use codeco_node_agent::runtime::{ProcessRuntime, Runtime};

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_node_agent::replica::{Exit, RuntimeEventKind};
 use codeco_node_agent::runtime::Runtime;
 use codeco_protocol::units::Micros;

@@ -21,6 +21,7 @@ mod process_support;
 mod quantity;
 mod read;
 mod resolve;
+mod role;
 mod rollout;
 mod selector;
 mod suggest;
@@ -64,6 +65,7 @@ pub use resolve::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, RESERVED_ENV, ResolvedApp,
     ResolvedService,
 };
+pub use role::ApiRole;
 pub use rollout::{GROUP_LABEL, PROGRESS_DEADLINE_DEFAULT, Rollout, SOAK_DEFAULT, WAVES_MAX, Wave};
 pub use selector::{LabelCondition, REQUIREMENTS_MAX, Selector, SelectorError};
 pub use times::{http_date, parse_rfc3339, rfc3339};

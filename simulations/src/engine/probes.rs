@@ -1,4 +1,4 @@
-//! The way and the size of a connection's probes, as in `codeco_actors::fabric`. A first ping and its reply
+//! The way and the size of a connection's probes, as in `codeco_fabric::peers`. A first ping and its reply
 //! are pulses. A repeated ping goes over QUIC, so a peer that has forgotten the connection resets it.
 
 use codeco_protocol::gossip::Probe;

@@ -1,7 +1,8 @@
 //! Runs many seeds on several threads.
 
 use std::ops::Range;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::counts::Counts;
 use super::kpis::KpiResult;
@@ -93,7 +94,7 @@ pub fn run_seeds(
     let total = Mutex::new(Progress::default());
     let outcomes = run_all(seeds, jobs, |seed| {
         let outcome = run(scenario, seed, options);
-        let mut total = total.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut total = total.lock();
         total.done += 1;
         total.simulated_s += outcome.as_ref().map_or(0.0, |outcome| outcome.simulated_s);
         progress(*total);

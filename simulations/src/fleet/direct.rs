@@ -1,4 +1,4 @@
-//! A hub's applications as direct facts, as in `codeco_actors::fabric`. A `host` or `peer` is the index of a
+//! A hub's applications as direct facts, as in `codeco_fabric::peers`. A `host` or `peer` is the index of a
 //! machine.
 
 use std::sync::Arc;

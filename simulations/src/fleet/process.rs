@@ -36,7 +36,7 @@ use super::netma::SimNetworkMonitor;
 use crate::engine::alarm::Alarm;
 use crate::engine::probes::ProbeLane;
 
-/// Time without a change after which a task that changes trigger rests, as in `codeco_actors::process`.
+/// Time without a change after which a task that changes trigger rests, as in `codeco_fabric::process`.
 const REST_AFTER: u64 = 15_000_000;
 /// Interval between the runs of such a task before it rests, and at rest.
 const TASK_INTERVALS: (u64, u64) = (1_000_000, 10_000_000);

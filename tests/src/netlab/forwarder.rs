@@ -2,11 +2,12 @@
 //! then routed on.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tun_tap::{Iface, Mode};
 
 use super::shaper::{DelayQueue, Impairment, PacketStats, Shaper};
@@ -77,7 +78,7 @@ impl Forwarder {
     /// Packet counters so far.
     #[must_use]
     pub fn stats(&self) -> PacketStats {
-        self.shaper.lock().unwrap_or_else(PoisonError::into_inner).stats()
+        self.shaper.lock().stats()
     }
 }
 
@@ -120,7 +121,7 @@ fn read_packets(device: &Iface, shaper: &Mutex<Shaper>, began: Instant, to_write
             // The device was deleted.
             Err(_) => return,
         };
-        let times = shaper.lock().unwrap_or_else(PoisonError::into_inner).schedule(began.elapsed());
+        let times = shaper.lock().schedule(began.elapsed());
         for departure in times {
             if to_writer.send((departure, packet[..length].to_vec())).is_err() {
                 return;

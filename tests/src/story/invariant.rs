@@ -1,8 +1,8 @@
 //! Safety invariants of the product. Machine load never excuses a violation.
 
 use std::fmt::Debug;
-use std::sync::Mutex;
-use std::sync::PoisonError;
+
+use parking_lot::Mutex;
 
 /// The first violation seen in this process.
 static VIOLATION: Mutex<Option<String>> = Mutex::new(None);
@@ -22,12 +22,12 @@ pub fn never<T: Debug>(what: &str, found: impl IntoIterator<Item = T>) {
 
 /// Records a violation from a thread that cannot end the story. The story's next poll ends it.
 pub(crate) fn record_violation(violation: String) {
-    VIOLATION.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(violation);
+    VIOLATION.lock().get_or_insert(violation);
 }
 
 /// The violation that this process has recorded, if any.
 pub(super) fn violation() -> Option<String> {
-    VIOLATION.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    VIOLATION.lock().clone()
 }
 
 /// Panics if a violation was recorded.

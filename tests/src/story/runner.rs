@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use parking_lot::Mutex;
 
 use super::judge::{RERUNS, RunHistory, StoryOutcome, UnderLoad, is_final};
 use super::pressure::Pressure;
@@ -83,7 +84,7 @@ pub fn main(program: &'static str, modules: &[&'static [Story]]) -> ExitCode {
     if arguments.list {
         return ExitCode::SUCCESS;
     }
-    let summary = std::mem::take(&mut *summary.lock().unwrap_or_else(PoisonError::into_inner));
+    let summary = std::mem::take(&mut *summary.lock());
     print_slowest(&summary.seconds);
     if !arguments.include_ignored && !arguments.ignored && arguments.filter.is_none() {
         print_left_out(&stories);
@@ -181,7 +182,7 @@ fn run_story(
     let waited = pressure.since();
     drop(slots);
     let seconds = began.elapsed().as_secs();
-    summary.lock().unwrap_or_else(PoisonError::into_inner).seconds.push((seconds, name.clone()));
+    summary.lock().seconds.push((seconds, name.clone()));
     if first_run.outcome == StoryOutcome::Passed {
         return Ok(Completion::Completed);
     }
@@ -201,6 +202,6 @@ fn run_story(
         }
     }
     let excused = Excused { name, pressure: waited, output_tail: first_run.output_tail };
-    summary.lock().unwrap_or_else(PoisonError::into_inner).excused.push(excused);
+    summary.lock().excused.push(excused);
     Ok(Completion::Completed)
 }

@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use codeco_protocol::units::WallTime;
+use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
 
 use super::files::{self, FileError};
@@ -65,7 +66,7 @@ impl TrustClock {
 
     /// Raises the floor to `time`, so that no earlier time is returned from now on. Never lowers it.
     pub fn raise_floor(&self, time: WallTime) {
-        let mut floor = self.floor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut floor = self.floor.lock();
         if time > self.advanced(*floor) {
             *floor = Floor { at: time, since: Instant::now() };
         }
@@ -78,7 +79,7 @@ impl TrustClock {
     }
 
     fn floor(&self) -> Floor {
-        *self.floor.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.floor.lock()
     }
 
     /// Returns the current time.
@@ -169,14 +170,14 @@ impl ClockFile {
     /// [`FileError`].
     pub fn persist_if_due(&self) -> Result<(), FileError> {
         let now = self.clock.now();
-        let persisted_at = *self.persisted.lock().unwrap_or_else(PoisonError::into_inner);
+        let persisted_at = *self.persisted.lock();
         let interval = u64::try_from(PERSIST_EVERY.as_millis()).unwrap_or(u64::MAX);
         if now.0 >= persisted_at.0.saturating_add(interval) { self.write(now) } else { Ok(()) }
     }
 
     fn write(&self, now: WallTime) -> Result<(), FileError> {
         files::write_private(&self.path, now.0.to_string().as_bytes())?;
-        *self.persisted.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.persisted.lock() = now;
         Ok(())
     }
 }

@@ -3,13 +3,14 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::{MemberId, Role};
 use codeco_protocol::wire::{WireMessage, kinds};
+use parking_lot::{Mutex, RwLock};
 
 use super::ca::{Ca, IssueError, Validity};
 use super::clock::TrustClock;
@@ -142,13 +143,13 @@ impl Registrar {
     /// The authority.
     #[must_use]
     pub fn ca(&self) -> Arc<Ca> {
-        Arc::clone(&self.ca.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.ca.read())
     }
 
     /// Switches to another authority. Existing tokens name the old one's key, so their bearers will reject
     /// this issuer.
     pub fn set_ca(&self, ca: Arc<Ca>) {
-        *self.ca.write().unwrap_or_else(PoisonError::into_inner) = ca;
+        *self.ca.write() = ca;
     }
 
     /// Creates a single-use token that is valid for `lifetime`. Writes to disk.
@@ -177,7 +178,7 @@ impl Registrar {
 
     /// Gives access to the book, to list or revoke tokens.
     pub fn with_book<T>(&self, action: impl FnOnce(&mut TokenBook) -> T) -> T {
-        action(&mut self.book.lock().unwrap_or_else(PoisonError::into_inner))
+        action(&mut self.book.lock())
     }
 
     /// Redeems the token and issues a certificate for a new identity in its scope. A bearer that retries with

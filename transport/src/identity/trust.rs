@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use bincode::{Decode, Encode};
@@ -19,6 +19,7 @@ use codeco_protocol::serial::Serial;
 use codeco_protocol::units::WallTime;
 use codeco_protocol::wire;
 use codeco_protocol::wire::{WireMessage, kinds};
+use parking_lot::RwLock;
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
@@ -227,7 +228,7 @@ impl Trust {
     }
 
     fn state(&self) -> Arc<TrustState> {
-        Arc::clone(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.state.read())
     }
 
     /// Adopts a list if it is newer than the current one. Returns `true` if it was adopted.
@@ -241,7 +242,7 @@ impl Trust {
             let found = list.trust_domain.chars().take(80).collect();
             return Err(TrustError::OtherTrustDomain { found, expected: self.domain.clone() });
         }
-        let mut current = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.state.write();
         if !current.roots.iter().any(|root| signed.is_signed_by(root)) {
             return Err(TrustError::NotSigned { version: list.version });
         }

@@ -24,10 +24,11 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::IoSliceMut;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::{Mutex, MutexGuard};
 use quinn::udp::{EcnCodepoint, RecvMeta};
 
 use frame::INNER_MAX;
@@ -136,11 +137,11 @@ impl Relaying {
     /// Locks the table. Never take a quinn lock while holding it: quinn calls this module with its own locks
     /// held.
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.shared.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.table.lock()
     }
 
     fn inbox(&self) -> MutexGuard<'_, VecDeque<InnerPacket>> {
-        self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.inbox.lock()
     }
 
     fn now(&self) -> BootTime {

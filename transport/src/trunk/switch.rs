@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
+use parking_lot::{Mutex, MutexGuard};
 use quinn::AsyncUdpSocket;
 use quinn::udp::Transmit;
 use subtle::ConstantTimeEq as _;
@@ -97,7 +98,7 @@ impl Switch {
 
     /// Locks the entries. quinn calls this module with its own locks held, so none is taken meanwhile.
     pub(super) fn entries(&self) -> MutexGuard<'_, BTreeMap<TrunkId, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// Notes that packets of a trunk have arrived. Before its handshake has ended, they are answered on their path.
@@ -191,7 +192,7 @@ impl Switch {
     }
 
     fn outbox(&self) -> MutexGuard<'_, Outbox> {
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.lock()
     }
 
     /// Returns `true` if it must be tried again.

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use codeco_api::fleet::{ApiError, Applied};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::ask;
 use codeco_membership::View;
 use codeco_placement::home::{AppSpec, ApplyError, ReportedNode};
 use codeco_placement::spec::app_spec;
@@ -11,9 +14,6 @@ use codeco_protocol::ids::{AppName, AppUid};
 use super::fleet::{MemberFleet, error};
 use super::intents::{process_runtime_warnings, without_effect};
 use crate::acm::directory::own_node_view;
-use crate::acm::fleet::{ApiError, Applied};
-use crate::clock::{boot_now, wall_now};
-use crate::swm::actor::ask;
 
 /// Time that an apply waits for a second member to store the specification.
 const DURABLE_WAIT: Duration = Duration::from_secs(3);

@@ -1,14 +1,14 @@
 //! Releases brakes at an operator's request.
 
+use codeco_api::BrakeView;
+use codeco_api::fleet::ApiError;
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_protocol::api::{EventType, codes};
 use codeco_protocol::ids::ClusterName;
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::api::BrakeView;
-use crate::acm::fleet::ApiError;
-use crate::evidence::NewEvent;
-use crate::fabric::{InspectError, InspectRequest};
-use crate::swm::actor::ask;
 
 impl MemberFleet {
     /// Releases both brakes of a cluster: the lead's brake for missing nodes, and this home's brake for the

@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::SharedState;
 use codeco_membership::View;
 use codeco_protocol::api::{
     CaView, CertState, CertView, Condition, ConditionStatus, EventType, List, RevokedView, codes,
@@ -18,9 +21,6 @@ use codeco_transport::identity::{ChainSummary, KeyHash, RevocationTarget, Trust,
 use serde::{Deserialize, Serialize};
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::fleet::{ApiError, Filter};
-use crate::evidence::NewEvent;
-use crate::fabric::SharedState;
 
 /// Phase of a hand-over to another authority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

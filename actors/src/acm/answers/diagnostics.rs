@@ -4,6 +4,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_api::{FaultPeers, FaultSpec};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::peers::{InspectRequest, inspect};
+use codeco_fabric::process::{AffectedPeers, Fault};
 use codeco_membership::Liveness;
 use codeco_protocol::api::{CheckUp, CheckView, DoctorView, LinkView, Verdict, codes};
 use codeco_protocol::ids::MemberId;
@@ -12,12 +17,9 @@ use codeco_transport::{Impairment, PeerConnection};
 use futures::future::join_all;
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::api::{FaultPeers, FaultSpec};
-use crate::acm::fleet::{ApiError, Filter};
-use crate::clock::{boot_now, wall_now};
-use crate::fabric::{InspectRequest, inspect};
+use crate::acm::doctor::check_up;
+use crate::netma::NetworkMonitor;
 use crate::netma::{MemberLocation, estimates};
-use crate::process::{AffectedPeers, Fault, check_up};
 
 /// Clock skews in milliseconds: `.0` causes a warning, and `.1` fails the check. Certificates tolerate ten
 /// times the latter.
@@ -57,7 +59,7 @@ impl MemberFleet {
         if self.includes_self(filter) {
             let own = self.own_name();
             links.retain(|link| link.from != own);
-            links.extend(self.member.network.links(&own));
+            links.extend(NetworkMonitor::of(&self.member).links(&own));
         }
         let (estimated, left_out) = estimates(&self.member_locations(filter), &links);
         if left_out > 0 {
@@ -74,7 +76,7 @@ impl MemberFleet {
         let (shared_state, now) = (&self.member.shared_state, boot_now());
         let own = MemberLocation {
             name: self.own_name(),
-            point: Some(self.member.network.coordinate()),
+            point: Some(NetworkMonitor::of(&self.member).coordinate()),
             age_ms: 0,
             wanted: self.includes_self(filter),
         };
@@ -139,7 +141,7 @@ impl MemberFleet {
     fn hub_addresses(&self) -> Vec<String> {
         let shared_state = &self.member.shared_state;
         let own = shared_state.own.is_hub().then(|| shared_state.address()).flatten();
-        let configured = self.member.hubs.get().into_iter().flat_map(crate::process::Hubs::addresses);
+        let configured = self.member.hubs.get().into_iter().flat_map(codeco_fabric::process::Hubs::addresses);
         let mut all: Vec<String> = own.into_iter().chain(configured).map(|a| a.to_string()).collect();
         all.sort();
         all.dedup();

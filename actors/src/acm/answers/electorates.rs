@@ -1,13 +1,13 @@
 //! Operator requests that change the electorate of a cluster.
 
+use codeco_api::fleet::ApiError;
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::{InspectRequest, inspect};
 use codeco_protocol::api::{EventType, codes};
 use codeco_protocol::ids::{ClusterName, NodeName, Role};
 use codeco_protocol::token::Term;
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::fleet::ApiError;
-use crate::evidence::NewEvent;
-use crate::fabric::{InspectRequest, inspect};
 
 impl MemberFleet {
     /// Fails unless a node with a join token for `scope` may found an electorate, that is, become its first

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::peers::{InspectError, InspectRequest, inspect};
 use codeco_placement::home::App;
 use codeco_protocol::api::NodeView;
 use codeco_protocol::gossip::AppFact;
@@ -17,10 +20,7 @@ use super::naming::{QualifyNames, display_name};
 use super::views::AppSnapshot;
 use crate::acm::apps::{Window, ask_apps, owned_by};
 use crate::acm::directory::Directory;
-use crate::acm::fleet::{ApiError, Filter};
 use crate::acm::orders::with_person;
-use crate::clock::boot_now;
-use crate::fabric::{InspectError, InspectRequest, inspect};
 
 /// Maximum number of applications that the warnings of one list name.
 const WARNED_APPS_MAX: usize = 100;

@@ -7,6 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use codeco_api::alto::Network;
+use codeco_api::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
+use codeco_api::{AuditEntry, AuditQuery, BrakeView, FaultSpec, RebalanceView, RulesView};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::peers::{InspectRequest, inspect};
+use codeco_fabric::process::{Faults, Member, RelayStatus};
 use codeco_placement::ledger::Maintenance;
 use codeco_protocol::api::{
     ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
@@ -24,17 +31,10 @@ use super::certs::CertAuthority;
 use super::listing::page_by_key;
 use super::node_views::{cluster_views, cordon_condition, node_view};
 use super::views::{AppSnapshot, snapshot};
-use crate::acm::api::{AuditEntry, AuditQuery, BrakeView, FaultSpec, RebalanceView, RulesView};
 use crate::acm::apps::Window;
 use crate::acm::directory::own_node_view;
-use crate::acm::fleet::{ApiError, Applied, Filter, Fleet, LogQuery, NewToken, ReplicaName};
 use crate::acm::home::HomeRef;
-use crate::clock::{boot_now, wall_now};
-use crate::fabric::{InspectRequest, inspect};
 use crate::mdm::is_selected;
-use crate::netma::alto::Network;
-use crate::process::{Faults, Member, RelayStatus};
-use crate::swm::actor::ask;
 
 /// Maximum lifetime of a join token, in seconds.
 const TOKEN_TTL_MAX: u64 = 30 * 24 * 3_600;
@@ -443,7 +443,7 @@ impl Fleet for MemberFleet {
         revoked.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
-    fn endpoints(&self) -> Vec<crate::acm::api::EndpointView> {
+    fn endpoints(&self) -> Vec<codeco_api::EndpointView> {
         crate::acm::access::endpoints(&self.member.shared_state)
     }
 

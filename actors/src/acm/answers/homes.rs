@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::cores::shell::ask;
 use codeco_placement::home::{Home, INQUIRY_MAX};
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace};
@@ -13,8 +15,6 @@ use super::fleet::{MemberFleet, error, matches};
 use super::naming::display_name;
 use crate::acm::apps::Window;
 use crate::acm::directory::Directory;
-use crate::acm::fleet::{ApiError, Filter};
-use crate::swm::actor::ask;
 
 /// Maximum wait for a home to settle the ownership of a name: 2 s longer than it may spend asking its
 /// keepers.
@@ -68,7 +68,7 @@ impl MemberFleet {
         let Some(home) = claims.filter(|_| shared_state.own.is_hub()).map(|epoch| epoch.owner) else {
             return false;
         };
-        self.inspect_node(home, crate::fabric::InspectRequest::Delete(namespace, name)).await.is_ok()
+        self.inspect_node(home, codeco_fabric::peers::InspectRequest::Delete(namespace, name)).await.is_ok()
     }
 
     /// Fails if a newly created application loses its name to one that another home accepted slightly

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::api::{AppView, List, ReplicaView};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
@@ -13,8 +15,8 @@ use super::fleet::MemberFleet;
 use super::views::{AppSnapshot, Copies, app_view, replica_views};
 use crate::acm::apps::Window;
 use crate::acm::directory::Directory;
-use crate::acm::fleet::{ApiError, Filter};
-use crate::clock::boot_now;
+use crate::acm::duplicates::DuplicateReplicas;
+use crate::acm::history::LastDay;
 
 /// Maximum number of members in a fleet in which a question about one application goes to all.
 pub(super) const ASK_ALL_MAX: usize = 64;
@@ -131,8 +133,11 @@ impl MemberFleet {
         let copies = self.copies_of(&apps);
         let views = apps.iter().map(|snapshot| {
             let mut view = app_view(snapshot, &replica_views(snapshot, &copies), &copies);
-            view.conditions.extend(self.member.duplicates.condition(&view.namespace, &view.name));
-            view.energy.last_day = self.member.last_day.of(view.namespace.as_str(), view.name.as_str());
+            view.conditions.extend(
+                self.member.components.get::<DuplicateReplicas>().condition(&view.namespace, &view.name),
+            );
+            view.energy.last_day =
+                self.member.components.get::<LastDay>().of(view.namespace.as_str(), view.name.as_str());
             view
         });
         Ok(List {

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_api::alto::{Network, Node};
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::clock::{boot_now, wall_now};
+use codeco_fabric::peers::InspectRequest;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::api::{BandwidthView, LinkSource, LinkStatus, TrafficView, codes};
 use codeco_protocol::units::Micros;
@@ -13,10 +17,7 @@ use super::listing::ASK_ALL_MAX;
 use super::naming::display_name;
 use super::node_views::liveness;
 use crate::acm::directory::own_node_view;
-use crate::acm::fleet::{ApiError, Filter};
-use crate::clock::{boot_now, wall_now};
-use crate::fabric::InspectRequest;
-use crate::netma::alto::{Network, Node};
+use crate::netma::NetworkMonitor;
 
 /// Interval between questions for the result of a measurement.
 const MEASURE_POLL: Duration = Duration::from_millis(200);
@@ -73,7 +74,8 @@ impl MemberFleet {
     }
 
     pub(super) async fn network_now(&self) -> Arc<Network> {
-        let mut exposed = self.member.network.exposed.lock().await;
+        let monitor = NetworkMonitor::of(&self.member);
+        let mut exposed = monitor.exposed.lock().await;
         if let Some((_, network)) = exposed.as_ref().filter(|(at, _)| boot_now().since(*at) < PICTURE_LIFE) {
             return Arc::clone(network);
         }
@@ -88,8 +90,7 @@ impl MemberFleet {
         });
         let measured = measured.collect();
         let nodes: Vec<Node> = nodes.into_iter().map(|(_, node)| node).collect();
-        let network =
-            Arc::new(Network::new(wall_now(), &nodes, measured, self.member.network.history().clone()));
+        let network = Arc::new(Network::new(wall_now(), &nodes, measured, monitor.history().clone()));
         *exposed = Some((boot_now(), Arc::clone(&network)));
         network
     }
@@ -100,7 +101,7 @@ impl MemberFleet {
         let locate = |view: &View| {
             let (id, member) = (view.identity.id, view.member()?);
             let point = if id == shared_state.own.id {
-                Some(self.member.network.coordinate())
+                Some(NetworkMonitor::of(&self.member).coordinate())
             } else {
                 shared_state.point(id)
             };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::api::ClusterEnergy;
 use codeco_protocol::api::{
@@ -16,8 +18,7 @@ use codeco_protocol::units::{BootTime, WallTime};
 
 use super::views::count;
 use crate::acm::directory::own_node_view;
-use crate::clock::wall_now;
-use crate::fabric::SharedState;
+use crate::acm::managed_clusters::ManagedClusters;
 
 /// Returns the liveness of a member. This member itself is always alive.
 pub(super) fn liveness(shared_state: &SharedState, view: &View) -> Option<Liveness> {
@@ -183,7 +184,7 @@ pub(super) fn cluster_views(
                     energy: None,
                     carbon_intensity: view
                         .carbon()
-                        .and_then(|forecast| forecast.at(crate::clock::wall_now())),
+                        .and_then(|forecast| forecast.at(codeco_fabric::clock::wall_now())),
                     age_ms: view.age(now).0 / 1_000,
                 },
             );
@@ -219,7 +220,7 @@ pub(super) fn cluster_views(
         shared_state.with_views(|views| energy_by_cluster(views.iter().chain([&own_view]).filter(listed)));
     for row in rows.values_mut() {
         row.energy = sums.remove(&row.name).filter(|sum| sum.total.microjoules.0 > 0);
-        shared_state.managed_clusters.add_labels(&row.name, &mut row.labels);
+        shared_state.components.get::<ManagedClusters>().add_labels(&row.name, &mut row.labels);
     }
     rows.into_values().collect()
 }

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::evidence::{NewEvent, decision_view};
+use codeco_fabric::peers::InspectRequest;
 use codeco_placement::home::{ApplyError, Plan, PlanAction, PlanEntry};
 use codeco_placement::ledger::Maintenance;
 use codeco_placement::ranking::feasibility::names_full_link;
@@ -13,10 +17,6 @@ use codeco_protocol::ids::{AppUid, ClusterName, NodeName};
 
 use super::applying::{apply_error, poll_pause};
 use super::fleet::{MemberFleet, error};
-use crate::acm::fleet::{ApiError, Filter};
-use crate::evidence::{NewEvent, decision_view};
-use crate::fabric::InspectRequest;
-use crate::swm::actor::ask;
 
 /// Maximum duration of a plan.
 const PLAN_DEADLINE: Duration = Duration::from_secs(3);

@@ -1,13 +1,13 @@
 //! Rebalancing: asks the lead of a cluster to find better nodes for running copies, and optionally to move
 //! them.
 
+use codeco_api::RebalanceView;
+use codeco_api::fleet::ApiError;
+use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::ClusterName;
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::api::RebalanceView;
-use crate::acm::fleet::ApiError;
-use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
     /// Asks the lead for a plan of at most `moves` moves. With `apply`, the lead also begins them.

@@ -1,12 +1,12 @@
 //! Permanent removal of nodes and clusters.
 
+use codeco_api::fleet::{ApiError, Filter};
+use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_membership::Liveness;
 use codeco_protocol::api::codes;
 use codeco_protocol::ids::{ClusterName, MemberId, NodeName};
 
 use super::fleet::{MemberFleet, error};
-use crate::acm::fleet::{ApiError, Filter};
-use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
     /// Asks a node to leave. The node checks that it has no copies left and announces its departure, so that
@@ -151,7 +151,7 @@ impl MemberFleet {
     fn voters_of(&self, cluster: &ClusterName) -> Vec<(MemberId, bool)> {
         let shared_state = &self.member.shared_state;
         // This member may be the lead, and its own view is not among the views of the others.
-        let own_view = shared_state.own_view(crate::clock::boot_now());
+        let own_view = shared_state.own_view(codeco_fabric::clock::boot_now());
         let voters = shared_state.with_views(|views| {
             let cluster_views =
                 views.iter().chain([&own_view]).filter(|view| view.identity.cluster() == Some(cluster));

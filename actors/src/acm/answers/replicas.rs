@@ -1,13 +1,13 @@
 //! Requests to the node that runs a replica: reading its log, running a command in it.
 
+use codeco_api::fleet::{ApiError, Filter, ReplicaName};
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::peers::{InspectError, InspectRequest};
 use codeco_protocol::api::{ErrorCode, codes};
 use codeco_protocol::ids::ReplicaId;
 
 use super::fleet::{MemberFleet, error, matches};
 use super::views::Copies;
-use crate::acm::fleet::{ApiError, Filter, ReplicaName};
-use crate::clock::boot_now;
-use crate::fabric::{InspectError, InspectRequest};
 
 impl MemberFleet {
     /// Sends a request to the replica's node, and returns the raw answer. `refused` is the HTTP status and

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use codeco_api::RulesView;
+use codeco_api::fleet::{ApiError, Filter};
 use codeco_placement::home::{App, AppSpec};
 use codeco_protocol::api::{FleetRules, codes};
 use codeco_protocol::ids::ClusterName;
 
 use super::fleet::{MemberFleet, error};
 use super::naming::display_name;
-use crate::acm::api::RulesView;
-use crate::acm::fleet::{ApiError, Filter};
 
 /// Maximum number of applications, and of members, that an answer names.
 const NAMED_MAX: usize = 100;
@@ -92,8 +92,9 @@ impl MemberFleet {
         // The time orders the changes of several hubs that have not heard each other.
         let version =
             self.member.shared_state.transport.clock().now().0.max(self.member.rules().version() + 1);
-        let adopted =
-            authority.sign_rules(version, text).and_then(|signed| crate::rules::adopt(&self.member, signed));
+        let adopted = authority
+            .sign_rules(version, text)
+            .and_then(|signed| codeco_fabric::rules::adopt(&self.member, signed));
         adopted.map_err(|why| self.unavailable(why))?;
         Ok(RulesView { warnings, ..self.rules_now() })
     }

@@ -1,11 +1,11 @@
 //! Fleet-level checks of `codeco doctor`, which no member can run on itself: stuck clusters and applications.
 
+use codeco_api::fleet::{Filter, Fleet as _};
 use codeco_protocol::api::{
     AppPhase, AppView, CheckView, ClusterStatus, ClusterView, Condition, ConditionStatus, NodeView, Verdict,
 };
 
 use super::fleet::MemberFleet;
-use crate::acm::fleet::{Filter, Fleet as _};
 
 impl MemberFleet {
     /// Returns a finding for each cluster, node and application that matches the filter and needs an

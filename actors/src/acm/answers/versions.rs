@@ -1,13 +1,13 @@
 //! Revision history and restart of an application.
 
+use codeco_api::fleet::{ApiError, Applied};
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::cores::shell::ask;
 use codeco_protocol::api::{List, RevisionView, codes};
 use codeco_protocol::ids::{AppName, Namespace, ServiceName};
 
 use super::applying::apply_error;
 use super::fleet::{MemberFleet, error};
-use crate::acm::fleet::{ApiError, Applied};
-use crate::clock::wall_now;
-use crate::swm::actor::ask;
 
 fn not_found(name: &AppName, subject: &str) -> ApiError {
     let next = "`codeco get apps -A` lists what is known, `codeco describe app/NAME` its services";

@@ -4,6 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_api::fleet::Filter;
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::evidence::profile_of;
+use codeco_fabric::peers::SharedState;
 use codeco_membership::Liveness;
 use codeco_placement::home::{App, Home, HomeReplica, Progress};
 use codeco_protocol::api::{
@@ -19,10 +23,6 @@ use codeco_protocol::units::{BootTime, MicroJoules, WallTime};
 use super::node_views::liveness;
 use crate::acm::apps::Window;
 use crate::acm::directory::{Directory, own_node_view};
-use crate::acm::fleet::Filter;
-use crate::clock::wall_now;
-use crate::evidence::profile_of;
-use crate::fabric::SharedState;
 
 /// Status message of a replica for which no cluster has bid yet.
 pub const ASKING_FOR_BIDS: &str = "asking clusters for bids";

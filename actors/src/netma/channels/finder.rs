@@ -5,22 +5,23 @@
 //! A list may be out of date: the agent at the other end decides, and a trunk notices a dead node by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::cores::shell::ask;
+use codeco_fabric::peers::SharedState;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::channels::{Host, NODES_LISTED_MAX, ServiceKey, Serving};
 use codeco_protocol::gossip::{Fact, FactKey, ReplicaFact};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::HeldPhase;
 use codeco_transport::{PROTOCOL_CHANNELS, PeerConnection};
-use tokio::sync::{Notify, watch};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::subscription::subscribe;
-use crate::clock::boot_now;
-use crate::fabric::SharedState;
-use crate::swm::actor::ask;
 
 /// The shortest pause between two rounds. A slow round is followed by a pause of ten times its length.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -51,51 +52,46 @@ struct State {
 
 /// The services whose hosts this member follows. It costs nothing while there are none.
 #[derive(Default)]
-pub(crate) struct Finder {
+pub(super) struct Finder {
     state: Mutex<State>,
-    changed: Notify,
 }
 
 impl Finder {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Notes that copies have changed in a view.
-    pub(crate) fn notify(&self) {
-        self.changed.notify_one();
+        self.state.lock()
     }
 
     pub(super) fn on_answer(&self, source: &Identity, key: ServiceKey, hosts: Vec<Host>) {
         let mut state = self.state();
         if state.watched.contains_key(&(key.clone(), Reach::Fleet)) {
             state.answers.entry(source.clone()).or_default().insert(key, hosts);
-            self.notify();
         }
     }
 }
 
 /// Follows the hosts of a service for as long as the result lives.
 pub(super) fn watch_hosts(shared_state: &Arc<SharedState>, key: ServiceKey, reach: Reach) -> Hosts {
-    let mut state = shared_state.finder.state();
+    let finder = shared_state.components.get::<Finder>();
+    let mut state = finder.state();
     let hosts = state.watched.entry((key, reach)).or_default().subscribe();
     if !std::mem::replace(&mut state.is_running, true) {
         tokio::spawn(run(Arc::clone(shared_state)));
     }
     if hosts.borrow().is_none() {
-        shared_state.finder.notify();
+        shared_state.copy_changes.notify_one();
     }
     hosts
 }
 
 async fn run(shared_state: Arc<SharedState>) {
+    let finder = shared_state.components.get::<Finder>();
     let (mut fleet, mut own) = (shared_state.subscribe_fleet_changes(), shared_state.subscribe_own_facts());
     let wanted = watch::Sender::new(BTreeSet::new());
     // The subscriptions, by the id of their connection.
     let mut tasks: BTreeMap<usize, AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         let keys: Vec<(ServiceKey, Reach)> = {
-            let mut state = shared_state.finder.state();
+            let mut state = finder.state();
             state.watched.retain(|_, sender| !sender.is_closed());
             if state.watched.is_empty() {
                 *state = State::default();
@@ -119,11 +115,11 @@ async fn run(shared_state: Arc<SharedState>) {
         let pause = (began.elapsed() * 10).max(PAUSE_MIN);
         drop_unmandated(&shared_state, &mut seen).await;
         let sources: Vec<Identity> = sources.iter().map(|source| source.identity().clone()).collect();
-        shared_state.finder.state().publish(&shared_state.own, &seen, &sources);
+        finder.state().publish(&shared_state.own, &seen, &sources);
         tokio::time::sleep(pause).await;
         // The senders live as long as the shared state, so `changed` never fails.
         tokio::select! {
-            () = shared_state.finder.changed.notified() => {}
+            () = shared_state.copy_changes.notified() => {}
             _ = fleet.changed() => {}
             _ = own.changed() => {}
             () = tokio::time::sleep(INTERVAL_MAX) => {}

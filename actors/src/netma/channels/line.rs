@@ -1,17 +1,18 @@
 //! A line: a trunk with the flows that use it and the rate that it may send at.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::channels::{Agent, Datagram, Part, ServiceKey};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 use codeco_transport::Trunk;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 use super::shares::Pace;
-use crate::clock::boot_now;
 
 /// Silence after which the node at the other end counts as down.
 const DOWN_AFTER: Micros = Micros::from_millis(2_000);
@@ -69,7 +70,7 @@ impl Line {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, LineState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the time since the other end last answered, or since the handshake.

@@ -2,7 +2,7 @@
 //! Other traffic spreads them further, so the result lies between what is left and the link's capacity
 //! (Dovrolis, Ramanathan and Moore, «What do packet dispersion techniques measure?», INFOCOM 2001).
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::BandwidthView;
@@ -61,7 +61,7 @@ impl Channels {
     /// The reason why it has failed.
     pub fn measure(self: &Arc<Self>, agent: Agent) -> Result<Option<BandwidthView>, String> {
         let peer = agent.identity.id;
-        let mut latest = self.measurement.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.measurement.lock();
         match latest.take_if(|it| {
             it.result.as_ref().is_some_and(|(at, _)| it.peer == peer || at.elapsed() >= RESULT_LIFE)
         }) {
@@ -76,7 +76,7 @@ impl Channels {
             let result = timeout(DEADLINE, channels.send_trains(&agent)).await;
             let result = result.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
             let done = Measurement { peer, result: Some((Instant::now(), result)) };
-            *channels.measurement.lock().unwrap_or_else(PoisonError::into_inner) = Some(done);
+            *channels.measurement.lock() = Some(done);
         });
         Ok(None)
     }

@@ -22,21 +22,21 @@ mod udp;
 mod upkeep;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_fabric::evidence::NewEvent;
+use codeco_fabric::peers::SharedState;
+use codeco_fabric::process::Member;
 use codeco_protocol::api::{EventType, ReceiverView, TrafficStatus};
 use codeco_protocol::channels::{Agent, Host, ServiceKey, Serving};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::BitsPerSecond;
 use codeco_transport::{ConnectError, Path, Trunk};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use crate::evidence::NewEvent;
-use crate::fabric::SharedState;
-use crate::process::Member;
-pub(crate) use finder::Finder;
 use line::{Line, Reservation};
 pub use receiving::Receivers;
 pub use sending::Route;
@@ -153,7 +153,7 @@ impl Channels {
     }
 
     fn lines(&self) -> MutexGuard<'_, Lines> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lines.lock()
     }
 
     /// Returns the open lines, or `None` if the upkeep must end for want of any.
@@ -267,7 +267,7 @@ impl Channels {
             _ => (TrafficStatus::Idle, None),
         };
         let via = match path.and_then(|path| path.current) {
-            Some(Path::Relayed { relay, .. }) => Some(super::name_of(self.shared_state(), relay)),
+            Some(Path::Relayed { relay, .. }) => Some(self.shared_state().name_of(relay)),
             _ => None,
         };
         let rtt_us = path.and_then(|path| path.round_trip).map(|span| span.0);

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_protocol::channels::{Answer, FlowKind, FlowRequest, Host, Opening, ServiceKey};
 use codeco_transport::{read_frame, write_frame};
+use parking_lot::Mutex;
 use quinn::{RecvStream, SendStream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -101,7 +102,7 @@ impl Channels {
         // A flow that no copy would take causes no subscription.
         self.receivers.addresses(request)?;
         let mut hosts = {
-            let mut senders = senders.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut senders = senders.lock();
             if senders.len() >= SENDERS_MAX && !senders.contains_key(&request.from) {
                 senders.clear();
             }

@@ -1,8 +1,8 @@
 //! The sender's side of a channel: chooses a receiver for each flow, and tries the next if one fails.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use codeco_protocol::api::{TrafficStatus, TrafficView};
@@ -10,6 +10,7 @@ use codeco_protocol::channels::{Answer, FlowKind, FlowRequest, Host, Opening, Ou
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{Bytes, Micros};
 use codeco_transport::{read_frame, write_frame};
+use parking_lot::Mutex;
 use quinn::{RecvStream, SendStream};
 use tokio::net::TcpStream;
 
@@ -68,8 +69,8 @@ impl Route {
         self.outlet.rate.map(|_| (self.from.clone(), self.from.receiver(&self.outlet), self.outlet.port))
     }
 
-    fn shunned(&self) -> std::sync::MutexGuard<'_, BTreeMap<MemberId, Instant>> {
-        let mut shunned = self.shunned.lock().unwrap_or_else(PoisonError::into_inner);
+    fn shunned(&self) -> parking_lot::MutexGuard<'_, BTreeMap<MemberId, Instant>> {
+        let mut shunned = self.shunned.lock();
         shunned.retain(|_, since| since.elapsed() < SHUNNED_FOR);
         shunned
     }
@@ -143,7 +144,7 @@ impl Channels {
             route.failed.fetch_add(1, Relaxed);
             self.report("ChannelFailed", &route.from, &format!("channel {}: {why}", route.outlet.name));
         }
-        *route.problem.lock().unwrap_or_else(PoisonError::into_inner) = problem;
+        *route.problem.lock() = problem;
         reached
     }
 
@@ -271,7 +272,7 @@ impl Channels {
             failed: route.failed.load(Relaxed),
             sent: Bytes(route.volume.sent.load(Relaxed)),
             received: Bytes(route.volume.received.load(Relaxed)),
-            problem: route.problem.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            problem: route.problem.lock().clone(),
         }
     }
 }

@@ -5,13 +5,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_fabric::peers::SharedState;
 use codeco_protocol::channels::{HostList, SERVICES_WATCHED_MAX, ServiceKey, Subscription};
 use codeco_transport::{PeerConnection, RecvStream, SendStream, StreamKind, read_frame, write_frame};
 use tokio::sync::{Mutex, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::finder::{Reach, watch_hosts};
-use crate::fabric::SharedState;
+use super::finder::{Finder, Reach, watch_hosts};
 
 /// Deadline for writing one message.
 const WRITE_DEADLINE: Duration = Duration::from_secs(30);
@@ -36,14 +36,15 @@ pub(super) async fn subscribe(
         };
         let listen = async {
             while let Ok(HostList(key, hosts)) = read_frame(&mut receive, SILENCE_MAX).await {
-                shared_state.finder.on_answer(source.identity(), key, hosts);
+                shared_state.components.get::<Finder>().on_answer(source.identity(), key, hosts);
+                shared_state.copy_changes.notify_one();
             }
             None
         };
         let _: Option<Infallible> = tokio::select! { ended = ask => ended, ended = listen => ended };
     }
     tokio::time::sleep(RETRY_PAUSE).await;
-    shared_state.finder.notify();
+    shared_state.copy_changes.notify_one();
 }
 
 /// Serves the subscription of a peer.

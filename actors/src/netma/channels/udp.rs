@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::channels::{Datagram, Part};
 use codeco_protocol::units::Micros;
 use quinn::{RecvStream, SendStream};
@@ -16,7 +17,6 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::line::{Flow, Volume};
-use crate::clock::boot_now;
 
 /// Time without a datagram in either direction after which a flow ends.
 const IDLE_MAX: Duration = Duration::from_secs(60);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use codeco_fabric::clock::boot_now;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::channels::Datagram;
 use codeco_protocol::gossip::{Fact, FactKey};
@@ -12,7 +13,6 @@ use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 use super::Channels;
 use super::line::{Line, Reservation};
 use super::shares::{Claim, allot, unreserved};
-use crate::clock::boot_now;
 
 /// Interval between the pings of a busy line. A path is given up after four.
 const TICK: Micros = Micros::from_millis(120);

@@ -1,10 +1,11 @@
 //! Runs parallel searches until a deadline.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use codeco_solver::{InvalidProblem, Problem, Search};
+use parking_lot::Mutex;
 
 /// Fractions of the time limit at which the parallel searches synchronise: all continue from the cheapest
 /// placement. Before these, the annealing temperature is too high for the cost to predict the result; after
@@ -100,7 +101,7 @@ impl SyncParticipant<'_> {
         let Some(cost) = self.published_cost else {
             let (assignment, cost) = search.current();
             self.published_cost = Some(cost);
-            let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut table = self.table.lock();
             let best = &mut table[self.next];
             if best.as_ref().is_none_or(|best| cost < best.cost) {
                 *best = Some(Answer { assignment, cost });
@@ -108,7 +109,7 @@ impl SyncParticipant<'_> {
             return;
         };
         if progress >= begin + SYNC_WINDOW {
-            let table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+            let table = self.table.lock();
             if let Some(better) = table[self.next].as_ref().filter(|best| best.cost < cost) {
                 search.join(&better.assignment);
             }

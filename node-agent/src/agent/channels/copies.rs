@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use codeco_actors::netma::channels::Receivers;
 use codeco_protocol::channels::{ChannelEnds, FlowRequest, Outlet, ServiceKey, Serving};
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Ground;
 
@@ -53,7 +54,7 @@ impl Copies {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, LocalCopy>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 
     /// Adds a copy, unless it is known. Returns `true` if that changes the senders.

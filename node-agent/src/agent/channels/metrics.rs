@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_actors::process::{Metric, catalog};
+use codeco_fabric::process::{Metric, catalog};
 use codeco_protocol::api::{TrafficStatus, TrafficView};
 
 impl super::Carrier {

@@ -15,11 +15,11 @@ mod ground;
 mod metrics;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_actors::netma::channels::{Capacities, Channels, Route};
-use codeco_actors::process::Member;
+use codeco_fabric::process::Member;
 use codeco_placement::ledger::Ledger;
 use codeco_protocol::api::TrafficView;
 use codeco_protocol::channels::{Outlet, ServiceKey, Serving};
@@ -27,6 +27,7 @@ use codeco_protocol::ids::{Identity, ReplicaId};
 use codeco_protocol::messages::HeldPhase;
 use codeco_protocol::token::Token;
 use codeco_protocol::workload::WorkloadSpec;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::runtime::{ChannelSlice, ChannelSlices};
@@ -83,7 +84,7 @@ impl Carrier {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Takes over the copies that the ledger holds.

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use codeco_actors::monitoring::{Access, RemoteWriteConfig, Server};
-use codeco_actors::pdlc::evaluator::Learning;
 use codeco_actors::pdlc::sampler::replay_problem;
-use codeco_actors::process::{ConfigError, Hubs, fleet_name, in_family_of};
+use codeco_fabric::monitoring::{Access, RemoteWriteConfig, Server};
+use codeco_fabric::process::{ConfigError, Hubs, fleet_name, in_family_of};
+use codeco_learning::evaluator::Learning;
 use codeco_membership::RingConfig;
 use codeco_membership::sites::{NEIGHBOURS_DEFAULT, NEIGHBOURS_MAX};
 use codeco_placement::lead::MOVES_PER_SECOND;

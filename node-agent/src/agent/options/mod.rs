@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use codeco_actors::pdlc::evaluator::Learning;
-use codeco_actors::process::{
+use codeco_fabric::process::{
     ConfigError, HubAddress, LogFormat, MembershipProfile, addresses, load_file, parse_address, parse_listen,
     resolve_options, text_or_number,
 };
+use codeco_learning::evaluator::Learning;
 use serde::{Deserialize, Serialize};
 
 pub use config::AgentConfig;

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use codeco_actors::pdlc::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
-use codeco_actors::process::ConfigError;
+use codeco_fabric::process::ConfigError;
+use codeco_learning::{LOAD_STEP_MS, LOAD_STEP_MS_DEFAULT, is_load_step};
 use codeco_protocol::api::Quantity as _;
 use codeco_protocol::demands::Level;
 use codeco_protocol::gossip::HOST_ITEMS_MAX;

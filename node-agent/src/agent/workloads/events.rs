@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_placement::ledger::RuntimeFact;
 use codeco_protocol::api::EventType;
 use tokio::sync::mpsc;

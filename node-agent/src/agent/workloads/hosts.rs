@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::ids::AppUid;
 use codeco_protocol::messages::{HeldPhase, RunPhase};

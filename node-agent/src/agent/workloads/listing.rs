@@ -1,7 +1,7 @@
 //! The ledger's startup inputs: the running copies, and those that ended while no agent was running.
 //! Probation is the time (`span`) for which a copy must stay ready before it is reported as ready.
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_placement::ledger::{Entry, Ledger, LedgerInput, RuntimeFact};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::ids::ReplicaId;

@@ -5,10 +5,11 @@
 //! copy would run after its node has declared that it never will.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::token::Token;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The gate of a copy: a lock that is held while the copy is being started. All its starts share it.
 pub(super) type StartGate = Arc<tokio::sync::Mutex<()>>;
@@ -19,7 +20,7 @@ pub(super) struct DesiredCopies(Mutex<BTreeMap<ReplicaId, (Token, StartGate)>>);
 
 impl DesiredCopies {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, (Token, StartGate)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Marks a copy as wanted. Call before handling any later order for it.

@@ -33,7 +33,7 @@ use std::io::{self, Read as _};
 use std::os::fd::AsFd as _;
 use std::sync::mpsc::{Sender, TryRecvError};
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::api::ENV_FENCING_TOKEN;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;

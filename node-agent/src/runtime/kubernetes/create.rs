@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 use k8s_openapi::api::core::v1::{Namespace, Pod};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Token;

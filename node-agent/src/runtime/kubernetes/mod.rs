@@ -37,7 +37,7 @@ mod volumes;
 pub(crate) use pods::{name_of as pod_name, run_of};
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -51,6 +51,7 @@ use codeco_protocol::workload::Workload;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, ListParams, LogParams, Preconditions};
 use kube::{Client, ResourceExt as _};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::kubernetes::call::{CallError, call};
@@ -134,7 +135,7 @@ impl KubernetesRuntime {
     ) -> Result<(Self, mpsc::Receiver<RuntimeEvent>), KubernetesError> {
         let failed =
             |detail: String| KubernetesError { node: node.to_owned(), from: from.to_owned(), detail };
-        let client = codeco_actors::kubernetes::client(from).await.map_err(failed)?;
+        let client = codeco_fabric::kubernetes::client(from).await.map_err(failed)?;
         let node_object =
             call(Api::<Node>::all(client.clone()).get(node)).await.map_err(|e| failed(e.to_string()))?;
         let (events, event_queue) = mpsc::channel(EVENT_QUEUE_LEN);

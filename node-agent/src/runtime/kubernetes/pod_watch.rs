@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use codeco_actors::clock::boot_now;
-use codeco_actors::kubernetes::WatchBackoff;
+use codeco_fabric::clock::boot_now;
+use codeco_fabric::kubernetes::WatchBackoff;
 use codeco_placement::pods::NodeSpec;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::Resources;
@@ -22,6 +22,7 @@ use kube::ResourceExt as _;
 use kube::api::Api;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
+use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
 use super::fenced::{GuardedReplicas, guarded_pod_name, is_fenced};
@@ -205,7 +206,7 @@ pub(super) async fn follow(shared: Arc<Shared>, mut dropped: oneshot::Receiver<(
 
 impl Shared {
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn on_pod_event(self: &Arc<Self>, event: Event<Pod>) {

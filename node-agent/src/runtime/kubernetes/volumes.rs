@@ -2,7 +2,7 @@
 //! so nothing else would choose the node of a `WaitForFirstConsumer` volume, or notice that a volume is
 //! elsewhere (kubernetes.io/docs/concepts/storage/storage-classes, «Volume binding mode»).
 
-use codeco_actors::clock::boot_now;
+use codeco_fabric::clock::boot_now;
 use codeco_protocol::messages::NO_VOLUME;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;

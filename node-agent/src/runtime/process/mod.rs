@@ -11,7 +11,6 @@ mod shutdown;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +19,7 @@ use codeco_protocol::ids::{NodeName, ReplicaId};
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::guard::messages::{Answer, RequestBody};
@@ -130,8 +130,8 @@ impl ProcessRuntime {
             .map_err(|_| Unavailable::new(format!("its guard has not answered within {time_max:?}")))?
     }
 
-    fn graces(&self) -> std::sync::MutexGuard<'_, BTreeMap<ReplicaId, Micros>> {
-        self.graces.lock().unwrap_or_else(PoisonError::into_inner)
+    fn graces(&self) -> parking_lot::MutexGuard<'_, BTreeMap<ReplicaId, Micros>> {
+        self.graces.lock()
     }
 }
 

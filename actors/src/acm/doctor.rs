@@ -1,0 +1,281 @@
+//! A member's health checks for `codeco doctor`. Each check reports its method, its result and a remedy.
+
+use std::fs::OpenOptions;
+use std::io::Write as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use codeco_fabric::clock::wall_now;
+use codeco_fabric::process::{Member, RelayStatus};
+use codeco_protocol::api::{CheckUp, CheckView, LinkStatus, Verdict};
+use codeco_protocol::units::{Bytes, WallTime};
+use codeco_transport::{ReachError, probe_udp};
+use futures::future::join_all;
+
+use crate::netma::NetworkMonitor;
+
+/// Timeout for a UDP reply. Together with the other checks it stays below the caller's timeout.
+const UDP_TIMEOUT: Duration = Duration::from_millis(900);
+/// Number of disk syncs to measure.
+const SYNCS: usize = 8;
+/// Time limit for measuring all [`SYNCS`].
+const SYNCS_WITHIN: Duration = Duration::from_millis(900);
+/// Bytes of one measured write: more than most records of a journal.
+const SYNC_LEN: usize = 1_024;
+/// A slower sync causes a warning.
+const SYNC_SLOW: Duration = Duration::from_millis(20);
+/// A slower sync fails the check: it delays journalled replies so much that leases expire.
+const SYNC_FAILED: Duration = Duration::from_millis(250);
+/// Smallest path MTU that QUIC needs, in bytes (RFC 9000 §14).
+const MTU_MIN: u16 = 1_200;
+/// Free disk space in bytes: below `.0` the check warns, and below `.1` it fails.
+const DISK_LOW: (u64, u64) = (1 << 30, 64 << 20);
+/// Remaining lifetime below which a certificate should already have been renewed.
+const CERTIFICATE_LOW_MS: u64 = 4 * 3_600_000;
+
+/// Runs all checks of this process.
+pub async fn check_up(member: &Arc<Member>) -> CheckUp {
+    let hubs = member.hubs.get().cloned().unwrap_or_default();
+    let udp = join_all(hubs.addresses().into_iter().map(|hub| check_hub(member, hub)));
+    let state = member.state.clone();
+    let disk = tokio::task::spawn_blocking(move || vec![journal_sync(&state), disk_free(&state)]);
+    let (udp, own_port, disk) = tokio::join!(udp, check_own_port(member), disk);
+    let mut checks = udp;
+    checks.extend(hubs.unresolved().into_iter().map(|(name, why)| {
+        let mut check = CheckView::new(format!("hub {name}"), Verdict::Failed, "looked up its name", why);
+        check.next = Some("check the name, and the DNS servers of this node".to_owned());
+        check
+    }));
+    checks.extend(own_port);
+    checks.extend(check_links(member));
+    checks.extend(RelayStatus::of(member).check());
+    checks.push(check_certificate(member.fact().certificate_expires, wall_now()));
+    // The task is cancelled only when the process is ending.
+    checks.extend(disk.unwrap_or_default());
+    CheckUp { now: wall_now(), checks }
+}
+
+/// Checks that a hub is reachable: by the existing connection, or else with a UDP probe.
+async fn check_hub(member: &Member, hub: SocketAddr) -> CheckView {
+    let links = member.shared_state.links();
+    let linked = links
+        .values()
+        .find(|linked| linked.connection.identity().is_hub() && linked.connection.remote_addr() == hub);
+    if let Some(linked) = linked {
+        let is_silent = NetworkMonitor::of(member).is_silent(linked.connection.identity().id);
+        if !is_silent {
+            let found = format!("connected, round trip {:?}", linked.connection.rtt());
+            return CheckView::new(
+                format!("hub {hub}"),
+                Verdict::Ok,
+                "looked at the connection to it",
+                found,
+            );
+        }
+    }
+    // No working connection: even a successful UDP probe is worth only a warning.
+    downgrade_to_warning(
+        udp(&format!("hub {hub}"), hub, UDP_TIMEOUT).await,
+        "UDP works, but there is no connection: the log and `codeco get events` say whose certificate was refused",
+    )
+}
+
+/// Turns a passed check into a warning: a working UDP path does not help if there is still no connection.
+fn downgrade_to_warning(mut check: CheckView, next: &str) -> CheckView {
+    if check.verdict == Verdict::Ok {
+        check.verdict = Verdict::Warning;
+        check.next = Some(next.to_owned());
+    }
+    check
+}
+
+/// Checks that UDP packets reach `address` and that replies come back.
+pub async fn udp(check: &str, address: SocketAddr, within: Duration) -> CheckView {
+    let method = format!("sent UDP datagrams of 1200 bytes to {address} that any QUIC server answers");
+    match probe_udp(address, within).await {
+        Ok(round_trip) => {
+            CheckView::new(check, Verdict::Ok, method, format!("answered after {round_trip:?}"))
+        }
+        Err(error) => {
+            let next = match error {
+                ReachError::Closed => {
+                    format!("start what should listen at {address}, or correct the address")
+                }
+                ReachError::Unanswered { .. } => format!(
+                    "allow UDP to {address} and its answers back in every firewall between; TCP alone is not enough"
+                ),
+                ReachError::Local(_) => "check this machine's network interfaces and routes".to_owned(),
+            };
+            CheckView::new(check, Verdict::Failed, method, error.to_string()).with_fix(next)
+        }
+    }
+}
+
+/// Checks that this member's own UDP port answers, over loopback if it listens on all addresses.
+async fn check_own_port(member: &Member) -> Option<CheckView> {
+    let listen_address = member.shared_state.address()?;
+    let target = match listen_address.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => {
+            SocketAddr::from((Ipv4Addr::LOCALHOST, listen_address.port()))
+        }
+        IpAddr::V6(ip) if ip.is_unspecified() => {
+            SocketAddr::from((Ipv6Addr::LOCALHOST, listen_address.port()))
+        }
+        _ => listen_address,
+    };
+    Some(udp(&format!("port {listen_address}/udp"), target, UDP_TIMEOUT).await)
+}
+
+/// Checks this member's network measurements (NetMA) for peers that are silent (suspected) or down, and for a
+/// small path MTU.
+fn check_links(member: &Member) -> Vec<CheckView> {
+    let links = NetworkMonitor::of(member).links(&member.name);
+    let count = |status| links.iter().filter(|link| link.status == status).count();
+    // Names at most eight peers whose link has this status.
+    let names_with = |status| {
+        let names: Vec<&str> =
+            links.iter().filter(|link| link.status == status).map(|link| &*link.to).take(8).collect();
+        names.join(", ")
+    };
+    let (up, silent, down) = (count(LinkStatus::Up), count(LinkStatus::Silent), count(LinkStatus::Down));
+    let method = "looked at the links that NetMA measures";
+    // Fails if no link is up and at least one is broken.
+    let verdict = match (up, silent + down) {
+        (0, 1..) => Verdict::Failed,
+        (_, 0) => Verdict::Ok,
+        _ => Verdict::Warning,
+    };
+    let found = match verdict {
+        Verdict::Ok => format!("{up} up"),
+        _ => format!(
+            "{up} up; silent: {}; down: {}",
+            or_none(&names_with(LinkStatus::Silent)),
+            or_none(&names_with(LinkStatus::Down))
+        ),
+    };
+    let mut checks = vec![CheckView::new("links", verdict, method, found).with_fix(
+        "check those members: `codeco get nodes`; if none answers, check this member's own network",
+    )];
+    if let Some(mtu) = links.iter().filter_map(|link| link.mtu).min() {
+        let (verdict, found) = if mtu <= MTU_MIN {
+            (Verdict::Warning, format!("some path is known to carry {mtu} bytes only"))
+        } else {
+            (Verdict::Ok, format!("every path carries at least {mtu} bytes"))
+        };
+        checks.push(
+            CheckView::new(
+                "mtu",
+                verdict,
+                "read the MTU that QUIC discovered for each path (RFC 8899)",
+                found,
+            )
+            .with_fix("small packets work but are less efficient; look for a tunnel that drops larger ones"),
+        );
+    }
+    checks
+}
+
+fn or_none(names: &str) -> &str {
+    if names.is_empty() { "none" } else { names }
+}
+
+fn check_certificate(expires: WallTime, now: WallTime) -> CheckView {
+    let method = "compared the certificate's expiry with the clock";
+    match expires.0.checked_sub(now.0) {
+        None | Some(0) => CheckView::new("certificate", Verdict::Failed, method, "has expired".into())
+            .with_fix("reach a hub, where an expired certificate may still renew itself; or join again with a new token"),
+        Some(remaining_ms) => {
+            let verdict = if remaining_ms < CERTIFICATE_LOW_MS { Verdict::Warning } else { Verdict::Ok };
+            CheckView::new("certificate", verdict, method, format!("valid for {} more minutes", remaining_ms / 60_000))
+                .with_fix("it renews itself at two thirds of its lifetime, at a hub: see the checks of hubs above")
+        }
+    }
+}
+
+/// Checks the latency of syncing a journal to disk.
+fn journal_sync(state: &Path) -> CheckView {
+    let path = state.join("doctor.tmp");
+    let method = format!("wrote and synced {SYNC_LEN} bytes up to {SYNCS} times in {}", state.display());
+    let measured = measure_syncs(&path);
+    // The file is only needed for the measurement. If it cannot be removed, the next check reports the cause.
+    let _ = std::fs::remove_file(&path);
+    match measured {
+        Err(error) => CheckView::new("journal sync", Verdict::Failed, method, format!("failed: {error}"))
+            .with_fix("nothing can be journalled while writes fail: free some space, or repair the disk"),
+        Ok(mut times) => {
+            times.sort_unstable();
+            let median = times.get(times.len() / 2).copied().unwrap_or_default();
+            let worst = times.last().copied().unwrap_or_default();
+            let verdict = match median {
+                median if median >= SYNC_FAILED => Verdict::Failed,
+                median if median >= SYNC_SLOW => Verdict::Warning,
+                _ => Verdict::Ok,
+            };
+            CheckView::new("journal sync", verdict, method, format!("median {median:?}, worst {worst:?}"))
+                .with_fix("every journalled reply waits for this: put the state folder on a faster disk")
+        }
+    }
+}
+
+fn measure_syncs(path: &PathBuf) -> std::io::Result<Vec<Duration>> {
+    let began = Instant::now();
+    let mut file = OpenOptions::new().create(true).truncate(true).write(true).open(path)?;
+    let mut times = Vec::with_capacity(SYNCS);
+    // Take at least one measurement, however slow the disk is.
+    while times.len() < SYNCS && (times.is_empty() || began.elapsed() < SYNCS_WITHIN) {
+        let before = Instant::now();
+        file.write_all(&[0; SYNC_LEN])?;
+        file.sync_data()?;
+        times.push(before.elapsed());
+    }
+    Ok(times)
+}
+
+fn disk_free(state: &Path) -> CheckView {
+    let method = format!("asked the file system of {}", state.display());
+    match rustix::fs::statvfs(state) {
+        Err(error) => CheckView::new("disk", Verdict::Failed, method, format!("failed: {error}"))
+            .with_fix("repair the file system"),
+        Ok(stat) => {
+            let free = stat.f_bavail.saturating_mul(stat.f_frsize);
+            let total = stat.f_blocks.saturating_mul(stat.f_frsize);
+            let verdict = match free {
+                free if free < DISK_LOW.1 => Verdict::Failed,
+                free if free < DISK_LOW.0 => Verdict::Warning,
+                _ => Verdict::Ok,
+            };
+            CheckView::new("disk", verdict, method, format!("{} of {} free", Bytes(free), Bytes(total)))
+                .with_fix("free some space: a member whose journal cannot grow takes no work")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_check_warns_near_expiry_and_fails_after_it() {
+        // The argument is the remaining lifetime in milliseconds.
+        let with_remaining = |left: u64| check_certificate(WallTime(1_000_000 + left), WallTime(1_000_000));
+        assert_eq!(with_remaining(24 * 3_600_000).verdict, Verdict::Ok);
+        assert_eq!(with_remaining(24 * 3_600_000).next, None, "nothing is to be done");
+        assert_eq!(with_remaining(60_000).verdict, Verdict::Warning);
+        let expired = check_certificate(WallTime(1), WallTime(2));
+        assert_eq!(expired.verdict, Verdict::Failed);
+        assert!(expired.next.unwrap().contains("renew"));
+    }
+
+    #[test]
+    fn journal_sync_check_passes_in_a_folder_and_fails_without_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let check = journal_sync(folder.path());
+        assert!(check.found.starts_with("median "), "{check:?}");
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "nothing is left behind");
+        let check = journal_sync(&folder.path().join("nowhere"));
+        assert_eq!(check.verdict, Verdict::Failed, "{check:?}");
+        assert_eq!(disk_free(&folder.path().join("nowhere")).verdict, Verdict::Failed);
+    }
+}

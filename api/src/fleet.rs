@@ -1,0 +1,252 @@
+//! The interface between the API server and the member behind it. It keeps the API server independent of
+//! actors.
+
+use async_trait::async_trait;
+use codeco_placement::ledger::Maintenance;
+use codeco_protocol::api::{
+    ActorView, AppView, BandwidthView, CaView, CertView, ClusterView, CodecoApp, DecisionView, DoctorView,
+    ErrorBody, EventView, ExecStep, ExecView, LinkView, List, LogMark, ModelView, NodeView, PlanView,
+    ReplicaView, RevisionView, RevokedView, ShadowView, TrafficView,
+};
+use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName, Role, ServiceName};
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{Invitation, TokenId};
+use serde::{Deserialize, Serialize};
+
+use crate::{BrakeView, EndpointView, FaultSpec, RebalanceView};
+
+/// An error with the HTTP status it is answered with.
+#[derive(Debug, Clone)]
+pub struct ApiError {
+    /// HTTP status.
+    pub status: u16,
+    /// The response body.
+    pub body: ErrorBody,
+}
+
+/// Result of applying one document.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Applied {
+    /// Namespace of the application.
+    pub namespace: Namespace,
+    /// Name of the application.
+    pub name: AppName,
+    /// `created`, `configured` or `unchanged`, as in kubectl.
+    pub action: String,
+    /// Generation of the specification.
+    pub generation: u64,
+    /// Number of members that have persisted the specification.
+    pub durable_on: u32,
+    /// Warnings about fields without effect and values that are probably mistakes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// A new join token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NewToken {
+    /// The token, to be given to `codeco agent --join`.
+    pub token: String,
+    /// Expiry time in milliseconds since 1970.
+    pub expires_at: u64,
+    /// Addresses at which the hub can be joined.
+    pub hubs: Vec<String>,
+}
+
+/// Selects the objects that a query returns. Absent fields do not filter.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct Filter {
+    /// Only of this namespace.
+    pub namespace: Option<Namespace>,
+    /// Only of this application.
+    pub app: Option<AppName>,
+    /// Only of this cluster.
+    pub cluster: Option<ClusterName>,
+    /// Only of this node.
+    pub node: Option<NodeName>,
+    /// Maximum number of results: the newest events or decisions, or one page of another list.
+    pub limit: Option<u32>,
+    /// The token with which the previous page ended; empty for the first page.
+    #[serde(rename = "continue")]
+    pub continue_from: Option<String>,
+    /// Only nodes whose labels or facts match this Kubernetes selector.
+    pub selector: Option<String>,
+    /// Only decisions about this replica: `SERVICE-INDEX`.
+    pub replica: Option<String>,
+    /// Only entries from this time on, in milliseconds since 1970.
+    pub since: Option<u64>,
+}
+
+impl Filter {
+    /// Returns `true` if the filter includes this application.
+    #[must_use]
+    pub fn includes_app(&self, namespace: &Namespace, app: &AppName) -> bool {
+        self.namespace.as_ref().is_none_or(|wanted| wanted == namespace)
+            && self.app.as_ref().is_none_or(|wanted| wanted == app)
+    }
+}
+
+/// The user-facing name of a replica: namespace, application, service and index.
+pub type ReplicaName = (Namespace, AppName, ServiceName, u32);
+
+/// A replica's log to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogQuery {
+    /// Namespace of the application.
+    pub namespace: Namespace,
+    /// The application.
+    pub app: AppName,
+    /// The service.
+    pub service: ServiceName,
+    /// Index of the replica.
+    pub index: u32,
+    /// Name of the container; `None` selects the first.
+    pub container: Option<String>,
+    /// Maximum number of bytes from the end of the log.
+    pub tail_bytes: u32,
+}
+
+/// The fleet behind the API. Every method has a deadline of its own; members that do not answer in time are
+/// named in the warnings of the list, never silently missing.
+#[async_trait]
+pub trait Fleet: Send + Sync + 'static {
+    /// Lists applications.
+    async fn apps(&self, filter: Filter) -> Result<List<AppView>, ApiError>;
+    /// Lists manifests as their homes store them. They are not validated: an earlier version may have
+    /// accepted a manifest that this one refuses.
+    async fn manifests(&self, filter: Filter) -> Result<List<serde_json::Value>, ApiError>;
+    /// The last versions of an application, oldest first.
+    async fn history(&self, namespace: Namespace, name: AppName) -> Result<List<RevisionView>, ApiError>;
+    /// Replaces the copies of an application, or of one service, no faster than their disruption budget
+    /// allows.
+    async fn restart(
+        &self,
+        namespace: Namespace,
+        name: AppName,
+        service: Option<ServiceName>,
+    ) -> Result<Applied, ApiError>;
+    /// Creates or updates applications.
+    async fn apply(&self, apps: Vec<CodecoApp>) -> Result<Vec<Applied>, ApiError>;
+    /// Returns the changes that an apply would make, without making them.
+    async fn plan(&self, apps: Vec<CodecoApp>) -> Result<Vec<PlanView>, ApiError>;
+    /// Cordons, drains or uncordons a node.
+    async fn node_maintenance(
+        &self,
+        cluster: ClusterName,
+        node: NodeName,
+        maintenance: Maintenance,
+    ) -> Result<(), ApiError>;
+    /// Drains a cluster, or lets it accept replicas again.
+    async fn cluster_drain(&self, cluster: ClusterName, drained: bool) -> Result<(), ApiError>;
+    /// Accepts an operator's assertion that nothing runs in a cluster any more. Returns the number of this
+    /// home's replicas that may now start elsewhere.
+    async fn cluster_lost(&self, cluster: ClusterName) -> Result<u64, ApiError>;
+    /// Releases the brakes of a cluster's lead and of this home: an operator asserts that the missing nodes,
+    /// or the missing cluster itself, are gone.
+    async fn release_brake(&self, cluster: ClusterName) -> Result<BrakeView, ApiError>;
+    /// Plans at most `moves` moves of a cluster's copies to better nodes, and starts them if `apply` is set.
+    async fn rebalance(
+        &self,
+        cluster: ClusterName,
+        moves: u32,
+        apply: bool,
+    ) -> Result<RebalanceView, ApiError>;
+    /// Makes a node the only voter of its cluster, after a majority of the voters is permanently lost.
+    async fn replace_electorate(&self, cluster: ClusterName, with: NodeName) -> Result<(), ApiError>;
+    /// Makes this hub the home of an application whose home will not return.
+    async fn take_over(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError>;
+    /// Starts the deletion of an application.
+    async fn delete(&self, namespace: Namespace, name: AppName) -> Result<(), ApiError>;
+    /// Lists replicas.
+    async fn replicas(&self, filter: Filter) -> Result<List<ReplicaView>, ApiError>;
+    /// Lists nodes.
+    async fn nodes(&self, filter: Filter) -> Result<List<NodeView>, ApiError>;
+    /// Lists clusters.
+    async fn clusters(&self, filter: Filter) -> Result<List<ClusterView>, ApiError>;
+    /// Events, oldest first.
+    async fn events(&self, filter: Filter) -> Result<List<EventView>, ApiError>;
+    /// Decisions about an application's replicas, newest first.
+    async fn decisions(&self, filter: Filter) -> Result<List<DecisionView>, ApiError>;
+    /// Actors of all members, or of one node.
+    async fn actors(&self, filter: Filter) -> Result<List<ActorView>, ApiError>;
+    /// Lists forecast models, and each cluster's gate, which decides whether their forecasts are used.
+    async fn models(&self, filter: Filter) -> Result<List<ModelView>, ApiError>;
+    /// Lists the placements that leads would have chosen for pods that other schedulers place.
+    async fn shadows(&self, filter: Filter) -> Result<List<ShadowView>, ApiError>;
+    /// A log, as raw bytes.
+    async fn logs(&self, query: LogQuery) -> Result<Vec<u8>, ApiError>;
+    /// Reads a log from the position `after` on. Returns a line with the next such position (a "mark"), then
+    /// the bytes.
+    async fn follow_logs(&self, query: LogQuery, after: Option<LogMark>) -> Result<Vec<u8>, ApiError>;
+    /// Starts a command in a replica, or continues with one that was started, as `step` says.
+    async fn exec(&self, replica: ReplicaName, step: ExecStep) -> Result<ExecView, ApiError>;
+    /// Declares a cluster lost and removes its nodes; refused while any of them answers. Returns a warning
+    /// for each member that may still list them.
+    async fn forget_cluster(&self, cluster: ClusterName) -> Result<Vec<String>, ApiError>;
+    /// Creates a join token for a hub or for nodes of a cluster. The invitation may make the first node that
+    /// joins the first voter of a new electorate.
+    async fn create_token(
+        &self,
+        scope: Role,
+        ttl_seconds: u64,
+        invitation: Invitation,
+    ) -> Result<NewToken, ApiError>;
+    /// Lists the id, role and end of each join token that can still be used.
+    async fn join_tokens(&self) -> Vec<(TokenId, Role, WallTime)>;
+    /// Closes a join token. Returns `false` if none with this id is open.
+    async fn revoke_join_token(&self, id: TokenId) -> Result<bool, String>;
+    /// Lists agents whose API other machines can reach, the most useful first.
+    fn endpoints(&self) -> Vec<EndpointView>;
+    /// Returns the fleet's rules.
+    fn rules(&self) -> crate::RulesView;
+    /// Signs and spreads new rules, or their removal.
+    async fn replace_rules(
+        &self,
+        rules: Option<codeco_protocol::api::FleetRules>,
+        dry_run: bool,
+    ) -> Result<crate::RulesView, ApiError>;
+    /// Reads the audit trail of a node.
+    async fn audit_of(
+        &self,
+        node: String,
+        query: crate::AuditQuery,
+    ) -> Result<Vec<crate::AuditEntry>, ApiError>;
+    /// Certificates of all members known.
+    async fn certs(&self, filter: Filter) -> Result<List<CertView>, ApiError>;
+    /// Revokes a member, named as `CLUSTER/NODE` or by its id, or one certificate, named by its serial
+    /// number.
+    async fn revoke(&self, target: String) -> Result<RevokedView, ApiError>;
+    /// Begins a hand-over of the fleet to a new certificate authority.
+    async fn rotate_ca(&self) -> Result<CaView, ApiError>;
+    /// Returns the authority and the progress of a hand-over.
+    async fn ca(&self) -> Result<CaView, ApiError>;
+    /// Makes an actor panic: `times` messages in a row, for tests of supervision. Only where faults are
+    /// enabled.
+    async fn panic_actor(&self, member: String, actor: String, times: u32) -> Result<(), ApiError>;
+    /// Lists links between members: measured, or estimated if there is no measurement.
+    async fn links(&self, filter: Filter) -> Result<List<LinkView>, ApiError>;
+    /// Lists the channels that agents carry, at each sender's node.
+    async fn channels(&self, filter: Filter) -> Result<List<TrafficView>, ApiError>;
+    /// Measures the bandwidth between two nodes.
+    async fn measure(&self, from: String, to: String) -> Result<BandwidthView, ApiError>;
+    /// Returns the network as ALTO shows it.
+    async fn network(&self) -> std::sync::Arc<crate::alto::Network>;
+    /// Runs the health checks of members.
+    async fn doctor(&self, filter: Filter) -> Result<DoctorView, ApiError>;
+    /// Injects a fault into a member's process or network. Only where faults are enabled.
+    async fn fault(&self, member: String, fault: FaultSpec) -> Result<(), ApiError>;
+    /// Stops a drained node permanently; it must have no copies left. Removing the node is a separate
+    /// request.
+    async fn leave_node(&self, cluster: ClusterName, node: NodeName) -> Result<(), ApiError>;
+    /// Removes a node permanently; refused while it answers. Returns a warning for each member that may still
+    /// list it.
+    async fn forget_node(
+        &self,
+        cluster: ClusterName,
+        node: NodeName,
+        forced: bool,
+    ) -> Result<Vec<String>, ApiError>;
+}

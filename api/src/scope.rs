@@ -1,0 +1,113 @@
+//! The limits of an API token beyond its role: an end, namespaces, and a pod security level.
+
+use codeco_protocol::api::ApiRole;
+use codeco_protocol::api::{CodecoApp, beyond_baseline};
+use codeco_protocol::ids::Namespace;
+use codeco_protocol::units::WallTime;
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of namespaces of one token.
+pub const NAMESPACES_MAX: usize = codeco_protocol::api::TOKEN_NAMESPACES_MAX;
+/// Maximum number of forbidden fields in one refusal.
+const FIELDS_NAMED_MAX: usize = 8;
+
+/// The limits of a token. The default has none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct TokenScope {
+    /// The time at which the token stops working.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<WallTime>,
+    /// The namespaces to which the token is confined. Empty for the whole fleet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<Namespace>,
+    /// True if its applications must meet the pod security standard `baseline`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub baseline: bool,
+}
+
+impl TokenScope {
+    /// Returns `true` if the token has ended.
+    #[must_use]
+    pub fn is_expired(&self, now: WallTime) -> bool {
+        self.expires_at.is_some_and(|end| end <= now)
+    }
+
+    /// Returns the role as it is gossiped. Limits follow the role's name, so that a member of an earlier
+    /// version, which could not enforce them, does not know the role and refuses the token.
+    pub(super) fn to_fact(&self, role: ApiRole) -> String {
+        if *self == Self::default() {
+            return role.to_string();
+        }
+        format!("{role} {}", serde_json::to_string(self).unwrap_or_else(|error| error.to_string()))
+    }
+
+    /// Reads [`Self::to_fact`]. `None` for an unknown role or limit.
+    pub(super) fn from_fact(text: &str) -> Option<(ApiRole, Self)> {
+        let (role, scope) = text.split_once(' ').unwrap_or((text, "{}"));
+        let scope: Self = serde_json::from_str(scope).ok()?;
+        (scope.namespaces.len() <= NAMESPACES_MAX).then_some((role.parse().ok()?, scope))
+    }
+
+    fn check_namespace(&self, namespace: Option<&str>) -> Result<(), String> {
+        if self.namespaces.is_empty() || self.namespaces.iter().any(|own| Some(own.as_str()) == namespace) {
+            return Ok(());
+        }
+        let own: Vec<&str> = self.namespaces.iter().map(Namespace::as_str).collect();
+        let asked =
+            namespace.map_or_else(|| "the whole fleet".to_owned(), |name| format!("namespace {name:.63}"));
+        Err(format!("is confined to namespace {}, and this concerns {asked}", own.join(", ")))
+    }
+
+    /// Checks the path of a request below `/api/v1/`, and the namespace of its query. A route that is not
+    /// listed here concerns the whole fleet.
+    pub(super) fn check_route(&self, is_read: bool, path: &str, queried: Option<&str>) -> Result<(), String> {
+        match (is_read, path.split('/').collect::<Vec<_>>().as_slice()) {
+            // The handlers of `events`, `apps` and `plan` look at each object.
+            (true, ["version" | "endpoints" | "nodes" | "clusters" | "events" | "rules"])
+            | (false, ["apps" | "plan"]) => Ok(()),
+            (true, ["apps" | "manifests" | "replicas" | "decisions" | "channels"]) => {
+                self.check_namespace(queried)
+            }
+            (_, ["apps" | "history" | "logs", namespace, _, ..]) => self.check_namespace(Some(namespace)),
+            _ => self.check_namespace(None),
+        }
+    }
+
+    /// Checks an application that is to be applied or planned.
+    pub(super) fn check_app(&self, app: &CodecoApp) -> Result<(), String> {
+        self.check_namespace(Some(&app.metadata.namespace))?;
+        for service in app.spec.services.iter().filter(|_| self.baseline) {
+            let pod = serde_json::to_value(&service.pod_spec).map_err(|error| error.to_string())?;
+            let mut fields = beyond_baseline(&pod);
+            fields.truncate(FIELDS_NAMED_MAX);
+            if !fields.is_empty() {
+                let (app, service, fields) = (&app.metadata.name, &service.service_name, fields.join(", "));
+                return Err(format!(
+                    "is held to pod security baseline, and service {service} of {app} sets {fields}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_are_gossiped_as_a_role_that_earlier_versions_do_not_know() {
+        assert_eq!(TokenScope::default().to_fact(ApiRole::Admin), "admin");
+        let namespaces = vec![Namespace::new("shop").unwrap()];
+        let scope = TokenScope { expires_at: Some(WallTime(7)), namespaces, baseline: true };
+        let text = scope.to_fact(ApiRole::Operator);
+        assert!(text.parse::<ApiRole>().is_err(), "{text}");
+        assert_eq!(TokenScope::from_fact(&text), Some((ApiRole::Operator, scope)));
+        assert_eq!(
+            TokenScope::from_fact(r#"operator {"clusters":["a"]}"#),
+            None,
+            "a limit of a later version"
+        );
+    }
+}

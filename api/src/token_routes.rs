@@ -1,0 +1,198 @@
+//! The handlers of the routes for tokens and for the audit trail.
+
+use std::sync::Arc;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, Request, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use codeco_fabric::evidence::{AuditEntry, AuditQuery};
+use codeco_protocol::api::ApiRole;
+use codeco_protocol::api::{List, codes};
+use codeco_protocol::ids::Role;
+use codeco_protocol::units::WallTime;
+use codeco_transport::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
+
+use super::guard::bearer_token;
+use super::requests::{
+    ApiTokenRequest, EndpointView, NewApiToken, PodSecurity, RevokeRequest, TTL_SECONDS_MAX, TTL_SECONDS_MIN,
+    TokenRequest, TokenView,
+};
+use super::routes::{Client, Reply, read_json};
+use super::scope::{NAMESPACES_MAX, TokenScope};
+use super::server::{Access, Shared};
+use super::tokens::{ApiTokensError, Bearer};
+use crate::fleet::{ApiError, NewToken};
+
+/// Longest lifetime of an API token that ends: ten years.
+const API_TTL_SECONDS_MAX: u64 = 3_650 * 24 * 3_600;
+
+fn admits(role: &Role) -> String {
+    match role {
+        Role::Hub => "hub".to_owned(),
+        Role::Node(cluster) => format!("cluster/{cluster}"),
+    }
+}
+
+pub(super) fn internal(message: String) -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, message).next("nothing was changed")
+}
+
+/// Runs `work`, which uses the disk, off the asynchronous threads.
+pub(super) async fn blocking<T: Send + 'static>(
+    shared: &Arc<Shared>,
+    work: impl FnOnce(&Access) -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let shared = Arc::clone(shared);
+    tokio::task::spawn_blocking(move || work(&shared.access))
+        .await
+        .map_err(|error| internal(error.to_string()))
+}
+
+pub(super) async fn join_token(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<NewToken> {
+    let body: TokenRequest = read_json(&shared, request).await?;
+    caller.concerns(&format!("join token for {}", admits(&body.scope)));
+    if !(TTL_SECONDS_MIN..=TTL_SECONDS_MAX).contains(&body.ttl_seconds) {
+        let message = format!(
+            "ttlSeconds is {}, expected {TTL_SECONDS_MIN} to {TTL_SECONDS_MAX} (30 days)",
+            body.ttl_seconds
+        );
+        return Err(ApiError::invalid(message));
+    }
+    let members = body.members.unwrap_or(1);
+    if !(1..=MEMBERS_PER_TOKEN_MAX).contains(&members) {
+        let message = format!("members is {members}, expected 1 to {MEMBERS_PER_TOKEN_MAX}");
+        return Err(ApiError::invalid(message));
+    }
+    let invitation = Invitation { members, founds: body.founds };
+    Ok(Json(shared.fleet.create_token(body.scope, body.ttl_seconds, invitation).await?))
+}
+
+fn scope_of(request: &ApiTokenRequest, now: WallTime) -> Result<TokenScope, String> {
+    if let Some(seconds) = request.ttl_seconds.filter(|seconds| !(1..=API_TTL_SECONDS_MAX).contains(seconds))
+    {
+        return Err(format!("ttlSeconds is {seconds}, expected 1 to {API_TTL_SECONDS_MAX} (ten years)"));
+    }
+    let mut namespaces = request.namespaces.clone();
+    namespaces.sort();
+    namespaces.dedup();
+    if namespaces.len() > NAMESPACES_MAX {
+        return Err(format!("{} namespaces are named, expected at most {NAMESPACES_MAX}", namespaces.len()));
+    }
+    let baseline =
+        request.pod_security.map_or(!namespaces.is_empty(), |level| level == PodSecurity::Baseline);
+    if request.role == ApiRole::Admin && (baseline || !namespaces.is_empty()) {
+        return Err("an admin makes tokens, so it cannot be confined: take the role operator".to_owned());
+    }
+    Ok(TokenScope {
+        expires_at: request.ttl_seconds.map(|seconds| WallTime(now.0 + seconds * 1_000)),
+        namespaces,
+        baseline,
+    })
+}
+
+/// Creates an API token. The API server manages these itself, without the fleet.
+pub(super) async fn api_token(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<NewApiToken> {
+    let (request, now): (ApiTokenRequest, _) =
+        (read_json(&shared, request).await?, shared.access.clock.now());
+    caller.concerns(&format!("token/{} as {}", request.name, request.role));
+    let scope = scope_of(&request, now).map_err(|why| ApiError::invalid(why).next("no token was made"))?;
+    let bearer = Bearer { name: request.name.clone(), role: request.role, scope: scope.clone() };
+    let created = blocking(&shared, move |access| access.tokens.create_for(bearer, now)).await?;
+    let token = created.map_err(|error| match error {
+        ApiTokensError::Exists { .. } | ApiTokensError::TooMany | ApiTokensError::NotHere => {
+            ApiError::new(StatusCode::CONFLICT, codes::API_TOKEN_NOT_MADE, error.to_string())
+                .next("no token was made")
+        }
+        ApiTokensError::BadName { .. } => ApiError::invalid(error.to_string()).next("no token was made"),
+        other => internal(other.to_string()),
+    })?;
+    Ok(Json(NewApiToken { name: request.name, role: request.role, scope, token }))
+}
+
+pub(super) async fn list(State(shared): State<Arc<Shared>>) -> Json<List<TokenView>> {
+    let api = shared.access.tokens.list().into_iter().map(|Bearer { name, role, scope }| TokenView {
+        name,
+        kind: "api".to_owned(),
+        role: role.to_string(),
+        scope,
+    });
+    let join = shared.fleet.join_tokens().await.into_iter().map(|(id, role, end)| TokenView {
+        name: id.to_string(),
+        kind: "join".to_owned(),
+        role: admits(&role),
+        scope: TokenScope { expires_at: Some(end), ..TokenScope::default() },
+    });
+    Json(List::new("Token", api.chain(join).collect()))
+}
+
+/// Revokes the API token of a name, or else the join token of that id.
+pub(super) async fn revoke(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Client,
+    request: Request,
+) -> Reply<serde_json::Value> {
+    let RevokeRequest { target } = read_json(&shared, request).await?;
+    caller.concerns(&format!("token/{target}"));
+    let id = target.parse().ok();
+    match blocking(&shared, move |access| access.tokens.revoke(&target)).await? {
+        Ok(()) => {}
+        Err(ApiTokensError::Unknown { name }) => {
+            let is_revoked = match id {
+                Some(id) => shared.fleet.revoke_join_token(id).await.map_err(internal)?,
+                None => false,
+            };
+            if !is_revoked {
+                let error = ApiError::new(
+                    StatusCode::NOT_FOUND,
+                    codes::NOT_FOUND,
+                    format!("there is no token {name:?}"),
+                );
+                return Err(error.next("`codeco token list` has their names; nothing was revoked"));
+            }
+        }
+        Err(error @ ApiTokensError::NotHere) => {
+            return Err(
+                ApiError::invalid(error.to_string()).next("ask the hub that made it; nothing was revoked")
+            );
+        }
+        Err(error) => return Err(internal(error.to_string())),
+    }
+    Ok(Json(serde_json::json!({})))
+}
+
+/// Lists the agents that a client can ask while the hub is away, and has them accept proofs of its token.
+pub(super) async fn endpoints(
+    State(shared): State<Arc<Shared>>,
+    headers: HeaderMap,
+) -> Reply<List<EndpointView>> {
+    let endpoints = shared.fleet.endpoints();
+    if let Some(token) = bearer_token(&headers).map(str::to_owned) {
+        let published = blocking(&shared, move |access| access.tokens.publish_key(&token)).await?;
+        published.map_err(|error| internal(error.to_string()))?;
+    }
+    Ok(Json(List::new("Endpoint", endpoints)))
+}
+
+pub(super) async fn audit(
+    State(shared): State<Arc<Shared>>,
+    query: Result<Query<AuditQuery>, QueryRejection>,
+) -> Reply<List<AuditEntry>> {
+    let Query(query) = query.map_err(|e| {
+        ApiError::invalid(format!("the query is wrong: {e}"))
+            .next("name, since, limit and node are understood")
+    })?;
+    let entries = match query.node.clone() {
+        Some(node) => shared.fleet.audit_of(node, query).await?,
+        None => blocking(&shared, move |access| access.audit.read(&query)).await?,
+    };
+    Ok(Json(List::new("AuditEntry", entries)))
+}

@@ -1,0 +1,433 @@
+//! Routes control messages from a core in this process to a core of any member.
+//!
+//! Messages to this member are delivered directly. Others travel in batches, as remote calls over the
+//! member's actor session (the stream between the actors of two members). The reply carries the peer's
+//! immediate answers. Delivery may fail silently: the cores resend unanswered messages.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use codeco_placement::cores::Core;
+use codeco_placement::election::elector::Elector;
+use codeco_placement::home::Home;
+use codeco_placement::ledger::Ledger;
+use codeco_placement::senders::may_send;
+use codeco_protocol::ids::{ClusterName, Identity, MemberId};
+use codeco_protocol::messages::{Addressee, BATCH_MAX, ControlBatch, ControlMessage};
+use codeco_protocol::wire;
+use codeco_session::Sessions;
+use parking_lot::RwLock;
+
+use super::shell::CoreMessage;
+use crate::rules::RulesStore;
+use crate::supervision::ChildRef;
+
+/// Timeout of a remote call.
+const CALL_TIMEOUT: Duration = Duration::from_millis(1_000);
+/// Time that a core has to answer a remote call; shorter than the caller's timeout.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
+/// Maximum number of batches in flight. Further ones are dropped, and the cores resend them.
+const IN_FLIGHT_MAX: u64 = 1_024;
+/// Encoded size at which a batch is split, to stay below the session's limit.
+const BATCH_BYTES: usize = 48 << 10;
+
+/// The cores of this process.
+#[derive(Debug, Default, Clone)]
+pub struct Cores {
+    /// The node's ledger.
+    pub ledger: Option<ChildRef<CoreMessage<Ledger>>>,
+    /// The elector: the core that takes part in the cluster's elections, and acts as the lead if it wins.
+    pub elector: Option<ChildRef<CoreMessage<Elector>>>,
+    /// The home of applications.
+    pub home: Option<ChildRef<CoreMessage<Home>>>,
+}
+
+/// The router's metrics.
+#[derive(Debug, Default)]
+pub struct RouterCounters {
+    /// Batches delivered.
+    pub delivered: AtomicU64,
+    /// Batches lost: no session, no answer, or too many in flight.
+    pub lost: AtomicU64,
+    /// Messages refused because their sender may not send them.
+    pub refused: AtomicU64,
+}
+
+/// Callback for each refused message, given the sender and the reason.
+type RefusalFn = dyn Fn(&Identity, &str) + Send + Sync;
+
+struct RefusalHandler(Box<RefusalFn>);
+
+impl std::fmt::Debug for RefusalHandler {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("RefusalHandler")
+    }
+}
+
+/// Routes control messages between the cores of this process and other members.
+#[derive(Debug)]
+pub struct ControlRouter {
+    own: Identity,
+    lead: RwLock<Option<MemberId>>,
+    /// The other clusters whose nodes may give this one work; unset for all.
+    accepted_homes: OnceLock<Vec<ClusterName>>,
+    /// The fleet's rules.
+    pub rules: RulesStore,
+    cores: OnceLock<Cores>,
+    sessions: OnceLock<Sessions>,
+    // Identities of the members that have connected, by id.
+    directory: RwLock<BTreeMap<MemberId, Identity>>,
+    in_flight: AtomicU64,
+    superseded: AtomicBool,
+    myself: Weak<ControlRouter>,
+    on_refusal: OnceLock<RefusalHandler>,
+    /// Delivery metrics.
+    pub counters: RouterCounters,
+}
+
+impl ControlRouter {
+    /// Creates a router without sessions or cores; both are set once they have started.
+    #[must_use]
+    pub fn new(own: Identity) -> Arc<Self> {
+        Self::with_rules(own, RulesStore::default())
+    }
+
+    /// Like `new`, with the rules that the member has stored.
+    #[must_use]
+    pub fn with_rules(own: Identity, rules: RulesStore) -> Arc<Self> {
+        Arc::new_cyclic(|myself| Self {
+            own,
+            lead: RwLock::new(None),
+            accepted_homes: OnceLock::new(),
+            rules,
+            cores: OnceLock::new(),
+            sessions: OnceLock::new(),
+            directory: RwLock::new(BTreeMap::new()),
+            in_flight: AtomicU64::new(0),
+            superseded: AtomicBool::new(false),
+            myself: myself.clone(),
+            on_refusal: OnceLock::new(),
+            counters: RouterCounters::default(),
+        })
+    }
+
+    /// Sets the cores of this process. Must be called only once.
+    pub fn set_cores(&self, cores: Cores) {
+        let set = self.cores.set(cores);
+        debug_assert!(set.is_ok(), "the cores of a process are set once");
+    }
+
+    /// Has this node's lead obey only hubs, its own cluster and the nodes of `clusters`. Only the first call
+    /// counts.
+    pub fn accept_homes_only_in(&self, clusters: Vec<ClusterName>) {
+        let _ = self.accepted_homes.set(clusters);
+    }
+
+    /// Returns the refusal of a message for the lead from a home that this cluster does not obey. Its signs of
+    /// life pass, or the work that it has here would stop after `lostAfter`.
+    fn refusal_of_home(&self, from: &Identity, message: &ControlMessage) -> Option<&'static str> {
+        let (own, other) = self.own.cluster().zip(from.cluster()).filter(|(own, other)| own != other)?;
+        if message.addressee() != Addressee::Lead || matches!(message, ControlMessage::Watched { .. }) {
+            None
+        } else if self.accepted_homes.get().is_some_and(|accepted| !accepted.contains(other)) {
+            Some("a message of a home whose cluster is not in --accept-homes")
+        } else {
+            let is_refused = self.rules.get().is_some_and(|rules| !rules.accepts_home(own, other));
+            is_refused
+                .then_some("a message of a home whose cluster is not in acceptHomes of the fleet's rules")
+        }
+    }
+
+    /// The home of applications in this process.
+    #[must_use]
+    pub fn home(&self) -> Option<ChildRef<CoreMessage<Home>>> {
+        self.cores.get()?.home.clone()
+    }
+
+    /// Sets the sessions to send over. Must be called only once.
+    pub fn set_sessions(&self, sessions: Sessions) {
+        let set = self.sessions.set(sessions);
+        debug_assert!(set.is_ok(), "the sessions of a process are set once");
+    }
+
+    /// Sets the lead of this node's cluster. Only the lead's orders are passed to the ledger.
+    pub fn set_lead(&self, lead: MemberId) {
+        *self.lead.write() = Some(lead);
+    }
+
+    /// Stops delivering lease grants, because a later process has the same identity. Returns `true` the first
+    /// time. This cannot be undone: the later process may give replicas away, and only a restart checks with
+    /// their homes.
+    pub fn supersede(&self) -> bool {
+        !self.superseded.swap(true, Ordering::Relaxed)
+    }
+
+    /// Sets the callback for refused messages, which gets the sender and the reason. Must be called only
+    /// once.
+    pub fn on_refusal(&self, callback: impl Fn(&Identity, &str) + Send + Sync + 'static) {
+        let set = self.on_refusal.set(RefusalHandler(Box::new(callback)));
+        debug_assert!(set.is_ok(), "the refusal callback is set once");
+    }
+
+    fn refuse(&self, from: &Identity, description: &str) {
+        self.counters.refused.fetch_add(1, Ordering::Relaxed);
+        if let Some(RefusalHandler(callback)) = self.on_refusal.get() {
+            callback(from, description);
+        }
+    }
+
+    /// Registers a connected member, so that messages addressed to its id can be routed.
+    pub fn register_member(&self, identity: &Identity) {
+        let mut directory = self.directory.write();
+        directory.insert(identity.id, identity.clone());
+    }
+
+    /// Sends messages in the background, in several batches if necessary.
+    pub fn send(&self, to: MemberId, messages: Vec<ControlMessage>) {
+        let Some(myself) = self.myself.upgrade() else { return };
+        if to == self.own.id {
+            tokio::spawn(async move {
+                // `false`: answers are not awaited; the cores send them as messages of their own.
+                myself.deliver(&myself.own.clone(), messages, false).await;
+            });
+            return;
+        }
+        // Messages that the previous release cannot decode get their own batches, so that it can still read
+        // the others.
+        let (new_kinds, others) =
+            messages.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
+        for batch in split_into_batches(new_kinds).into_iter().chain(split_into_batches(others)) {
+            if self.in_flight.fetch_add(1, Ordering::AcqRel) >= IN_FLIGHT_MAX {
+                self.in_flight.fetch_sub(1, Ordering::AcqRel);
+                self.counters.lost.fetch_add(1, Ordering::Relaxed);
+                continue;
+            }
+            let myself = Arc::clone(&myself);
+            tokio::spawn(async move {
+                myself.call(to, batch).await;
+                myself.in_flight.fetch_sub(1, Ordering::AcqRel);
+            });
+        }
+    }
+
+    async fn call(&self, to: MemberId, messages: Vec<ControlMessage>) {
+        let identity = self.directory.read().get(&to).cloned();
+        let (Some(identity), Some(sessions)) = (identity, self.sessions.get()) else {
+            self.counters.lost.fetch_add(1, Ordering::Relaxed);
+            return;
+        };
+        let Ok(encoded) = wire::encode(&ControlBatch { messages }) else {
+            self.counters.lost.fetch_add(1, Ordering::Relaxed);
+            return;
+        };
+        let answer = match sessions.call(&identity, &encoded, CALL_TIMEOUT).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                tracing::debug!(%error, "a control batch was not answered");
+                self.counters.lost.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+        };
+        self.counters.delivered.fetch_add(1, Ordering::Relaxed);
+        match wire::decode::<ControlBatch>(&answer) {
+            Ok(batch) => {
+                // These are answers already, so none are awaited in turn.
+                self.deliver(&identity, batch.messages, false).await;
+            }
+            Err(error) => tracing::warn!(peer = %identity, %error, "a control answer cannot be read"),
+        }
+    }
+
+    /// Handles a batch received over the session with `from`, and returns the encoded answers.
+    pub async fn receive(&self, from: Identity, encoded: Vec<u8>) -> Vec<u8> {
+        let answers = match wire::decode::<ControlBatch>(&encoded) {
+            Ok(batch) => self.deliver(&from, batch.messages, true).await,
+            Err(error) => {
+                self.refuse(&from, &format!("a control batch that cannot be read: {error}"));
+                Vec::new()
+            }
+        };
+        // Answers that the previous release cannot decode are sent separately, so that it can still read the
+        // reply.
+        let (new_kinds, answers): (Vec<_>, _) =
+            answers.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
+        if !new_kinds.is_empty() {
+            self.send(from.id, new_kinds);
+        }
+        // Answers that do not fit in one batch are dropped; the cores ask again.
+        let first = split_into_batches(answers).into_iter().next().unwrap_or_default();
+        wire::encode(&ControlBatch { messages: first }).unwrap_or_default()
+    }
+
+    /// Delivers messages to the cores they are addressed to. Waits for answers only if `wants_answers` is
+    /// set.
+    async fn deliver(
+        &self,
+        from: &Identity,
+        messages: Vec<ControlMessage>,
+        wants_answers: bool,
+    ) -> Vec<ControlMessage> {
+        let Some(cores) = self.cores.get() else { return Vec::new() };
+        let lead = *self.lead.read();
+        // Keyed by core, in the order of delivery: 0 is the ledger, 1 the elector, 2 the home.
+        let mut by_core: BTreeMap<u8, Vec<ControlMessage>> = BTreeMap::new();
+        for message in messages.into_iter().take(BATCH_MAX) {
+            if !may_send(&self.own, lead, from, &message) {
+                let to = format!("{:?}", message.addressee()).to_lowercase();
+                // A new lead's first order to its own node may arrive before `set_lead`; the order will be
+                // resent.
+                if from.id != self.own.id {
+                    self.refuse(from, &format!("a message for the {to} that is not the sender's to send"));
+                }
+                continue;
+            }
+            if let Some(refusal) = self.refusal_of_home(from, &message) {
+                self.refuse(from, refusal);
+                continue;
+            }
+            if matches!(message, ControlMessage::LeaseGrant { .. }) && self.superseded.load(Ordering::Relaxed)
+            {
+                continue;
+            }
+            let core_index = match message.addressee() {
+                Addressee::Ledger => 0,
+                Addressee::Lead => 1,
+                Addressee::Home => 2,
+            };
+            by_core.entry(core_index).or_default().push(message);
+        }
+        let mut answers = Vec::new();
+        for (core_index, messages) in by_core {
+            answers.extend(match core_index {
+                0 => deliver_to_core(cores.ledger.as_ref(), from, messages, wants_answers).await,
+                1 => deliver_to_core(cores.elector.as_ref(), from, messages, wants_answers).await,
+                _ => deliver_to_core(cores.home.as_ref(), from, messages, wants_answers).await,
+            });
+        }
+        answers
+    }
+}
+
+async fn deliver_to_core<C: Core>(
+    core: Option<&ChildRef<CoreMessage<C>>>,
+    from: &Identity,
+    messages: Vec<ControlMessage>,
+    wants_answers: bool,
+) -> Vec<ControlMessage> {
+    let Some(core) = core else { return Vec::new() };
+    let from = from.clone();
+    if wants_answers {
+        let request = |reply| CoreMessage::Deliver { from, messages, reply: Some(reply) };
+        core.call(request, ANSWER_TIMEOUT).await.unwrap_or_default()
+    } else {
+        // If the core's mailbox is full or it is restarting, the message is lost and will be resent.
+        let _ = core.try_send(CoreMessage::Deliver { from, messages, reply: None });
+        Vec::new()
+    }
+}
+
+/// Splits messages into batches that fit the session's limit.
+fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>> {
+    let mut batches = Vec::new();
+    let mut batch: Vec<ControlMessage> = Vec::new();
+    let mut size = 0;
+    for message in messages {
+        let message_size =
+            wire::encode(&ControlBatch { messages: vec![message.clone()] }).map_or(0, |bytes| bytes.len());
+        if !batch.is_empty() && (size + message_size > BATCH_BYTES || batch.len() >= BATCH_MAX) {
+            batches.push(std::mem::take(&mut batch));
+            size = 0;
+        }
+        size += message_size;
+        batch.push(message);
+    }
+    if !batch.is_empty() {
+        batches.push(batch);
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+    use std::marker::PhantomData;
+
+    use codeco_protocol::ids::Role;
+    use codeco_protocol::token::Term;
+    use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+    use super::*;
+    use crate::mailbox::{Introspection, Tracked};
+    use crate::supervision::{ChildSpec, Policy, Strategy, Supervisor, SupervisorSpec};
+
+    type Deliveries = Arc<Mutex<Vec<(&'static str, Vec<ControlMessage>)>>>;
+
+    /// A fake core that records the messages delivered to it.
+    struct Inbox<C>(Deliveries, PhantomData<fn() -> C>);
+
+    impl<C: Core> Actor for Inbox<C> {
+        type Msg = Tracked<CoreMessage<C>>;
+        type State = ();
+        type Arguments = ();
+
+        async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<(), ActorProcessingErr> {
+            Ok(())
+        }
+
+        async fn handle(
+            &self,
+            _: ActorRef<Self::Msg>,
+            message: Self::Msg,
+            (): &mut (),
+        ) -> Result<(), ActorProcessingErr> {
+            if let CoreMessage::Deliver { messages, .. } = message.open() {
+                self.0.lock().push((C::NAME, messages));
+            }
+            Ok(())
+        }
+    }
+
+    fn inbox<C: Core>(deliveries: &Deliveries, children: &mut Vec<ChildSpec>) -> ChildRef<CoreMessage<C>> {
+        let deliveries = Arc::clone(deliveries);
+        let make = move || (Inbox::<C>(Arc::clone(&deliveries), PhantomData), ());
+        let (spec, child) = ChildSpec::tracked(C::NAME, Policy::default(), 8, make);
+        children.push(spec);
+        child
+    }
+
+    #[tokio::test]
+    async fn messages_reach_their_cores_and_only_the_lead_may_give_orders() {
+        let cluster = ClusterName::new("east").unwrap();
+        let node = |id| Identity { role: Role::Node(cluster.clone()), id: MemberId(id) };
+        let (deliveries, mut children) = (Deliveries::default(), Vec::new());
+        let router = ControlRouter::new(node(1));
+        router.set_lead(MemberId(2));
+        let (ledger, elector) = (inbox(&deliveries, &mut children), inbox(&deliveries, &mut children));
+        let home = inbox(&deliveries, &mut children);
+        router.set_cores(Cores { ledger: Some(ledger), elector: Some(elector), home: Some(home.clone()) });
+        let (events, _kept) = tokio::sync::mpsc::channel(64);
+        let spec =
+            SupervisorSpec { name: "cores".into(), strategy: Strategy::OneForOne, children, events, seed: 1 };
+        let tree = Supervisor::start(spec, &Introspection::default()).await.unwrap();
+        // Children start in order, and the home is the last.
+        home.running().await.unwrap();
+
+        // One message for each core: an order for the ledger, a report for the lead, an announcement for the
+        // home. Node 2 is the lead.
+        let term = Term::default();
+        let order = ControlMessage::Fence { term };
+        let report = ControlMessage::Stale { highest: term };
+        let announcement = ControlMessage::LeadIs { term, cluster: cluster.clone() };
+        let batch = vec![announcement.clone(), order.clone(), report.clone()];
+        let expected =
+            [(Ledger::NAME, vec![order]), (Elector::NAME, vec![report]), (Home::NAME, vec![announcement])];
+        router.deliver(&node(2), batch.clone(), true).await;
+        assert_eq!(std::mem::take(&mut *deliveries.lock()), expected);
+        // Node 3 is not the lead, so its order does not reach the ledger.
+        router.deliver(&node(3), batch, true).await;
+        assert_eq!(*deliveries.lock(), expected[1..]);
+        tree.stop().await;
+    }
+}

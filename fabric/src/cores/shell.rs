@@ -1,0 +1,502 @@
+//! The shell around a core: an actor that feeds the core, writes its journal and carries out its outputs.
+//!
+//! The ledger, the lead and the home share this shell. For every message it runs the core, writes and syncs
+//! the resulting journal records, and only then carries out the other outputs. If the journal cannot be
+//! written, the actor fails and its supervisor restarts it from disk. So no other member ever learns of state
+//! that was not persisted.
+//!
+//! At level `trace` the log has a line for each input and each output: see `trace.rs`.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use codeco_placement::cores::{ClassifiedOutput, Core};
+use codeco_protocol::ids::{Identity, MemberId};
+use codeco_protocol::journal::JournalError;
+use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::units::BootTime;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
+
+use super::{router::ControlRouter, trace};
+use crate::clock::{Alarm, boot_now};
+use crate::journal::Journal;
+use crate::mailbox::{CallError, Tracked};
+use crate::supervision::{ChildRef, ChildSpec, Policy};
+
+/// Name and version of this software, recorded in journal headers.
+pub const WRITER: &str = concat!("codeco ", env!("CARGO_PKG_VERSION"));
+
+/// Side effects of a core, provided by the process that hosts it.
+pub trait Effects<C: Core>: Send + Sync + 'static {
+    /// Carries out an output that is neither a record nor a message.
+    fn carry_out(&self, output: C::Output);
+    /// Publishes the core's externally visible state. Called after each message, once its records are on disk
+    /// and before any output is carried out.
+    fn observe(&self, core: &C);
+}
+
+/// A core restored from disk, with its initial inputs and outputs.
+pub struct RestoredCore<C: Core> {
+    /// The core.
+    pub core: C,
+    /// Its journal.
+    pub journal: Journal<C::Record>,
+    /// Outputs produced by the restore.
+    pub outputs: Vec<C::Output>,
+    /// Inputs to feed to the core first.
+    pub inputs: Vec<C::Input>,
+}
+
+/// Restores a core, at each start of its actor.
+pub type Restore<C> = Arc<dyn Fn() -> BoxFuture<'static, Result<RestoredCore<C>, String>> + Send + Sync>;
+
+/// A closure that runs inside the actor with exclusive access to the core; used for queries and user
+/// commands.
+pub type Job<C> = Box<dyn FnOnce(&mut C, BootTime, &mut Vec<<C as Core>::Output>) -> Finish + Send>;
+/// The last part of a job: answers the caller once the job's records are on disk.
+pub type Finish = Box<dyn FnOnce() + Send>;
+
+/// A message to a core's actor.
+pub enum CoreMessage<C: Core> {
+    /// An input.
+    Input(C::Input),
+    /// Inputs that accumulated while this message was in the mailbox.
+    Batch(Arc<InputBatch<C>>),
+    /// Control messages from another member. Answers to that member go to `reply`, if given.
+    Deliver {
+        /// The sender, authenticated by its certificate.
+        from: Identity,
+        /// The messages, in order.
+        messages: Vec<ControlMessage>,
+        /// The port on which the sender waits for answers.
+        reply: Option<RpcReplyPort<Vec<ControlMessage>>>,
+    },
+    /// A closure to run, and its name for the log.
+    Job(&'static str, Job<C>),
+    /// A timer went off.
+    Wake,
+    /// Makes the actor panic, for fault injection.
+    Panic,
+}
+
+impl<C: Core> Debug for CoreMessage<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Input(_) => "Input",
+            Self::Batch(_) => "Batch",
+            Self::Deliver { .. } => "Deliver",
+            Self::Job(..) => "Job",
+            Self::Wake => "Wake",
+            Self::Panic => "Panic",
+        })
+    }
+}
+
+/// Inputs that share one mailbox message, so that a busy core journals their results in one write. `None`
+/// once the actor has taken them.
+pub struct InputBatch<C: Core>(Mutex<Option<Vec<C::Input>>>);
+
+/// Maximum number of inputs in a batch.
+const INPUT_BATCH_MAX: usize = 1_024;
+
+impl<C: Core> InputBatch<C> {
+    /// Adds an input, or gives it back if the batch is full or already consumed.
+    fn add(&self, input: C::Input) -> Result<(), C::Input> {
+        match &mut *self.0.lock() {
+            Some(inputs) if inputs.len() < INPUT_BATCH_MAX => {
+                inputs.push(input);
+                Ok(())
+            }
+            _ => Err(input),
+        }
+    }
+
+    fn take(&self) -> Vec<C::Input> {
+        self.0.lock().take().unwrap_or_default()
+    }
+}
+
+/// Collects a core's inputs into batches. It holds a weak reference to the pending batch, the one that is
+/// still in the mailbox.
+pub struct InputBatcher<C: Core>(Mutex<Weak<InputBatch<C>>>);
+
+impl<C: Core> Default for InputBatcher<C> {
+    fn default() -> Self {
+        Self(Mutex::new(Weak::new()))
+    }
+}
+
+impl<C: Core> InputBatcher<C> {
+    /// Adds an input to the pending batch. If that starts a new batch, returns the message to send to the
+    /// core.
+    pub fn add(&self, input: C::Input) -> Option<CoreMessage<C>> {
+        let mut pending = self.0.lock();
+        // If the core failed, the pending batch was dropped with its mailbox.
+        let input = match pending.upgrade() {
+            // If the pending batch takes the input, `?` returns `None`; if it gives the input back, start a
+            // new batch.
+            Some(batch) => batch.add(input).err()?,
+            None => input,
+        };
+        let batch = Arc::new(InputBatch(Mutex::new(Some(vec![input]))));
+        *pending = Arc::downgrade(&batch);
+        Some(CoreMessage::Batch(batch))
+    }
+}
+
+/// The actor that runs a core.
+pub struct CoreActor<C: Core> {
+    /// Restores the core.
+    pub restore: Restore<C>,
+    /// Routes messages to other members.
+    pub router: Arc<ControlRouter>,
+    /// Carries out all other outputs.
+    pub effects: Arc<dyn Effects<C>>,
+    /// Time at which the ticker wakes the actor, in microseconds of the boot clock.
+    alarm: Arc<Alarm>,
+}
+
+/// State of the actor.
+pub struct CoreState<C: Core> {
+    core: C,
+    journal: Journal<C::Record>,
+}
+
+impl<C: Core> CoreState<C> {
+    fn feed(&mut self, now: BootTime, input: C::Input, out: &mut Vec<C::Output>) {
+        trace::log_input(C::NAME, now, &input);
+        self.core.handle(now, input, out);
+    }
+
+    fn feed_all(&mut self, now: BootTime, inputs: Vec<C::Input>, out: &mut Vec<C::Output>) {
+        for input in &inputs {
+            trace::log_input(C::NAME, now, input);
+        }
+        self.core.handle_all(now, inputs, out);
+    }
+}
+
+impl<C: Core> CoreActor<C> {
+    /// Feeds one message to the core and carries out the outputs.
+    fn handle_message(
+        &self,
+        state: &mut CoreState<C>,
+        message: CoreMessage<C>,
+    ) -> Result<(), ActorProcessingErr> {
+        let now = boot_now();
+        let mut outputs = Vec::new();
+        match message {
+            CoreMessage::Input(input) => {
+                state.feed(now, input, &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
+            }
+            CoreMessage::Batch(batch) => {
+                state.feed_all(now, batch.take(), &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
+            }
+            CoreMessage::Deliver { from, messages, reply } => {
+                let inputs = messages.into_iter().filter_map(|message| C::message(&from, message));
+                state.feed_all(now, inputs.collect(), &mut outputs);
+                let caller = reply.as_ref().map(|_| from.id);
+                let answers = self.commit_outputs(state, now, outputs, caller)?;
+                if let Some(reply) = reply {
+                    // A caller that has timed out will retry.
+                    let _ = reply.send(answers);
+                }
+            }
+            CoreMessage::Job(name, job) => {
+                trace::log_input(C::NAME, now, &format_args!("Job({name})"));
+                let finish = job(&mut state.core, now, &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
+                finish();
+            }
+            CoreMessage::Wake => {
+                state.feed(now, C::tick(), &mut outputs);
+                self.commit_outputs(state, now, outputs, None)?;
+            }
+            CoreMessage::Panic => panic!("a fault was injected"),
+        }
+        Ok(())
+    }
+
+    /// Journals the records in `outputs`, then carries out the rest. Returns the messages for `caller` and
+    /// routes all others.
+    fn commit_outputs(
+        &self,
+        state: &mut CoreState<C>,
+        now: BootTime,
+        outputs: Vec<C::Output>,
+        caller: Option<MemberId>,
+    ) -> Result<Vec<ControlMessage>, ActorProcessingErr> {
+        let mut records = Vec::new();
+        let mut rest = Vec::with_capacity(outputs.len());
+        for output in outputs {
+            trace::log_output(C::NAME, now, &output);
+            match C::classify(output) {
+                ClassifiedOutput::Journal(record) => records.push(record),
+                other => rest.push(other),
+            }
+        }
+        if !records.is_empty() {
+            // Lets the worker's other tasks move to another thread while the disk syncs.
+            tokio::task::block_in_place(|| {
+                state.journal.append(&records)?;
+                if state.journal.wants_compaction() {
+                    state.journal.compact(&state.core.snapshot(), WRITER)?;
+                }
+                Ok::<_, JournalError>(())
+            })?;
+        }
+        self.effects.observe(&state.core);
+        let mut batches: BTreeMap<MemberId, Vec<ControlMessage>> = BTreeMap::new();
+        for classified in rest {
+            match classified {
+                ClassifiedOutput::Send(to, message) => batches.entry(to).or_default().push(message),
+                ClassifiedOutput::Other(output) => self.effects.carry_out(output),
+                ClassifiedOutput::Journal(_) => unreachable!("journal records were taken out above"),
+            }
+        }
+        let answers = caller.and_then(|caller| batches.remove(&caller)).unwrap_or_default();
+        for (to, messages) in batches {
+            self.router.send(to, messages);
+        }
+        self.alarm.set(state.core.next_tick(boot_now()));
+        Ok(answers)
+    }
+}
+
+impl<C: Core> Actor for CoreActor<C> {
+    type Msg = Tracked<CoreMessage<C>>;
+    type State = CoreState<C>;
+    type Arguments = ();
+
+    async fn pre_start(
+        &self,
+        _myself: ActorRef<Self::Msg>,
+        (): Self::Arguments,
+    ) -> Result<Self::State, ActorProcessingErr> {
+        let RestoredCore { core, journal, mut outputs, inputs } = (self.restore)().await?;
+        let now = boot_now();
+        let mut state = CoreState { core, journal };
+        for input in inputs {
+            state.feed(now, input, &mut outputs);
+        }
+        self.commit_outputs(&mut state, now, outputs, None)?;
+        Ok(state)
+    }
+
+    async fn handle(
+        &self,
+        _myself: ActorRef<Self::Msg>,
+        message: Self::Msg,
+        state: &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        let message = message.open();
+        if state.core.has_long_work(boot_now()) {
+            // Probes are answered meanwhile, or a busy member would lose the connections that it works for.
+            return tokio::task::block_in_place(|| self.handle_message(state, message));
+        }
+        self.handle_message(state, message)
+    }
+}
+
+/// Time limit for a job, including its wait in the mailbox.
+pub const JOB_TIMEOUT: Duration = Duration::from_secs(5);
+/// Capacity of a core's mailbox. Further messages are rejected, and their senders retry.
+const MAILBOX_MAX: u64 = 4_096;
+
+/// Returns the child spec of a supervised core, and a reference that stays valid across its restarts.
+pub fn core_child<C: Core>(
+    policy: Policy,
+    restore: Restore<C>,
+    router: Arc<ControlRouter>,
+    effects: Arc<dyn Effects<C>>,
+) -> (ChildSpec, ChildRef<CoreMessage<C>>) {
+    let alarm = Arc::new(Alarm::default());
+    let make = {
+        let alarm = Arc::clone(&alarm);
+        move || {
+            let actor = CoreActor {
+                restore: Arc::clone(&restore),
+                router: Arc::clone(&router),
+                effects: Arc::clone(&effects),
+                alarm: Arc::clone(&alarm),
+            };
+            (actor, ())
+        }
+    };
+    let (spec, child) = ChildSpec::tracked(C::NAME, policy, MAILBOX_MAX, make);
+    tokio::spawn(tick(child.clone(), alarm));
+    (spec, child)
+}
+
+/// Wakes the actor at each alarm, until the actor has stopped permanently.
+async fn tick<C: Core>(child: ChildRef<CoreMessage<C>>, alarm: Arc<Alarm>) {
+    while let Some(running) = child.running().await {
+        alarm.wait(Duration::from_millis(2), Duration::from_secs(60)).await;
+        // The mailbox is full or the actor has just failed: pause instead of spinning.
+        if running.try_send(CoreMessage::Wake).is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+/// Runs a closure inside the actor and returns its result once its records are on disk.
+///
+/// # Errors
+/// [`CallError`] if the actor is not running, its mailbox is full, or it does not answer in time.
+pub async fn ask<C: Core, T: Send + 'static>(
+    child: &ChildRef<CoreMessage<C>>,
+    question: impl FnOnce(&mut C, BootTime, &mut Vec<C::Output>) -> T + Send + 'static,
+) -> Result<T, CallError> {
+    // The closure's type name shows in the trace log which function sent the job.
+    let name = std::any::type_name_of_val(&question);
+    child
+        .call(
+            |reply: RpcReplyPort<T>| {
+                let job: Job<C> = Box::new(move |core, now, out| {
+                    let answer = question(core, now, out);
+                    Box::new(move || {
+                        // The caller may have stopped waiting.
+                        let _ = reply.send(answer);
+                    })
+                });
+                CoreMessage::Job(name, job)
+            },
+            JOB_TIMEOUT,
+        )
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use codeco_protocol::ids::{
+        AppName, AppUid, Incarnation, Namespace, NodeName, ReplicaId, Role, ServiceName,
+    };
+    use codeco_protocol::resources::Resources;
+    use codeco_protocol::token::Token;
+    use codeco_protocol::units::Micros;
+    use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, RestartPolicy, Workload, WorkloadSpec};
+    use tracing_subscriber::EnvFilter;
+
+    use super::*;
+    use codeco_placement::home::{Home, HomeInput};
+    use codeco_placement::ledger::{Ledger, LedgerConfig, LedgerInput, LedgerOutput};
+    use codeco_placement::rules::lease::LeaseConfig;
+
+    #[test]
+    fn inputs_are_batched_until_the_batch_is_taken_or_dropped() {
+        let batcher = InputBatcher::<Home>::default();
+        let batch_of = |message: Option<CoreMessage<Home>>| match message {
+            Some(CoreMessage::Batch(gathered)) => gathered,
+            other => panic!("{other:?}"),
+        };
+        let first = batch_of(batcher.add(HomeInput::Tick));
+        assert!(batcher.add(HomeInput::Tick).is_none(), "it goes with the first");
+        assert_eq!(first.take().len(), 2);
+        let second = batch_of(batcher.add(HomeInput::Tick));
+        assert_eq!(second.take().len(), 1, "the turn of the others is over");
+        let lost = batch_of(batcher.add(HomeInput::Tick));
+        drop(lost);
+        assert_eq!(batch_of(batcher.add(HomeInput::Tick)).take().len(), 1, "a failed core has a new mailbox");
+    }
+
+    /// The lines that were logged.
+    #[derive(Clone, Default)]
+    struct Log(Arc<Mutex<Vec<u8>>>);
+
+    impl io::Write for Log {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    struct NoEffects;
+
+    impl Effects<Ledger> for NoEffects {
+        fn carry_out(&self, _: LedgerOutput) {}
+        fn observe(&self, _: &Ledger) {}
+    }
+
+    /// A replica with a password in every field of its specification that can hold one.
+    fn workload() -> Workload {
+        let secret = || "hunter2".to_owned();
+        let container = ContainerSpec {
+            name: "main".into(),
+            image: "example.com/db".into(),
+            command: vec![secret()],
+            args: vec![secret()],
+            env: vec![("PASSWORD".into(), secret())],
+            working_dir: None,
+            requests: Resources::default(),
+        };
+        let spec = WorkloadSpec {
+            namespace: Namespace::new("default").unwrap(),
+            app: AppName::new("a").unwrap(),
+            generation: 1,
+            containers: vec![container],
+            restart: RestartPolicy::Always,
+            stop_grace: Micros::from_secs(1),
+            resources: Resources::default(),
+            partition: PartitionPolicy::Autonomous,
+            pod_spec_json: secret(),
+            lost_after: None,
+        };
+        let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index: 0 };
+        Workload { replica, token: Token::default(), spec }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn trace_log_shows_inputs_and_outputs_without_secrets() {
+        let folder = tempfile::tempdir().unwrap();
+        let journal = Journal::open(&folder.path().join("ledger.journal"), WRITER).unwrap().journal;
+        let config = LedgerConfig {
+            id: MemberId(1),
+            name: NodeName::new("n1").unwrap(),
+            labels: vec![],
+            power: None,
+            traits: Default::default(),
+            lease: LeaseConfig::default(),
+            first_nonce: 1,
+        };
+        let (core, _) = Ledger::recover(config, &[], Incarnation(5));
+        let mut state = CoreState { core, journal };
+        let actor = CoreActor {
+            restore: Arc::new(|| unreachable!("it is there")),
+            router: ControlRouter::new(Identity { role: Role::Hub, id: MemberId(1) }),
+            effects: Arc::new(NoEffects),
+            alarm: Arc::default(),
+        };
+        let mut logged = |filter: &str, input| {
+            let (log, filter) = (Log::default(), EnvFilter::new(filter));
+            let writer = log.clone();
+            let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
+            let subscriber = subscriber.with_writer(move || writer.clone()).finish();
+            tracing::subscriber::with_default(subscriber, || {
+                actor.handle_message(&mut state, CoreMessage::Input(input)).unwrap();
+            });
+            let bytes = log.0.lock().clone();
+            String::from_utf8(bytes).unwrap()
+        };
+
+        // `Listed` tells the ledger which copies the node's runtime runs.
+        let text = logged("info,codeco::core=trace", LedgerInput::Listed(vec![workload()]));
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[0].contains("TRACE codeco::core: core=\"ledger\" now="), "{text}");
+        assert!(lines[0].contains("input=Listed([Workload {") && lines[0].contains("PASSWORD"), "{text}");
+        assert!(lines[1..].iter().any(|line| line.contains("output=Journal(Committed {")), "{text}");
+        assert!(!text.contains("hunter2"), "{text}");
+        assert_eq!(logged("info", LedgerInput::Listed(vec![workload()])), "", "off");
+    }
+}

@@ -1,0 +1,13 @@
+//! Logs of events and decisions for operators. They are bounded and never block a decision.
+
+mod audit;
+mod decision_log;
+mod decisions;
+mod events;
+mod ring;
+
+pub use audit::{AuditEntry, AuditQuery, AuditTrail};
+pub use decision_log::DecisionLog;
+pub use decisions::{POLICY, decision_view, profile_of};
+pub use events::{EventLog, NewEvent};
+pub use ring::RingFile;

@@ -1,0 +1,19 @@
+//! The ground on which the components of a hub or an agent run: supervised actors, connections to other
+//! members and their gossip, journal files, and what every process has for its start, health and metrics.
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod clock;
+pub mod cores;
+pub mod evidence;
+#[doc(hidden)]
+pub mod hostile;
+pub mod http;
+pub mod journal;
+#[cfg(feature = "kubernetes")]
+pub mod kubernetes;
+pub mod mailbox;
+pub mod monitoring;
+pub mod peers;
+pub mod process;
+pub mod rules;
+pub mod supervision;

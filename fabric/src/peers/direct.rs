@@ -1,0 +1,156 @@
+//! The shell of `DirectFacts`: publishes the facts that are too many, or change too often, to tell every peer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use codeco_membership::spread::direct::{DirectFacts, DirectUpdate, FactMap};
+use codeco_membership::spread::sender::Outgoing;
+use codeco_protocol::gossip::{AppFact, Fact, FactKey};
+use codeco_protocol::ids::{AppUid, MemberId};
+use codeco_protocol::units::{BootTime, Micros};
+use codeco_transport::CloseReason;
+use parking_lot::MutexGuard;
+
+use super::shared_state::SharedState;
+use crate::clock::boot_now;
+
+/// A hub tells all its applications to all members while their product is at most this.
+const APPS_TIMES_MEMBERS_MAX: usize = 65_536;
+/// Up to this many known members, every sample is signed and reaches all.
+const MEMBERS_FEW: usize = 8;
+/// Interval between signed samples of one kind, for each known member. So a member receives about two a
+/// minute from all others together.
+const SIGNED_SAMPLE_PAUSE: Micros = Micros::from_secs(60);
+
+/// The direct facts, and the state of their signed copies.
+#[derive(Debug, Default)]
+pub(super) struct Direct {
+    facts: DirectFacts,
+    /// True once a peer has connected that reads no direct facts. A hub then signs its applications too.
+    has_met_older_peer: bool,
+    /// The time of the last signed sample, by key.
+    signed_at: BTreeMap<String, BootTime>,
+}
+
+impl SharedState {
+    /// Locks the direct facts. Updates are queued under this lock, so they keep their order.
+    fn direct(&self) -> MutexGuard<'_, Direct> {
+        self.direct.lock()
+    }
+
+    pub(super) fn direct_facts(&self) -> FactMap {
+        Arc::clone(self.direct().facts.facts())
+    }
+
+    fn send_direct(&self, to: MemberId, update: DirectUpdate) {
+        let links = self.links();
+        let Some(linked) = links.get(&to).filter(|_| update.replaces || !update.facts.is_empty()) else {
+            return;
+        };
+        if linked.outbox.try_send(Outgoing::Direct(update)).is_err() {
+            // A lost update would never be repeated, but a new connection begins with all facts.
+            linked.connection.close(CloseReason::Unneeded);
+        }
+    }
+
+    fn set_direct(&self, direct: &mut Direct, key: &FactKey, fact: Option<Fact>) {
+        let (key, fact) = (key.text(), fact.map(Arc::new));
+        for reader in direct.facts.set(&key, fact.as_ref()) {
+            self.send_direct(
+                reader,
+                DirectUpdate { replaces: false, facts: vec![(key.to_string(), fact.clone())] },
+            );
+        }
+    }
+
+    /// Publishes facts about applications of which this member is the home or a keeper; `None` withdraws one.
+    pub fn publish_apps(&self, changes: impl IntoIterator<Item = (AppUid, Option<AppFact>)>) {
+        let mut direct = self.direct();
+        let is_signed = !self.own.is_hub() || direct.has_met_older_peer;
+        for (uid, fact) in changes {
+            let (key, fact) = (FactKey::App(uid), fact.map(|fact| Fact::App(Box::new(fact))));
+            if is_signed {
+                self.publish(|state| match fact.clone() {
+                    Some(fact) => drop(state.set(&key, fact)),
+                    None => drop(state.remove(&key)),
+                });
+            }
+            if self.own.is_hub() {
+                self.set_direct(&mut direct, &key, fact);
+            }
+        }
+        self.flush_facts_soon();
+    }
+
+    /// Publishes a periodic measurement. The lead and the hubs get each; in a large cluster the other members
+    /// get one now and then.
+    pub fn publish_sample(&self, key: &FactKey, fact: Fact) {
+        let (now, members) = (boot_now(), self.member_count());
+        let has_older_peer = self.links().values().any(|linked| !linked.connection.is_frugal());
+        let mut direct = self.direct();
+        let pause = Micros(SIGNED_SAMPLE_PAUSE.0.saturating_mul(members as u64));
+        // The first pause is cut short at random, or members that started together would all sign at once.
+        let first = || BootTime(now.0.saturating_sub(fastrand::u64(..=pause.0)));
+        let signed_at = direct.signed_at.entry(key.text().into_owned()).or_insert_with(first);
+        if members <= MEMBERS_FEW || has_older_peer || now.since(*signed_at) >= pause {
+            *signed_at = now;
+            self.publish_fact(key, fact.clone());
+        }
+        self.set_direct(&mut direct, key, Some(fact));
+    }
+
+    /// Decides which connected peers read all direct facts. `lead` is the lead of the own cluster.
+    pub(super) fn update_readers(&self, lead: Option<MemberId>) {
+        let (links, mut direct) = (self.links(), self.direct());
+        let is_small = direct.facts.facts().len().saturating_mul(links.len()) <= APPS_TIMES_MEMBERS_MAX;
+        for (id, linked) in links.iter() {
+            let is_full =
+                linked.connection.identity().is_hub() || lead == Some(*id) || (self.own.is_hub() && is_small);
+            if !linked.connection.is_frugal() {
+                self.sign_apps(&mut direct);
+            } else if direct.facts.is_full_reader(*id) != Some(is_full) {
+                let update = if is_full {
+                    direct.facts.add_full_reader(*id)
+                } else {
+                    self.read_namesakes(&mut direct, *id)
+                };
+                self.send_direct(*id, update);
+            }
+        }
+    }
+
+    /// Follows a change of the applications that a peer publishes.
+    pub(super) fn on_apps_of(&self, peer: MemberId) {
+        let mut direct = self.direct();
+        if self.own.is_hub() && direct.facts.is_full_reader(peer) == Some(false) {
+            let update = self.read_namesakes(&mut direct, peer);
+            self.send_direct(peer, update);
+        }
+    }
+
+    pub(super) fn remove_reader(&self, peer: MemberId) {
+        self.direct().facts.remove_reader(peer);
+    }
+
+    fn read_namesakes(&self, direct: &mut Direct, peer: MemberId) -> DirectUpdate {
+        self.with_views(|views| {
+            let view = views.get(peer).filter(|_| self.own.is_hub());
+            direct.facts.read_namesakes(peer, view.into_iter().flat_map(codeco_membership::View::apps))
+        })
+    }
+
+    /// Copies a hub's applications into its signed facts, once.
+    fn sign_apps(&self, direct: &mut Direct) {
+        if std::mem::replace(&mut direct.has_met_older_peer, true) {
+            return;
+        }
+        self.publish(|state| {
+            for fact in direct.facts.facts().values() {
+                if let Fact::App(app) = &**fact {
+                    state.set(&FactKey::App(app.uid), Fact::clone(fact));
+                }
+            }
+        });
+        self.flush_facts();
+    }
+}

@@ -1,0 +1,185 @@
+//! Inspection requests: queries and commands that one member sends to another, each on its own stream.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bincode::{Decode, Encode};
+use codeco_protocol::api::{ExecStep, LogMark};
+use codeco_protocol::ids::{AppName, Identity, MemberId, Namespace, ReplicaId};
+use codeco_protocol::wire::WireMessage;
+use codeco_transport::{PeerConnection, StreamKind};
+
+use crate::process::Fault;
+
+/// Total timeout of a request.
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// A request to another member.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub enum InspectRequest {
+    /// Lists the member's events, as JSON.
+    Events,
+    /// Lists the member's decisions about one application, or about all, as JSON.
+    Decisions(Option<(Namespace, AppName)>),
+    /// Lists the member's actors, as JSON.
+    Actors,
+    /// The end of a container's log.
+    Logs {
+        /// The replica.
+        replica: ReplicaId,
+        /// The container; `None` is the first.
+        container: Option<String>,
+        /// Maximum number of bytes.
+        tail_bytes: u32,
+    },
+    /// Makes an actor panic; only where faults are enabled.
+    Panic {
+        /// The actor's path, or its last part.
+        actor: String,
+        /// Number of panics.
+        times: u32,
+    },
+    /// Requests a certificate for the caller's own identity, for a new key or the old one.
+    Renew {
+        /// PKCS#10 request, DER.
+        signing_request: Vec<u8>,
+    },
+    /// A fault of the process or its network; only where faults are enabled.
+    Fault(Fault),
+    /// Cordons, drains or uncordons the node. Answered once the change is persisted.
+    Maintenance(codeco_placement::ledger::Maintenance),
+    /// Asks the lead to remove ("unenrol") a node from its cluster. Answered once the change is persisted.
+    Unenrol {
+        /// The node.
+        node: MemberId,
+        /// True if an operator asserts that none of the node's copies runs.
+        forced: bool,
+    },
+    /// Makes the receiver forget a member.
+    Forget(MemberId),
+    /// Lists the member's links, as JSON.
+    Links,
+    /// Runs the member's health checks and returns the results as JSON.
+    Doctor,
+    /// An operator's order: a majority of the voters is permanently lost, and the receiver becomes the only
+    /// voter.
+    ReplaceElectorate {
+        /// Highest electorate version of the cluster that the caller has seen.
+        version: u64,
+        /// Highest term of the cluster that the caller has seen.
+        term: codeco_protocol::token::Term,
+    },
+    /// Returns the signed list of authorities and revocations that the member uses. Any member may ask.
+    Trust,
+    /// Returns the start of the member's current life: eight bytes, little-endian. Any member may ask, but
+    /// only those of protocol version 1 need to: later versions receive the value when they connect.
+    Life,
+    /// Lists the applications that the member owns, after the given uid:
+    /// `AppPages`.
+    Apps(Option<codeco_protocol::ids::AppUid>),
+    /// An operator's assertion to the lead that the missing nodes that engaged its brake are gone. Returns
+    /// the number of replicas that are placed again: eight bytes, little-endian.
+    ReleaseBrake,
+    /// Stops the node permanently: it announces its departure and its process exits. Refused unless the node
+    /// is drained and has no copies left.
+    Leave,
+    /// Asks the lead for the placements it would have chosen for pods that another scheduler places, as JSON.
+    Shadow,
+    /// Asks the lead for a rebalancing plan for its cluster, as JSON
+    /// (`RebalanceView`).
+    Rebalance {
+        /// True if the moves are to be started.
+        apply: bool,
+        /// Maximum number of moves.
+        moves: u32,
+    },
+    /// A container's log from a mark (a position in it) on: a line with the next mark, then the bytes.
+    FollowLogs {
+        /// The replica.
+        replica: ReplicaId,
+        /// The container; `None` is the first.
+        container: Option<String>,
+        /// Maximum number of bytes if there is no mark yet.
+        tail_bytes: u32,
+        /// The end of the last answer.
+        after: Option<LogMark>,
+    },
+    /// Starts a command in a replica, or fetches more of its output; answered with an
+    /// [`ExecView`](codeco_protocol::api::ExecView) in JSON.
+    Exec(ReplicaId, ExecStep),
+    /// Returns the fleet's rules as the authority signed them. Any member may ask.
+    Rules,
+    /// A request that a person made through the sender's API.
+    ForPerson {
+        /// The proof of the person's token, made for the sender.
+        proof: String,
+        /// The request, encoded. Bytes keep a sender from nesting it without bound.
+        request: Vec<u8>,
+    },
+    /// Reads the member's audit trail with a query in JSON, as JSON.
+    Audit(String),
+    /// A hub's order to a home to delete one of its applications.
+    Delete(Namespace, AppName),
+    /// Lists the channels that begin on the node, as JSON.
+    Channels,
+    /// Measures the bandwidth to another node. Answered in JSON, with `null` until the measurement has ended.
+    Measure(codeco_protocol::channels::Agent),
+}
+
+impl WireMessage for InspectRequest {
+    const KIND: u16 = 64;
+    const MAX_LEN: usize = 16 << 10;
+    codeco_protocol::codec!();
+}
+
+/// A reply: bytes in the format that the request defines, or the reason for a refusal.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct InspectReply(pub Result<Vec<u8>, String>);
+
+impl WireMessage for InspectReply {
+    const KIND: u16 = 65;
+    const MAX_LEN: usize = 1 << 20;
+    codeco_protocol::codec!();
+}
+
+/// Answers inspection requests.
+#[async_trait]
+pub trait Inspector: Send + Sync + 'static {
+    /// Answers a request of `from`, an authenticated member. Must check that this member may make the
+    /// request.
+    async fn answer(&self, from: &Identity, request: InspectRequest) -> Result<Vec<u8>, String>;
+}
+
+/// Failure of an inspection request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InspectError {
+    /// The member is unreachable.
+    #[error("cannot be reached: {0}")]
+    Unreachable(String),
+    /// The member refused the request.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Sends a request to the member at the other end of `peer` and waits for the reply.
+///
+/// # Errors
+/// [`InspectError`].
+pub async fn inspect(peer: &PeerConnection, request: &InspectRequest) -> Result<Vec<u8>, InspectError> {
+    let unreachable = |e: String| InspectError::Unreachable(e);
+    let exchange = async {
+        let (mut send, mut recv) =
+            peer.open_bi(StreamKind::Introspection).await.map_err(|e| unreachable(e.to_string()))?;
+        codeco_transport::write_frame(&mut send, request, DEADLINE)
+            .await
+            .map_err(|e| unreachable(e.to_string()))?;
+        let InspectReply(answer) = codeco_transport::read_frame(&mut recv, DEADLINE)
+            .await
+            .map_err(|e| unreachable(e.to_string()))?;
+        answer.map_err(InspectError::Refused)
+    };
+    match tokio::time::timeout(DEADLINE, exchange).await {
+        Ok(answer) => answer,
+        Err(_) => Err(unreachable(format!("no answer within {} s", DEADLINE.as_secs()))),
+    }
+}

@@ -1,0 +1,196 @@
+//! Every metric that a member exports. `docs/metrics.md` is generated from this table.
+
+use super::metrics::{MetricKind, MetricSpec};
+
+// A row is `CONSTANT: kind "name" [labels], "members that export it", "help";`.
+macro_rules! catalog {
+    ($($constant:ident: $kind:ident $name:literal $labels:tt, $exporters:literal, $help:literal;)*) => {
+        $(
+            #[doc = $help]
+            pub const $constant: MetricSpec = MetricSpec {
+                name: $name,
+                kind: MetricKind::$kind,
+                labels: &$labels,
+                exporters: $exporters,
+                help: $help,
+            };
+        )*
+
+        /// All metrics.
+        pub const ALL: &[MetricSpec] = &[$($constant),*];
+    };
+}
+
+catalog! {
+    MEMBER_INFO: Gauge "member_info" ["member", "role", "cluster", "version"], "all",
+        "Always 1; the labels identify the member.";
+    READY: Gauge "ready" [], "all",
+        "1 if the process is ready.";
+    CERTIFICATE_RENEWAL_TIMESTAMP_SECONDS: Gauge "certificate_renewal_timestamp_seconds" [], "all",
+        "Time at which the certificate is due for renewal, in seconds since 1970.";
+    CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS: Gauge "certificate_expiry_timestamp_seconds" [], "all",
+        "Time at which the certificate expires, in seconds since 1970.";
+    STATE_DISK_SIZE_BYTES: Gauge "state_disk_size_bytes" [], "all",
+        "Size of the file system with the state folder.";
+    STATE_DISK_FREE_BYTES: Gauge "state_disk_free_bytes" [], "all",
+        "Free space of the file system with the state folder.";
+    LINKS: Gauge "links" [], "all",
+        "Connections to other members.";
+    LINKS_RELAYED: Gauge "links_relayed" [], "all",
+        "Connections to other members that go through a relay.";
+    RELAY_PACKETS: Counter "relay_packets" ["result"], "all",
+        "Relayed packets: forwarded for others, sent to a relay, or delivered by one.";
+    RELAY_FORWARDED_BYTES: Counter "relay_forwarded_bytes" [], "all",
+        "Bytes forwarded for others, including headers.";
+    RELAY_PACKETS_DROPPED: Counter "relay_packets_dropped" ["reason"], "all",
+        "Relayed packets that were dropped.";
+    TRANSPORT_REFUSALS: Counter "transport_refusals" ["reason"], "all",
+        "Connections and streams refused.";
+    API_REFUSALS: Counter "api_refusals" ["reason"], "members with an API",
+        "API requests and connections refused.";
+    GOSSIP_MESSAGES_SENT: Counter "gossip_messages_sent" ["kind"], "all",
+        "Gossip messages sent.";
+    CONTROL_LETTERS: Counter "control_letters" ["result"], "all",
+        "Batches of control messages sent.";
+    ACTOR_MAILBOX_MESSAGES: Gauge "actor_mailbox_messages" ["actor"], "all",
+        "Messages waiting for an actor.";
+    ACTOR_MESSAGES_HANDLED: Counter "actor_messages_handled" ["actor"], "all",
+        "Messages that an actor has handled.";
+    ACTOR_MESSAGES_SHED: Counter "actor_messages_shed" ["actor"], "all",
+        "Messages refused because a mailbox was full.";
+    ACTOR_RESTARTS: Counter "actor_restarts" ["actor"], "all",
+        "Restarts of an actor after a failure.";
+    CLUSTER_NODES: Gauge "cluster_nodes" ["cluster"], "hubs, leads",
+        "Nodes enrolled in a cluster.";
+    CLUSTER_NODES_READY: Gauge "cluster_nodes_ready" ["cluster"], "hubs, leads",
+        "Nodes of a cluster that accept replicas.";
+    CLUSTER_NODE_LOST: Gauge "cluster_node_lost" ["cluster", "lost_node"], "hubs, leads",
+        "One sample for each node that does not answer its lead.";
+    CLUSTER_BRAKE_ENGAGED: Gauge "cluster_brake_engaged" ["cluster"], "hubs, leads",
+        "1 if failover is suspended because most nodes went missing at once.";
+    CLUSTER_REPLICAS: Gauge "cluster_replicas" ["cluster"], "hubs, leads",
+        "Replicas that a cluster is to run.";
+    CLUSTER_CPU_FREE_CORES: Gauge "cluster_cpu_free_cores" ["cluster"], "hubs, leads",
+        "CPU of a cluster's ready nodes that is not reserved.";
+    CLUSTER_MEMORY_FREE_BYTES: Gauge "cluster_memory_free_bytes" ["cluster"], "hubs, leads",
+        "Memory of a cluster's ready nodes that is not reserved.";
+    CLUSTER_POWER_WATTS: Gauge "cluster_power_watts" ["cluster"], "leads",
+        "Power of a cluster's living nodes that know theirs, as each has last published it.";
+    CLUSTER_HEARD_SECONDS: Gauge "cluster_heard_seconds" ["cluster"], "hubs",
+        "Time since the last sign of life from a cluster's lead.";
+    APP_REPLICAS: Gauge "app_replicas" ["app_namespace", "app"], "homes",
+        "Desired replicas of an application.";
+    APP_REPLICAS_READY: Gauge "app_replicas_ready" ["app_namespace", "app"], "homes",
+        "Ready replicas of an application.";
+    REPLICA_RUNS_TWICE: Gauge "replica_runs_twice" ["app_namespace", "app", "app_replica", "copies"], "homes",
+        "One sample for each fence replica that has two copies.";
+    NODE_CPU_CORES: Gauge "node_cpu_cores" [], "agents",
+        "CPU offered to replicas.";
+    NODE_CPU_FREE_CORES: Gauge "node_cpu_free_cores" [], "agents",
+        "CPU not reserved by replicas.";
+    NODE_MEMORY_BYTES: Gauge "node_memory_bytes" [], "agents",
+        "Memory offered to replicas.";
+    NODE_MEMORY_FREE_BYTES: Gauge "node_memory_free_bytes" [], "agents",
+        "Memory not reserved by replicas.";
+    NODE_LOAD_RATIO: Gauge "node_load_ratio" ["resource"], "agents",
+        "Share of the machine's CPU and memory in use during the last load step.";
+    CHANNEL_UP: Gauge "channel_up" ["app_namespace", "app", "channel"], "agents",
+        "0 if no receiver of a channel is known, or none answers.";
+    CHANNEL_CONNECTIONS: Gauge "channel_connections" ["app_namespace", "app", "channel"], "agents",
+        "Open connections and UDP flows of a channel that begins on this node.";
+    CHANNEL_CONNECTIONS_FAILED: Counter "channel_connections_failed" ["app_namespace", "app", "channel"], "agents",
+        "Connections that reached no receiver.";
+    CHANNEL_SENT_BYTES: Counter "channel_sent_bytes" ["app_namespace", "app", "channel"], "agents",
+        "Bytes towards a channel's receivers.";
+    CHANNEL_RECEIVED_BYTES: Counter "channel_received_bytes" ["app_namespace", "app", "channel"], "agents",
+        "Bytes back from them.";
+    NODE_POWER_WATTS: Gauge "node_power_watts" ["source"], "agents",
+        "Recent power draw of the node.";
+    NODE_ENERGY_JOULES: Counter "node_energy_joules" ["source"], "agents",
+        "Energy used by the node.";
+    APP_ENERGY_JOULES: Counter "app_energy_joules" ["app_namespace", "app", "source"], "agents",
+        "Energy used by an application on this node.";
+    SERVICE_ENERGY_JOULES: Counter "service_energy_joules" ["app_namespace", "app", "app_service"], "agents",
+        "Energy used by a service on this node.";
+    NODE_IDLE_ENERGY_JOULES: Counter "node_idle_energy_joules" [], "agents",
+        "Energy of the node that no application has used.";
+    CARBON_INTENSITY: Gauge "carbon_intensity_grams_per_kwh" [], "agents",
+        "Carbon intensity of the node's electricity.";
+    NODE_CARBON_GRAMS: Counter "node_carbon_grams" [], "agents",
+        "Carbon dioxide equivalents of the node's energy, while the intensity was known.";
+    SERVICE_CARBON_GRAMS: Counter "service_carbon_grams" ["app_namespace", "app", "app_service"], "agents",
+        "The part of a service on this node.";
+    NODE_IDLE_CARBON_GRAMS: Counter "node_idle_carbon_grams" [], "agents",
+        "The part of no application.";
+    ENERGY_READ_FAILURES: Counter "energy_read_failures" [], "agents",
+        "Failed readings of the energy source.";
+    ENERGY_GAPS: Counter "energy_gaps" [], "agents",
+        "Intervals whose energy could not be counted.";
+    REMOTE_WRITE_SAMPLES: Counter "remote_write_samples" ["result"], "agents",
+        "Samples that were sent, refused by the receiver, or dropped from a full backlog.";
+    REMOTE_WRITE_FAILURES: Counter "remote_write_failures" [], "agents",
+        "Failed attempts to store or send samples; the log has the reason.";
+    REMOTE_WRITE_BACKLOG_SECONDS: Gauge "remote_write_backlog_seconds" [], "agents",
+        "Time covered by the samples that wait on disk.";
+    REMOTE_WRITE_SERIES_LEFT_OUT: Gauge "remote_write_series_left_out" [], "agents",
+        "Chosen series beyond the limit of fifty.";
+}
+
+/// The metrics that a lead sends by remote write, unless others are chosen.
+pub const OF_A_SITE: [MetricSpec; 9] = [
+    CLUSTER_NODES,
+    CLUSTER_NODES_READY,
+    CLUSTER_BRAKE_ENGAGED,
+    CLUSTER_REPLICAS,
+    CLUSTER_CPU_FREE_CORES,
+    CLUSTER_MEMORY_FREE_BYTES,
+    CLUSTER_POWER_WATTS,
+    CARBON_INTENSITY,
+    CLUSTER_NODE_LOST,
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The page is written by hand up to this line, and generated after it.
+    const MARK: &str = "<!-- Generated from fabric/src/process/catalog.rs by a test. -->\n\n";
+
+    /// Name and type, as Prometheus stores them.
+    fn exported(metric: &MetricSpec) -> (String, &'static str) {
+        (metric.exported_name(), if metric.kind == MetricKind::Gauge { "gauge" } else { "counter" })
+    }
+
+    #[test]
+    fn metrics_of_9b392f5_keep_their_types_and_labels() {
+        for line in include_str!("../../../tests/released/9b392f5/metrics.txt").lines() {
+            // A line is a name, a type, then the labels, as the release with that commit id exported them.
+            let words: Vec<&str> = line.split(' ').collect();
+            let metric = ALL.iter().find(|metric| exported(metric) == (words[0].to_owned(), words[1]));
+            assert_eq!(metric.map(|metric| metric.labels), Some(&words[2..]), "{line}");
+        }
+    }
+
+    #[test]
+    fn metrics_page_lists_the_metrics_and_alerts_of_today() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
+        let written = std::fs::read_to_string(path).unwrap();
+        let mut page = format!("{}{MARK}", written.split_once(MARK).unwrap().0);
+        page += "| Metric | Type | Labels | Exported by | Meaning |\n|---|---|---|---|---|\n";
+        for metric in ALL {
+            let ((name, kind), labels) = (exported(metric), metric.labels.join(", "));
+            page += &format!("| `{name}` | {kind} | {labels} | {} | {} |\n", metric.exporters, metric.help);
+        }
+        if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
+            std::fs::write(path, &page).unwrap();
+        }
+        let renew = "CODECO_WRITE_DOCS=1 cargo test --workspace --lib _page_";
+        assert_eq!(std::fs::read_to_string(path).unwrap(), page, "write it anew: {renew}");
+        let rules = include_str!("../../../deploy/monitoring/rules.yaml");
+        for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+            let runbook = format!("runbook: docs/runbooks.md#{}\n", alert.to_lowercase());
+            assert!(rules.contains(&runbook), "{alert} names no runbook");
+            assert!(include_str!("../../../docs/runbooks.md").contains(&format!("## {alert}\n")), "{alert}");
+        }
+    }
+}

@@ -1,0 +1,497 @@
+//! A member of the fleet: its endpoint, sessions, router, shared state, event and decision logs, and
+//! readiness.
+//!
+//! A session is the stream that carries control messages between the actors of two members. The router passes
+//! those messages to and from the cores.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use codeco_protocol::api::{ActorState as ActorStateView, ActorView, EventType};
+use codeco_protocol::gossip::{Fact, FactKey, MemberFact};
+use codeco_protocol::ids::{AppName, AppUid, Identity, ReplicaId};
+use codeco_protocol::token::Term;
+use codeco_protocol::units::WallTime;
+use codeco_session::{Sessions, StartError};
+use codeco_transport::identity::{Credentials, JoinHandler, RenewHandler, Trust, TrustClock};
+use codeco_transport::{BindError, CloseReason, Limits, Refusal, RefusalReason, Transport, TransportConfig};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+
+use super::metrics::Metric;
+use super::readiness::Readiness;
+use crate::cores::router::ControlRouter;
+use crate::evidence::{AuditEntry, AuditTrail, DecisionLog, EventLog, NewEvent};
+use crate::mailbox::{ActorState, Introspection};
+use crate::peers::{Components, SharedState};
+use crate::process::catalog;
+use crate::rules::RulesStore;
+use crate::supervision::{Event, EventKind};
+
+/// Maximum size of a control message; the largest is the report of a full node.
+const SESSION_MESSAGE_MAX: usize = 1 << 20;
+
+/// Maximum number of connections, and of sessions. A hub has one for each node, and a lead for each of its own.
+const PEERS_MAX: usize = 16_384;
+
+/// Configuration of a member.
+#[derive(Debug, Clone)]
+pub struct MemberConfig {
+    /// Display name.
+    pub name: String,
+    /// Folder for all persistent state.
+    pub state: PathBuf,
+    /// UDP address.
+    pub listen: SocketAddr,
+    /// True if members of other clusters cannot dial this one.
+    pub dial_out_only: bool,
+    /// Start of the member's current life. Always later than any earlier life, even if the wall clock went
+    /// back.
+    pub began: WallTime,
+    /// Readiness conditions, each with the reason why it is not met at the start.
+    pub conditions: Vec<(&'static str, &'static str)>,
+    /// True if faults may be injected.
+    pub faults: bool,
+    /// The trusted authorities and the revocations.
+    pub trust: Trust,
+    /// Renews other members' certificates, if this member may do so.
+    pub renew: Option<Arc<dyn RenewHandler>>,
+}
+
+/// Failure to start a member.
+#[derive(Debug, thiserror::Error)]
+pub enum MemberError {
+    /// The endpoint could not be bound.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// The actor sessions could not be started.
+    #[error(transparent)]
+    Sessions(#[from] StartError),
+    /// The state folder is not usable.
+    #[error("state folder {path}: {source}")]
+    State {
+        /// The folder.
+        path: PathBuf,
+        /// The system's error.
+        source: std::io::Error,
+    },
+}
+
+/// The state and services that every hub and agent process has.
+pub struct Member {
+    /// Its name.
+    pub name: String,
+    /// The state that its actors share.
+    pub shared_state: Arc<SharedState>,
+    /// The log of events.
+    pub events: EventLog,
+    /// The log of placement decisions.
+    pub decisions: DecisionLog,
+    /// The audit trail.
+    pub audit: Arc<AuditTrail>,
+    /// Its actors.
+    pub actors: Introspection,
+    /// The process's readiness conditions.
+    pub readiness: Readiness,
+    /// Folder for all persistent state.
+    pub state: PathBuf,
+    /// Hubs it dials, if it dials any.
+    pub hubs: OnceLock<super::Hubs>,
+    /// True if members of other clusters cannot dial this one.
+    pub dial_out_only: bool,
+    /// The components' state.
+    pub components: Components,
+    fact: Mutex<MemberFact>,
+    names: Mutex<BTreeMap<AppUid, AppName>>,
+}
+
+/// Maximum number of application names cached for events.
+const NAMES_MAX: usize = 20_000;
+
+impl Member {
+    /// Binds the endpoint and starts the sessions; no actor runs yet. `join` admits new members, if this one
+    /// may do so. The future is boxed so that this code is compiled here and not in every crate that starts a
+    /// member.
+    ///
+    /// # Errors
+    /// [`MemberError`]; nothing runs then.
+    pub fn start(
+        config: MemberConfig,
+        credentials: &Credentials,
+        clock: TrustClock,
+        join: Option<Arc<dyn JoinHandler>>,
+    ) -> BoxFuture<'_, Result<Arc<Self>, MemberError>> {
+        Box::pin(Self::start_unboxed(config, credentials, clock, join))
+    }
+
+    async fn start_unboxed(
+        config: MemberConfig,
+        credentials: &Credentials,
+        clock: TrustClock,
+        join: Option<Arc<dyn JoinHandler>>,
+    ) -> Result<Arc<Self>, MemberError> {
+        let events = EventLog::open(&config.name, &config.state.join("events.jsonl"));
+        let decisions = DecisionLog::open(&config.state.join("decisions.jsonl"));
+        let (refusal_sender, refusal_receiver) = mpsc::channel(256);
+        let mut transport_config = TransportConfig::new(config.listen);
+        transport_config.clock = clock.clone();
+        transport_config.trust = Some(config.trust);
+        transport_config.renew = config.renew;
+        transport_config.join = join;
+        transport_config.refusals = Some(refusal_sender);
+        transport_config.faults = config.faults;
+        // Members exchange small messages, over as many connections as a lead has nodes or a hub members.
+        transport_config.limits =
+            Limits { connections_max: PEERS_MAX, batches_packets: false, ..Limits::default() };
+        transport_config.life = config.began.0;
+        let transport = Transport::bind(transport_config, credentials)?;
+        let own = transport.identity();
+        let rules = RulesStore::open(&config.state).map_err(|why| MemberError::State {
+            path: config.state.clone(),
+            source: std::io::Error::other(why),
+        })?;
+        let router = ControlRouter::with_rules(own.clone(), rules);
+        let audit = Arc::new(AuditTrail::new(&config.state.join("audit")));
+        {
+            let (events, audit, clock) = (events.clone(), Arc::clone(&audit), clock.clone());
+            let name =
+                own.cluster().map_or(config.name.clone(), |cluster| format!("{cluster}/{}", config.name));
+            router.on_refusal(move |from, description| {
+                events.record(message_refused(from, description));
+                audit.record_refusal(&AuditEntry::of_member(clock.now(), name.clone(), from, description));
+            });
+        }
+        let handler = Arc::clone(&router);
+        let limits = codeco_session::Limits {
+            message_bytes_max: SESSION_MESSAGE_MAX,
+            backlog_bytes_max: 4 << 20,
+            sessions_max: PEERS_MAX,
+            ..codeco_session::Limits::default()
+        };
+        let (sessions, session_events) = Sessions::start(&own, limits, move |from, batch| {
+            let receiver = Arc::clone(&handler);
+            Box::pin(async move { receiver.receive(from, batch).await })
+        })
+        .await?;
+        router.set_sessions(sessions.clone());
+        let shared_state = SharedState::new(transport, router, sessions, config.began.0);
+        let actors = Introspection::default();
+        let readiness = Readiness::new(&config.conditions, actors.clone());
+        let fact = MemberFact {
+            name: config.name.clone(),
+            address: shared_state.address(),
+            version: env!("CARGO_PKG_VERSION").into(),
+            started: config.began,
+            not_ready: Some("starting".into()),
+            certificate_expires: credentials.validity().not_after,
+            lead: None,
+            cut_off: false,
+            node: None,
+            term: Term::default(),
+            pid: std::process::id(),
+        };
+        tokio::spawn(report_refusals(refusal_receiver, events.clone()));
+        tokio::spawn(report_sessions(session_events, events.clone()));
+        let member = Self {
+            name: config.name,
+            state: config.state,
+            hubs: OnceLock::new(),
+            dial_out_only: config.dial_out_only,
+            shared_state,
+            events,
+            decisions,
+            audit,
+            components: Components::default(),
+            actors,
+            readiness,
+            fact: Mutex::new(fact),
+            names: Mutex::default(),
+        };
+        // Publish the certificate first, so that peers learn this member's key before any other fact.
+        super::identity::publish(&member, super::IdentityState::default());
+        if member.dial_out_only {
+            member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
+        }
+        member.shared_state.publish_fact(&FactKey::Frugal, Fact::Dialable(true));
+        crate::rules::publish_version(&member);
+        // An empty change publishes the initial fact.
+        member.update(|_| {});
+        Ok(Arc::new(member))
+    }
+
+    /// Returns the fleet's rules, as this member has them.
+    #[must_use]
+    pub fn rules(&self) -> &RulesStore {
+        &self.shared_state.router.rules
+    }
+
+    /// Returns the name by which the fleet knows this member: `CLUSTER/NODE`, or that of a hub.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        self.shared_state
+            .own
+            .cluster()
+            .map_or(self.name.clone(), |cluster| format!("{cluster}/{}", self.name))
+    }
+
+    /// Remembers an application's name, so that events about its replicas can name it.
+    pub fn learn_app(&self, uid: AppUid, name: &AppName) {
+        let mut names = self.names.lock();
+        if names.len() < NAMES_MAX && !names.contains_key(&uid) {
+            names.insert(uid, name.clone());
+        }
+    }
+
+    /// Returns the display name of a replica: `app/service-0`.
+    #[must_use]
+    pub fn replica_name(&self, replica: &ReplicaId) -> String {
+        let names = self.names.lock();
+        match names.get(&replica.app) {
+            Some(app) => format!("{app}/{}-{}", replica.service, replica.index),
+            None => replica.to_string(),
+        }
+    }
+
+    /// Changes this member's own `MemberFact` and publishes it.
+    pub fn update(&self, change: impl FnOnce(&mut MemberFact)) {
+        // Peers and users wait for changes of readiness or address, so these are flushed early.
+        let (fact, is_urgent) = {
+            let mut fact = self.fact.lock();
+            let before = (fact.not_ready.is_some(), fact.address);
+            change(&mut fact);
+            (fact.clone(), before != (fact.not_ready.is_some(), fact.address))
+        };
+        self.shared_state.publish_fact(&FactKey::Member, Fact::Member(Box::new(fact)));
+        if is_urgent {
+            self.shared_state.flush_facts_soon();
+        }
+    }
+
+    /// Publishes the readiness of this member.
+    pub fn publish_readiness(&self) {
+        let reasons = self.readiness.reasons();
+        self.update(|fact| fact.not_ready = (!reasons.is_empty()).then(|| reasons.join("; ")));
+    }
+
+    /// Emits an event that a later process has this identity, and makes this process permanently unready.
+    /// `effect` tells the user what follows from that.
+    pub fn report_superseded(&self, object_kind: &'static str, effect: &str) {
+        let message = format!(
+            "a later process has its identity, as after cloning its disk: {effect}. If this is the one to stay, stop the \
+             other and restart this one"
+        );
+        self.readiness.unmet("identity", &message);
+        let (kind, reason, object) = (EventType::Warning, "Superseded", self.name.clone());
+        self.events.record(NewEvent { kind, reason, object_kind, object, message });
+    }
+
+    /// Returns this member's own `MemberFact`.
+    #[must_use]
+    pub fn fact(&self) -> MemberFact {
+        self.fact.lock().clone()
+    }
+
+    /// Returns the API views of this member's actors.
+    #[must_use]
+    pub fn actor_views(&self) -> Vec<ActorView> {
+        self.actors
+            .list()
+            .into_iter()
+            .map(|report| ActorView {
+                member: self.name.clone(),
+                name: report.name,
+                parent: report.parent,
+                state: match report.state {
+                    ActorState::Running | ActorState::Starting => ActorStateView::Running,
+                    ActorState::Restarting => ActorStateView::BackingOff,
+                    ActorState::GivenUp => ActorStateView::GivenUp,
+                    ActorState::Stopped => ActorStateView::Stopped,
+                },
+                restarts: report.counters.restarts,
+                mailbox_depth: report.counters.depth,
+                handled: report.counters.handled,
+                handled_per_second: report.handled_per_second,
+                wait_p50_us: report.counters.wait_p50_us,
+                wait_p99_us: report.counters.wait_p99_us,
+                last_error: report.last_error,
+            })
+            .collect()
+    }
+
+    /// Closes all connections with a shutdown notice, and waits until that is sent.
+    pub async fn leave(&self) {
+        self.shared_state.sessions.stop().await;
+        self.shared_state.transport.close_all(CloseReason::Shutdown).await;
+    }
+
+    /// Returns `true` while this member leads its cluster.
+    #[must_use]
+    pub fn is_lead(&self) -> bool {
+        self.shared_state.own_fact(&FactKey::Cluster).is_some()
+    }
+
+    /// Metrics every process has.
+    #[must_use]
+    #[allow(clippy::cast_precision_loss)]
+    pub fn metrics(&self) -> Vec<Metric> {
+        let actors = self.actors.list();
+        let per_actor = |read: fn(&crate::mailbox::CountersSnapshot) -> u64| {
+            actors.iter().map(|a| (vec![("actor", a.name.clone())], read(&a.counters) as f64)).collect()
+        };
+        let stats = self.shared_state.transport.stats();
+        let refusals = stats
+            .refusals()
+            .map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64))
+            .collect();
+        let relay = self.shared_state.transport.relaying().stats();
+        let relayed =
+            self.shared_state.links().values().filter(|linked| linked.connection.is_relayed()).count();
+        let passed = [("forwarded", relay.forwarded), ("sent", relay.sent), ("delivered", relay.delivered)];
+        let packet_samples =
+            passed.iter().map(|(what, n)| (vec![("result", (*what).to_owned())], *n as f64)).collect();
+        let drops = relay
+            .drops()
+            .map(|(reason, n)| (vec![("reason", reason.as_str().to_owned())], n as f64))
+            .collect();
+        let router_counters = &self.shared_state.router.counters;
+        let load = |counter: &std::sync::atomic::AtomicU64| {
+            counter.load(std::sync::atomic::Ordering::Relaxed) as f64
+        };
+        let batches = vec![
+            (vec![("result", "delivered".to_owned())], load(&router_counters.delivered)),
+            (vec![("result", "lost".to_owned())], load(&router_counters.lost)),
+            (vec![("result", "refused".to_owned())], load(&router_counters.refused)),
+        ];
+        let gossip_sent = self.shared_state.sent.counts();
+        let gossip_samples =
+            gossip_sent.map(|(kind, n)| (vec![("kind", kind.to_owned())], n as f64)).collect();
+        let ready = if self.readiness.reasons().is_empty() { 1.0 } else { 0.0 };
+        let file_system = rustix::fs::statvfs(&self.state).ok();
+        let disk = |blocks: fn(&rustix::fs::StatVfs) -> u64| {
+            let bytes = file_system.as_ref().map(|stat| blocks(stat).saturating_mul(stat.f_frsize) as f64);
+            bytes.map(|bytes| (vec![], bytes)).into_iter().collect()
+        };
+        let certificate = self.shared_state.transport.credentials_slot().get();
+        let seconds = |time: WallTime| vec![(vec![], time.0 as f64 / 1e3)];
+        let (role, cluster) = match self.shared_state.own.cluster() {
+            Some(cluster) => ("node", cluster.to_string()),
+            None => ("hub", String::new()),
+        };
+        let info = vec![
+            ("member", self.name.clone()),
+            ("role", role.to_owned()),
+            ("cluster", cluster),
+            ("version", env!("CARGO_PKG_VERSION").to_owned()),
+        ];
+        vec![
+            catalog::MEMBER_INFO.with(vec![(info, 1.0)]),
+            catalog::CERTIFICATE_RENEWAL_TIMESTAMP_SECONDS.with(seconds(certificate.renew_at())),
+            catalog::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS.with(seconds(certificate.validity().not_after)),
+            catalog::STATE_DISK_SIZE_BYTES.with(disk(|stat| stat.f_blocks)),
+            catalog::STATE_DISK_FREE_BYTES.with(disk(|stat| stat.f_bavail)),
+            catalog::READY.value(ready),
+            catalog::LINKS.value(self.shared_state.links().len() as f64),
+            catalog::LINKS_RELAYED.value(relayed as f64),
+            catalog::RELAY_PACKETS.with(packet_samples),
+            catalog::RELAY_FORWARDED_BYTES.value(relay.forwarded_bytes as f64),
+            catalog::RELAY_PACKETS_DROPPED.with(drops),
+            catalog::TRANSPORT_REFUSALS.with(refusals),
+            catalog::GOSSIP_MESSAGES_SENT.with(gossip_samples),
+            catalog::CONTROL_LETTERS.with(batches),
+            catalog::ACTOR_MAILBOX_MESSAGES.with(per_actor(|c| c.depth)),
+            catalog::ACTOR_MESSAGES_HANDLED.with(per_actor(|c| c.handled)),
+            catalog::ACTOR_MESSAGES_SHED.with(per_actor(|c| c.shed)),
+            catalog::ACTOR_RESTARTS.with(per_actor(|c| c.restarts)),
+        ]
+    }
+}
+
+/// Returns the event for an authenticated member that sent a message it is not allowed to send.
+fn message_refused(from: &Identity, description: &str) -> NewEvent {
+    NewEvent {
+        kind: EventType::Warning,
+        reason: "MessageRefused",
+        object_kind: "Member",
+        object: from.to_string().trim_start_matches('/').to_owned(),
+        message: format!("sent {description}"),
+    }
+}
+
+/// Logs each refused connection once, with its reason, and emits an event for it.
+async fn report_refusals(mut refused: mpsc::Receiver<Refusal>, events: EventLog) {
+    while let Some(refusal) = refused.recv().await {
+        if refusal.reason == RefusalReason::EndedByPeer {
+            // The peer refused the connection and reports that itself. Usually it was one of two simultaneous
+            // connections.
+            tracing::debug!(%refusal, "connection ended by its other side");
+            continue;
+        }
+        events.record(NewEvent {
+            kind: EventType::Warning,
+            reason: "ConnectionRefused",
+            object_kind: "Peer",
+            object: refusal.peer.ip().to_string(),
+            message: format!("{}: {}", refusal.reason.as_str(), refusal.detail),
+        });
+    }
+}
+
+async fn report_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, events: EventLog) {
+    while let Some(event) = sessions.recv().await {
+        match event {
+            codeco_session::Event::Up(peer) => tracing::debug!(%peer, "actor session up"),
+            codeco_session::Event::Down(peer, reason) => {
+                tracing::debug!(%peer, %reason, "actor session down");
+            }
+            codeco_session::Event::Refused(peer, reason) => {
+                events.record(NewEvent {
+                    kind: EventType::Warning,
+                    reason: "SessionRefused",
+                    object_kind: "Peer",
+                    object: peer.to_string().trim_start_matches('/').to_owned(),
+                    message: format!("its actor session was refused: {reason}"),
+                });
+            }
+        }
+    }
+}
+
+/// Turns supervision events into member events and readiness updates.
+pub async fn report_supervision(mut supervision: mpsc::Receiver<Event>, member: Arc<Member>) {
+    while let Some(Event { child, kind }) = supervision.recv().await {
+        let actor_event = |kind, reason, message| NewEvent {
+            kind,
+            reason,
+            object_kind: "Actor",
+            object: child.clone(),
+            message,
+        };
+        match kind {
+            EventKind::Started | EventKind::Stopped => tracing::debug!(%child, ?kind, "actor"),
+            EventKind::Failed { reason } => {
+                member.events.record(actor_event(
+                    EventType::Warning,
+                    "ActorFailed",
+                    format!("failed: {reason}"),
+                ));
+            }
+            EventKind::Restarting { .. } => {
+                member.events.record(actor_event(
+                    EventType::Normal,
+                    "ActorRestarting",
+                    "is started again by its supervisor".into(),
+                ));
+            }
+            EventKind::GivenUp { reason, retry_after } => {
+                let message = format!(
+                    "is given up on: {reason}; the process is not ready until it runs; it is retried every {retry_after:?}"
+                );
+                member.events.record(actor_event(EventType::Warning, "ActorGivenUp", message));
+            }
+        }
+        member.publish_readiness();
+    }
+}

@@ -1,0 +1,34 @@
+//! Code common to every process of the fleet: startup, configuration, health, metrics, faults and clean
+//! shutdown.
+
+pub mod catalog;
+mod config;
+mod daemon;
+mod drill;
+mod faults;
+mod health;
+mod hubs;
+mod identity;
+mod member;
+mod metrics;
+mod periodic;
+mod profile;
+mod readiness;
+mod relays;
+
+pub use config::{
+    ConfigError, addresses, in_family_of, load_file, parse_address, parse_listen, resolve_options,
+    text_or_number,
+};
+pub use daemon::{DaemonOptions, LogFormat, run_daemon};
+pub use drill::{AffectedPeers, Fault, PAUSE_SECONDS_MAX};
+pub use faults::{Faults, Panic, panic_by};
+pub use health::serve_health;
+pub use hubs::{HubAddress, Hubs};
+pub use identity::{IdentityState, TrustUpdater};
+pub use member::{Member, MemberConfig, MemberError, report_supervision};
+pub use metrics::{Metric, MetricKind, MetricSpec, Samples, fleet_name, render, with_external_labels};
+pub use periodic::{IntervalBounds, PeriodicMessage, change_driven_child, periodic_child};
+pub use profile::MembershipProfile;
+pub use readiness::Readiness;
+pub use relays::RelayStatus;

@@ -1,0 +1,211 @@
+//! Tests of the evaluation of load forecasts, and of the gate that lets placement use a model only while it
+//! beats the simple baseline forecasts. A model "in shadow" is evaluated but not used. Loads are in
+//! thousandths of capacity, and a step is their time unit.
+
+use codeco_protocol::gossip::LoadSeries;
+use proptest::prelude::*;
+
+use super::*;
+use crate::forecaster::{OUTPUTS, WEIGHTS};
+use crate::input::INPUTS;
+
+const STEP_MS: u32 = 1_000;
+const PERIOD: u64 = 12;
+
+/// A load with a period of twelve steps, which is also the number of steps forecast. A model that repeats the
+/// value of twelve steps earlier is therefore perfect.
+fn wave(step: u64) -> u16 {
+    if step % PERIOD < 6 { 200 } else { 700 }
+}
+
+fn model_fact(version: u64, values: Vec<f32>) -> ModelFact {
+    let (artefact, checksum) = Forecaster::new(values).unwrap().encode().unwrap();
+    ModelFact {
+        version,
+        artefact,
+        checksum,
+        at: WallTime(0),
+        windows: 1,
+        nodes: 1,
+        step_ms: STEP_MS,
+        losses: vec![],
+        activity: String::new(),
+    }
+}
+
+/// Returns weights whose median forecast (P50) for each step is the value twelve steps earlier, with the 95th
+/// percentile (P95) just above it.
+fn repeating_weights() -> Vec<f32> {
+    let mut values = vec![0.0; WEIGHTS];
+    for h in 0..HORIZON {
+        // The linear weight from the input twelve steps earlier to the P50 of step `h`.
+        values[(WINDOW - HORIZON + h) * OUTPUTS + h] = 1.0;
+        // The bias of the P95's offset: a very negative value makes the offset small.
+        values[INPUTS * OUTPUTS + HORIZON + h] = -4.0;
+    }
+    values
+}
+
+struct Fixture {
+    evaluator: ForecastEvaluator,
+    step: u64,
+    notes: Vec<String>,
+}
+
+impl Fixture {
+    fn new(learning: Learning) -> Self {
+        let evaluator =
+            ForecastEvaluator::new(learning, ClusterName::new("edge-1").unwrap(), STEP_MS, WallTime(0));
+        Self { evaluator, step: 1_000, notes: Vec::new() }
+    }
+
+    fn fact(&self, load: impl Fn(u64) -> u16) -> LoadFact {
+        let newest = self.step - 1;
+        let window = (newest + 1 - WINDOW as u64..=newest).map(load).collect();
+        let cpu = LoadSeries { window, season: vec![], mean: 450, median: 450 };
+        let memory = LoadSeries { window: vec![300; WINDOW], season: vec![], mean: 300, median: 300 };
+        LoadFact { step_ms: STEP_MS, newest, cpu, memory }
+    }
+
+    /// Advances `steps` steps. In each, one node reports `load`, and the hub's latest model is `model`.
+    fn run(&mut self, steps: u64, model: Option<&ModelFact>, load: impl Fn(u64) -> u16) {
+        for _ in 0..steps {
+            self.step += 1;
+            let fact = self.fact(&load);
+            let summaries = [NodeLoadSummary { node: MemberId(1), name: "n1", fact: &fact }];
+            let now = WallTime(self.step * u64::from(STEP_MS) + 7);
+            let notes = self.evaluator.observe(now, &summaries, model);
+            self.notes.extend(notes.into_iter().map(|(_, text)| text));
+        }
+    }
+
+    fn now(&self) -> WallTime {
+        WallTime(self.step * u64::from(STEP_MS) + 7)
+    }
+
+    fn state(&self) -> GateState {
+        self.evaluator.fact().state
+    }
+}
+
+#[test]
+fn model_is_promoted_when_it_wins_and_rolled_back_when_the_load_changes() {
+    let mut fixture = Fixture::new(Learning::On);
+    let model = model_fact(3, repeating_weights());
+    fixture.run(10, None, wave);
+    assert_eq!(fixture.state(), GateState::NoModel);
+    fixture.run(20, Some(&model), wave);
+    assert_eq!(fixture.state(), GateState::Shadow, "not yet: {:?}", fixture.notes);
+    assert_eq!(fixture.evaluator.peaks(fixture.now()), None);
+    fixture.run(10, Some(&model), wave);
+    assert_eq!(fixture.state(), GateState::Active, "{:?}", fixture.evaluator.fact());
+    assert!(fixture.evaluator.label().contains("load-forecast/3, active"));
+    let peak = fixture.evaluator.peaks(fixture.now()).unwrap()[&MemberId(1)];
+    assert!((0.65..0.9).contains(&peak.cpu) && (0.28..0.4).contains(&peak.memory), "{peak:?}");
+
+    // The model stays active without the hub.
+    fixture.run(30, None, wave);
+    assert_eq!(fixture.state(), GateState::Active);
+
+    // A hash of the step: a load that no model can forecast.
+    let noise = |step: u64| u16::try_from((step.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40) % 1_000).unwrap();
+    fixture.run(30, None, noise);
+    assert_eq!(fixture.state(), GateState::Shadow, "{:?}", fixture.evaluator.fact());
+    assert_eq!(fixture.evaluator.peaks(fixture.now()), None);
+    assert!(fixture.notes.last().unwrap().starts_with("model 3 is rolled back: "), "{:?}", fixture.notes);
+}
+
+#[test]
+fn invalid_summary_rolls_the_model_back_at_once() {
+    let mut fixture = Fixture::new(Learning::On);
+    let model = model_fact(1, repeating_weights());
+    fixture.run(60, Some(&model), wave);
+    assert_eq!(fixture.state(), GateState::Active);
+    fixture.run(1, None, |_| 60_000);
+    assert_eq!(fixture.state(), GateState::Shadow);
+    let notes = fixture.notes.join("\n");
+    assert!(
+        notes.contains("node n1 is nonsense: cpu: found a load of 60000 ‰, expected 0 to 1000 ‰"),
+        "{notes}"
+    );
+    fixture.run(40, None, |_| 60_000);
+    assert_eq!(fixture.state(), GateState::Shadow);
+    // One note for the summary and one for the rollback; neither is repeated.
+    assert_eq!(
+        fixture.notes.iter().filter(|note| note.contains("nonsense")).count(),
+        2,
+        "{:?}",
+        fixture.notes
+    );
+    fixture.run(60, None, wave);
+    assert_eq!(fixture.state(), GateState::Active, "valid again, and promoted again");
+}
+
+#[test]
+fn losing_model_stays_in_shadow_until_a_better_one_replaces_it() {
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(80, Some(&model_fact(1, vec![0.0; WEIGHTS])), wave);
+    assert_eq!(fixture.state(), GateState::Shadow);
+    assert!(fixture.evaluator.fact().reason.contains("does not win"), "{}", fixture.evaluator.fact().reason);
+    fixture.run(60, Some(&model_fact(2, repeating_weights())), wave);
+    assert_eq!((fixture.state(), fixture.evaluator.fact().version), (GateState::Active, 2));
+    // A newer, worse model is evaluated alongside and changes nothing.
+    fixture.run(80, Some(&model_fact(3, vec![0.0; WEIGHTS])), wave);
+    let fact = fixture.evaluator.fact();
+    assert_eq!((fact.state, fact.version, fact.trial), (GateState::Active, 2, Some(3)));
+}
+
+#[test]
+fn damaged_model_is_refused_once_and_shadow_or_off_gives_no_peaks() {
+    let mut broken = model_fact(5, repeating_weights());
+    broken.artefact[50] ^= 1;
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(5, Some(&broken), wave);
+    assert_eq!(fixture.notes.len(), 1, "{:?}", fixture.notes);
+    assert!(fixture.notes[0].starts_with("model 5 is refused: checksum"));
+    for learning in [Learning::Shadow, Learning::Off] {
+        let mut fixture = Fixture::new(learning);
+        fixture.run(100, Some(&model_fact(1, repeating_weights())), wave);
+        assert_eq!(fixture.evaluator.peaks(fixture.now()), None);
+        let expected = if learning == Learning::Off { GateState::Off } else { GateState::Shadow };
+        assert_eq!(fixture.state(), expected);
+        assert_eq!(fixture.evaluator.label().is_empty(), learning == Learning::Off);
+    }
+}
+
+#[test]
+fn node_that_falls_silent_has_no_forecast() {
+    let mut fixture = Fixture::new(Learning::On);
+    fixture.run(60, Some(&model_fact(1, repeating_weights())), wave);
+    assert_eq!(fixture.evaluator.peaks(fixture.now()).unwrap().len(), 1);
+    fixture.step += 5;
+    assert_eq!(fixture.evaluator.peaks(fixture.now()).unwrap().len(), 0, "still active, nothing known");
+}
+
+proptest! {
+    #[test]
+    fn evaluator_stays_bounded_and_finite_on_any_summaries(
+        facts in proptest::collection::vec((0_u64..200, 0_u64..3, 0_u16..1_200, any::<bool>()), 1..120),
+    ) {
+        let mut fixture = Fixture::new(Learning::On);
+        let model = model_fact(1, repeating_weights());
+        // Each summary is dated from 100 steps behind to 100 ahead, may exceed the full load, and has a
+        // window that is too short unless `whole` is set.
+        for (ahead, node, load, whole) in facts {
+            let mut fact = fixture.fact(|step| (wave(step) + load) % 1_100);
+            fact.newest = fact.newest.wrapping_add(ahead).wrapping_sub(100);
+            if !whole {
+                fact.memory.window.pop();
+            }
+            fixture.step += 1;
+            let seen = [NodeLoadSummary { node: MemberId(node.into()), name: "n", fact: &fact }];
+            fixture.evaluator.observe(fixture.now(), &seen, Some(&model));
+            let known = fixture.evaluator.nodes.values().map(|node| node.pending.len()).max().unwrap_or(0);
+            prop_assert!(known <= HORIZON + 1);
+            prop_assert!(fixture.evaluator.fact().check().is_ok());
+            for peak in fixture.evaluator.peaks(fixture.now()).into_iter().flatten() {
+                prop_assert!(peak.1.cpu.is_finite() && peak.1.memory.is_finite());
+            }
+        }
+    }
+}
