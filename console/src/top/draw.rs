@@ -17,11 +17,11 @@ const KEYS: &[(&str, &str)] = &[
     ("1 2 3 4, Tab", "fleet, actors, apps, decisions"),
     ("j k, arrows", "down, up"),
     ("PgDn PgUp g G", "ten down or up, first, last"),
-    ("Enter", "everything about the row"),
+    ("Enter", "details of the row"),
     ("Esc", "back; with nothing to go back from, no filter"),
-    ("/", "show only rows with a text"),
-    ("p", "hold the picture still, or go on"),
-    ("r", "look now"),
+    ("/", "filter the rows by a text"),
+    ("p", "pause or resume"),
+    ("r", "refresh now"),
     ("q, Ctrl-C", "leave"),
 ];
 /// Maximum column width. The last column takes the remaining space.
@@ -79,7 +79,7 @@ fn footer(state: &State) -> Text<'_> {
     }
     let filter =
         if state.filter.is_empty() { String::new() } else { format!("   only: {}", clean(&state.filter)) };
-    Text::raw(format!("? keys   Enter everything   / filter   q leave{filter}"))
+    Text::raw(format!("? keys   Enter details   / filter   q leave{filter}"))
 }
 
 /// Draws the table of the current view.
