@@ -64,9 +64,13 @@ pub static PROMETHEUS: Need = Need::without_preparation(|| {
     (!are_installed).then(|| "prometheus and promtool: apt-get install prometheus".to_owned())
 });
 
-/// Prometheus, Thanos, and libfaketime.
+/// Prometheus and libfaketime.
+pub static PROMETHEUS_AND_FAKETIME: Need =
+    Need::without_preparation(|| (PROMETHEUS.missing)().or_else(missing_faketime));
+
+/// Those, and Thanos.
 pub static THANOS: Need = Need {
-    missing: || (PROMETHEUS.missing)().or_else(outside::missing_go).or_else(missing_faketime),
+    missing: || (PROMETHEUS_AND_FAKETIME.missing)().or_else(outside::missing_go),
     prepare: outside::build_thanos,
 };
 

@@ -1,4 +1,7 @@
-//! Real Prometheus and Thanos: dashboards and history through Thanos Query, and remote write after a cut.
+//! Real Prometheus and Thanos: dashboards and history of two Prometheus servers, and remote write after a cut.
+//!
+//! Each story runs twice: with one more Prometheus as the central store, and in the long tier with Thanos, which takes
+//! minutes to build.
 //!
 //! `CODECO_FIGURES=1` runs the cut with fifty series at the default interval, which takes a quarter of an hour.
 
@@ -15,13 +18,54 @@ use codeco_fabric::monitoring::{Access, Series, Server};
 use codeco_protocol::api::{ClusterView, EventView};
 use codeco_protocol::units::WallTime;
 use codeco_tests::netlab::faketime_prefix;
-use codeco_tests::{Daemon, Fleet, FleetShape, Lease, Story, THANOS, host, story, thanos, until};
+use codeco_tests::{
+    Daemon, Fleet, FleetShape, Lease, PROMETHEUS, PROMETHEUS_AND_FAKETIME, Story, THANOS, host, story,
+    thanos, until,
+};
 use serde_json::Value;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(site_cut_off_for_a_day_and_restarted_loses_no_sample, members: 6).needs(&THANOS),
-    story!(dashboards_and_hub_read_two_prometheus_servers_through_thanos_query, members: 8).needs(&THANOS),
+    story!(site_cut_off_for_a_day_and_restarted_loses_no_sample, members: 6).needs(&PROMETHEUS_AND_FAKETIME),
+    story!(long_site_cut_off_for_a_day_loses_no_sample_in_thanos, members: 6).needs(&THANOS),
+    story!(dashboards_and_hub_read_two_prometheus_servers_through_a_third, members: 8).needs(&PROMETHEUS),
+    story!(long_dashboards_and_hub_read_two_prometheus_servers_through_thanos_query, members: 8)
+        .needs(&THANOS),
 ];
+
+fn site_cut_off_for_a_day_and_restarted_loses_no_sample() {
+    cut_site_off_for_a_day(Centre::Prometheus);
+}
+
+fn long_site_cut_off_for_a_day_loses_no_sample_in_thanos() {
+    cut_site_off_for_a_day(Centre::Thanos);
+}
+
+fn dashboards_and_hub_read_two_prometheus_servers_through_a_third() {
+    read_two_prometheus_servers(Centre::Prometheus);
+}
+
+fn long_dashboards_and_hub_read_two_prometheus_servers_through_thanos_query() {
+    read_two_prometheus_servers(Centre::Thanos);
+}
+
+/// The product that holds or reaches the samples of all sites.
+#[derive(Clone, Copy)]
+enum Centre {
+    Prometheus,
+    Thanos,
+}
+
+/// A running centre that takes samples by remote write.
+struct Receiver {
+    writes: SocketAddr,
+    /// The path of writes, below `/api/v1/`.
+    path: &'static str,
+    queries: SocketAddr,
+    _daemons: Vec<Daemon>,
+}
+
+/// The setting with which Prometheus takes samples that are older than those it has.
+const LATE_SAMPLES: &str = "storage: {tsdb: {out_of_order_time_window: 7d}}\n";
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 1, lease: Lease::Short };
 const DAY_SECONDS: u64 = 86_400;
@@ -52,6 +96,46 @@ fn thanos_part(folder: &Path, http: SocketAddr, arguments: &str) -> (Daemon, Soc
     let [grpc] = addresses();
     let arguments = format!("{arguments} --grpc-address={grpc} --http-address={http}");
     (Daemon::start(thanos(), &arguments, &folder.join(format!("{}.log", http.port()))), grpc)
+}
+
+/// Returns the setting with which a Prometheus sends its samples on, without waiting for a full batch.
+fn remote_write(receiver: SocketAddr, path: &str) -> String {
+    format!(
+        "remote_write: [{{url: 'http://{receiver}/api/v1/{path}', queue_config: {{batch_send_deadline: 200ms}}}}]\n"
+    )
+}
+
+fn prometheus_receiver(folder: &Path) -> Receiver {
+    let [address] = addresses();
+    let daemon = prometheus(folder, address, &[], LATE_SAMPLES);
+    Receiver { writes: address, path: "write", queries: address, _daemons: vec![daemon] }
+}
+
+fn thanos_receiver(folder: &Path) -> Receiver {
+    let [writes, http, capnp, queries] = addresses();
+    let options = format!(
+        "receive --remote-write.address={writes} --receive.capnproto-address={capnp} --label=receive=\"1\" \
+         --tsdb.path={} --tsdb.out-of-order.time-window=7d",
+        folder.join("receive").display()
+    );
+    let (receive, store) = thanos_part(folder, http, &options);
+    // Thanos Receive 0.42 can crash if a write arrives while it starts.
+    let is_ready = || local::get(http, "/-/ready").ok().filter(|(status, _)| *status == 200);
+    until("Thanos Receive is ready", || is_ready().ok_or_else(String::new)).unwrap();
+    let (query, _) = thanos_part(folder, queries, &format!("query --endpoint={store}"));
+    Receiver { writes, path: "receive", queries, _daemons: vec![receive, query] }
+}
+
+/// Starts Thanos Query at `front`, and a sidecar for each Prometheus of `servers`.
+fn thanos_over(folder: &Path, front: SocketAddr, servers: [SocketAddr; 2]) -> Vec<Daemon> {
+    let [(first, first_store), (second, second_store)] = servers.map(|address| {
+        let options =
+            format!("sidecar --prometheus.url=http://{address} --prometheus.get_config_interval=1s");
+        thanos_part(folder, free_address().unwrap(), &options)
+    });
+    let options = format!("query --endpoint={first_store} --endpoint={second_store}");
+    let (query, _) = thanos_part(folder, front, &options);
+    vec![first, second, query]
 }
 
 fn query(
@@ -90,20 +174,14 @@ fn dashboard_queries() -> Vec<String> {
     panels.map(|panel| with_variables(panel["targets"][0]["expr"].as_str().unwrap())).collect()
 }
 
-fn dashboards_and_hub_read_two_prometheus_servers_through_thanos_query() {
+fn read_two_prometheus_servers(centre: Centre) {
     let (folder, [front, first, second]) = (codeco_tests::folder("codeco-thanos-").unwrap(), addresses());
     let (folder, url) = (folder.path(), format!("http://{front}"));
-    let mut sidecars = Vec::new();
-    for address in [first, second] {
-        sidecars.push(thanos_part(
-            folder,
-            free_address().unwrap(),
-            &format!("sidecar --prometheus.url=http://{address} --prometheus.get_config_interval=1s"),
-        ));
-    }
-    let stores = format!("query --endpoint={} --endpoint={}", sidecars[0].1, sidecars[1].1);
-    let _front = thanos_part(folder, front, &stores);
-    until("Thanos Query answers", || query_now(front, "vector(1)")).unwrap();
+    let (_centre, more) = match centre {
+        Centre::Prometheus => (vec![prometheus(folder, front, &[], "")], remote_write(front, "write")),
+        Centre::Thanos => (thanos_over(folder, front, [first, second]), String::new()),
+    };
+    until("the centre answers", || query_now(front, "vector(1)")).unwrap();
     let common = ["--fleet", "shops", "--load-step-ms", "120", "--prometheus", &url];
     let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
         common.iter().for_each(|argument| local.add_hub_arg(argument.into()));
@@ -118,8 +196,8 @@ fn dashboards_and_hub_read_two_prometheus_servers_through_thanos_query() {
     let agents =
         [0, 1].map(|agent| (fleet.local.agents()[agent].cluster.clone(), fleet.local.agents()[agent].http()));
     let _servers = [
-        prometheus(folder, first, &[agents[0].1, fleet.local.hub_http()], ""),
-        prometheus(folder, second, &[agents[1].1], ""),
+        prometheus(folder, first, &[agents[0].1, fleet.local.hub_http()], &more),
+        prometheus(folder, second, &[agents[1].1], &more),
     ];
     let manifest = codeco_tests::app("one", 0, 1).replace("replicas: 1,", "each: cluster,");
     fleet.codeco(&["apply", "-f", &fleet.write_manifest("one", &manifest).unwrap()]).unwrap();
@@ -210,30 +288,23 @@ impl Uplink {
 }
 
 #[allow(clippy::cast_precision_loss)]
-fn site_cut_off_for_a_day_and_restarted_loses_no_sample() {
+fn cut_site_off_for_a_day(centre: Centre) {
     let is_full = std::env::var_os("CODECO_FIGURES").is_some();
     let (interval, series) = if is_full { (60, 50) } else { (600, 8) };
-    let (folder, [plain, receive, receive_http, capnp, front]) =
-        (codeco_tests::folder("codeco-thanos-").unwrap(), addresses());
+    let (folder, [plain]) = (codeco_tests::folder("codeco-thanos-").unwrap(), addresses());
     let (folder, clock) = (folder.path(), folder.path().join("clock"));
+    let central = match centre {
+        Centre::Prometheus => prometheus_receiver(folder),
+        Centre::Thanos => thanos_receiver(folder),
+    };
     // Both receivers have present samples, so the site's are a day late for them.
-    let more = format!(
-        "storage: {{tsdb: {{out_of_order_time_window: 7d}}}}\nremote_write: [{{url: 'http://{receive}/api/v1/receive'}}]\n"
-    );
-    let options = format!(
-        "receive --remote-write.address={receive} --receive.capnproto-address={capnp} --label=receive=\"1\" \
-         --tsdb.path={} --tsdb.out-of-order.time-window=7d",
-        folder.join("receive").display()
-    );
-    let (_receive, store) = thanos_part(folder, receive_http, &options);
-    // Thanos Receive 0.42 can crash if a write arrives while it starts.
-    let is_ready = || local::get(receive_http, "/-/ready").ok().filter(|(status, _)| *status == 200);
-    until("Thanos Receive is ready", || is_ready().ok_or_else(String::new)).unwrap();
+    let more = format!("{LATE_SAMPLES}{}", remote_write(central.writes, central.path));
     let _plain = prometheus(folder, plain, &[plain], &more);
-    let _front = thanos_part(folder, front, &format!("query --endpoint={store}"));
     let mut fleet = Fleet::start(SHAPE).unwrap();
-    until("Thanos has present samples", || query_now(front, "up")?.first().map(drop).ok_or_else(String::new))
-        .unwrap();
+    until("the centre has present samples", || {
+        query_now(central.queries, "up")?.first().map(drop).ok_or_else(String::new)
+    })
+    .unwrap();
 
     // Sample `step` is due at `time_of(step)` of the sites' clock.
     let (start, steps) =
@@ -249,8 +320,8 @@ fn site_cut_off_for_a_day_and_restarted_loses_no_sample() {
     };
     set_clock(0);
     fleet.local.kill_hub();
-    let uplinks =
-        [(receive, "receive"), (plain, "write")].map(|(receiver, path)| (Uplink::open(receiver), path));
+    let uplinks = [(central.writes, central.path), (plain, "write")]
+        .map(|(receiver, path)| (Uplink::open(receiver), path));
     let chosen = if is_full {
         "ready,links,actor_restarts_total,actor_messages_handled_total,actor_mailbox_messages"
     } else {
@@ -311,7 +382,7 @@ fn site_cut_off_for_a_day_and_restarted_loses_no_sample() {
         left = shrunk.unwrap();
     }
     let seconds = reconnected.elapsed().max(Duration::from_secs(1)).as_secs_f64();
-    for (agent, receiver) in [front, plain].into_iter().enumerate() {
+    for (agent, receiver) in [central.queries, plain].into_iter().enumerate() {
         let bytes = uplinks[agent].0.0.bytes.load(Ordering::Relaxed) as f64;
         assert!(bytes / seconds <= 1_000.0, "{bytes} bytes in {seconds} s");
         // Only a sample that is stored for its very time is in a range of one second. Power is unknown at first.
