@@ -73,7 +73,7 @@ async fn run_round(api: &Api<DynamicObject>, round: u32, apps: u32) -> Result<f6
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::find_or_build(&mut |progress| eprintln!("{progress}"))?;
+    let tools = Tools::pinned(&mut |progress| eprintln!("{progress}"))?;
     let folder = tempfile::tempdir()?;
     let cluster = Cluster::start(&tools, folder.path(), "burst")?;
     cluster.install_crds()?;

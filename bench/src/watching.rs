@@ -83,7 +83,7 @@ fn fill(cluster: &Cluster, options: &Options) -> Result<(), Error> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let tools = Tools::find_or_build(&mut |progress| eprintln!("{progress}"))?;
+    let tools = Tools::pinned(&mut |progress| eprintln!("{progress}"))?;
     let folder = tempfile::tempdir()?;
     let cluster = Cluster::start(&tools, folder.path(), "watching")?;
     fill(&cluster, options)?;

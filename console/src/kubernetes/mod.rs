@@ -1,8 +1,8 @@
 //! Local Kubernetes clusters without containers, for manual trials, tests and benchmarks.
 //!
 //! Each cluster consists of etcd, an API server, a controller manager, and kwok, which simulates the kubelets
-//! of any number of nodes. The API is not mocked: the programs are the real ones, built once from their Go
-//! modules (`tests/kubernetes/go.mod`) into the user's cache folder.
+//! of any number of nodes. The API is not mocked: the programs are the real ones, either ready or built once
+//! from their Go modules (`tests/kubernetes/go.mod`) into the user's cache folder.
 
 mod cluster;
 mod tools;
