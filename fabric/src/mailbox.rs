@@ -11,4 +11,5 @@ mod tracked;
 
 pub use histogram::WaitHistogram;
 pub use introspection::{ActorEntry, ActorReport, ActorState, Counters, CountersSnapshot, Introspection};
+pub(crate) use tracked::INJECTED;
 pub use tracked::{CallError, SendError, Tracked, TrackedRef};

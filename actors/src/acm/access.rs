@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use codeco_api::{ApiTokens, EndpointView};
 use codeco_fabric::peers::SharedState;
-use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child, periodic_child};
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::process::{IntervalBounds, Member, change_driven_child, periodic_child};
+use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_protocol::gossip::{Fact, FactKey};
 use codeco_protocol::ids::MemberId;
 use futures::FutureExt as _;
@@ -60,11 +60,7 @@ pub fn publish_api_address(member: &Member, address: SocketAddr) {
 
 /// Returns the hub's actor that publishes the hashes of its tokens whenever they change.
 #[must_use]
-pub fn tokens_child(
-    member: &Arc<Member>,
-    tokens: &Arc<ApiTokens>,
-    policy: Policy,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+pub fn tokens_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Policy) -> ChildSpec {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
     periodic_child("tokens", policy, POLL_INTERVAL, move || {
         member.shared_state.publish_fact(&FactKey::ApiTokens, Fact::ApiTokens(tokens.facts()));
@@ -74,11 +70,7 @@ pub fn tokens_child(
 
 /// Returns the node's actor that stores the token hashes that each hub publishes over its own connection.
 #[must_use]
-pub fn token_sync_child(
-    member: &Arc<Member>,
-    tokens: &Arc<ApiTokens>,
-    policy: Policy,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+pub fn token_sync_child(member: &Arc<Member>, tokens: &Arc<ApiTokens>, policy: Policy) -> ChildSpec {
     let (member, tokens) = (Arc::clone(member), Arc::clone(tokens));
     let intervals = IntervalBounds { min: POLL_INTERVAL, max: IDLE_POLL_INTERVAL };
     // The hashes that were last written to disk.

@@ -11,8 +11,8 @@ use std::time::Duration;
 use codeco_api::alto::{History, Network};
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::peers::SharedState;
-use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
-use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
+use codeco_fabric::process::{IntervalBounds, Member, change_driven_child};
+use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_membership::network::{LinkState, Netma, PeerSample};
 use codeco_protocol::api::LinkView;
 use codeco_protocol::coordinate::Coordinate;
@@ -137,7 +137,7 @@ pub fn netma_child(
     policy: Policy,
     pace: Micros,
     on_update: impl Fn(NetworkUpdate) + Send + Sync + 'static,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+) -> ChildSpec {
     monitor.core().set_pace(pace);
     monitor.shared_state.copies_server.get_or_init(|| {
         |shared_state, peer, send, receive| serve_subscription(shared_state, peer, send, receive).boxed()

@@ -12,7 +12,7 @@ use codeco_fabric::clock::wall_now;
 use codeco_fabric::cores::router::Cores;
 use codeco_fabric::peers::{InspectRequest, Inspector, LinksConfig, LinksObserver, links_child};
 use codeco_fabric::process::{Member, MemberConfig};
-use codeco_fabric::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
+use codeco_fabric::supervision::{Policy, Strategy, SupervisorSpec};
 use codeco_membership::{Liveness, RingConfig};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_transport::identity::{JoinToken, MemberKey, Trust, TrustClock};
@@ -78,11 +78,8 @@ pub(super) async fn start(
     let (lead, lead_ref) = lead_child(&member, cluster, policy)?;
     shared_state.router.set_cores(Cores { ledger: None, elector: Some(lead_ref), home: Some(home_ref) });
     shared_state.inspector.get_or_init(|| site);
-    let (events, supervision) = tokio::sync::mpsc::channel(64);
-    tokio::spawn(codeco_fabric::process::report_supervision(supervision, Arc::clone(&member)));
-    let children = vec![home, lead, links];
-    let spec = SupervisorSpec { name: "site".into(), strategy: Strategy::OneForOne, children, events, seed };
-    let tree = Supervisor::start(spec, &member.actors).await?;
+    let tree =
+        member.supervise(SupervisorSpec::new("site", Strategy::OneForOne, vec![home, lead, links])).await?;
     member.publish_readiness();
     Ok(tree)
 }

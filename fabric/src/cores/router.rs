@@ -360,7 +360,7 @@ mod tests {
 
     use super::*;
     use crate::mailbox::{Introspection, Tracked};
-    use crate::supervision::{ChildSpec, Policy, Strategy, Supervisor, SupervisorSpec};
+    use crate::supervision::{ChildSpec, Policy, Strategy, Supervisor, SupervisorSpec, Tree};
 
     type Deliveries = Arc<Mutex<Vec<(&'static str, Vec<ControlMessage>)>>>;
 
@@ -407,10 +407,9 @@ mod tests {
         let (ledger, elector) = (inbox(&deliveries, &mut children), inbox(&deliveries, &mut children));
         let home = inbox(&deliveries, &mut children);
         router.set_cores(Cores { ledger: Some(ledger), elector: Some(elector), home: Some(home.clone()) });
-        let (events, _kept) = tokio::sync::mpsc::channel(64);
-        let spec =
-            SupervisorSpec { name: "cores".into(), strategy: Strategy::OneForOne, children, events, seed: 1 };
-        let tree = Supervisor::start(spec, &Introspection::default()).await.unwrap();
+        let spec = SupervisorSpec::new("cores", Strategy::OneForOne, children);
+        let tree = Tree { actors: Introspection::default(), observer: Arc::new(drop), seed: 1 };
+        let tree = Supervisor::start(spec, tree).await.unwrap();
         // Children start in order, and the home is the last.
         home.running().await.unwrap();
 

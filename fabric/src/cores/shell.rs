@@ -79,8 +79,6 @@ pub enum CoreMessage<C: Core> {
     Job(&'static str, Job<C>),
     /// A timer went off.
     Wake,
-    /// Makes the actor panic, for fault injection.
-    Panic,
 }
 
 impl<C: Core> Debug for CoreMessage<C> {
@@ -91,7 +89,6 @@ impl<C: Core> Debug for CoreMessage<C> {
             Self::Deliver { .. } => "Deliver",
             Self::Job(..) => "Job",
             Self::Wake => "Wake",
-            Self::Panic => "Panic",
         })
     }
 }
@@ -218,7 +215,6 @@ impl<C: Core> CoreActor<C> {
                 state.feed(now, C::tick(), &mut outputs);
                 self.commit_outputs(state, now, outputs, None)?;
             }
-            CoreMessage::Panic => panic!("a fault was injected"),
         }
         Ok(())
     }

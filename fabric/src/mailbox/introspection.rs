@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ractor::{ActorCell, ActorStatus};
 use serde::Serialize;
 
 use super::histogram::WaitHistogram;
@@ -180,9 +181,42 @@ pub struct ActorEntry {
     parent: Option<String>,
     counters: Counters,
     status: Mutex<Status>,
+    instance: Mutex<Option<Instance>>,
+}
+
+/// Sends one instance of an actor a message at which it panics.
+type SendFault = dyn Fn(&Arc<ActorEntry>) + Send + Sync;
+
+/// The latest start of an actor.
+struct Instance {
+    cell: ActorCell,
+    send_fault: Box<SendFault>,
+}
+
+impl std::fmt::Debug for Instance {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.cell.fmt(f)
+    }
 }
 
 impl ActorEntry {
+    /// Notes a new instance of the actor, and the way to make it panic.
+    pub(crate) fn set_instance(
+        &self,
+        cell: ActorCell,
+        send_fault: impl Fn(&Arc<Self>) + Send + Sync + 'static,
+    ) {
+        *self.instance.lock() = Some(Instance { cell, send_fault: Box::new(send_fault) });
+    }
+
+    /// Makes the running instance panic, and returns it. `None` if none runs.
+    pub(crate) fn inject_panic(self: &Arc<Self>) -> Option<ActorCell> {
+        let instance = self.instance.lock();
+        let instance = instance.as_ref().filter(|it| it.cell.get_status() == ActorStatus::Running)?;
+        (instance.send_fault)(self);
+        Some(instance.cell.clone())
+    }
+
     /// Path from the root.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -246,6 +280,7 @@ impl Introspection {
                 name: path.clone(),
                 parent: parent.map(str::to_owned),
                 counters: Counters::default(),
+                instance: Mutex::default(),
                 status: Mutex::new(Status {
                     state: ActorState::Starting,
                     last_error: None,

@@ -9,10 +9,13 @@ use ractor::{ActorRef, Message, RpcReplyPort};
 
 use super::introspection::ActorEntry;
 
+/// The text of a panic that was asked for.
+pub(crate) const INJECTED: &str = "a fault was injected";
+
 /// A message on its way. Counted as waiting until it is opened or dropped.
 #[derive(Debug)]
 pub struct Tracked<M> {
-    /// `None` once opened.
+    /// `None` once opened, and in an injected fault.
     message: Option<M>,
     sent_at: Instant,
     entry: Arc<ActorEntry>,
@@ -24,13 +27,12 @@ impl<M> Tracked<M> {
     /// Takes the message out and counts it as handled, with its wait.
     ///
     /// # Panics
-    /// Never: only this and a refused send take the message, and both consume the wrapper.
-    #[must_use]
+    /// If this is an injected fault. So every actor that opens its messages can be made to fail.
     pub fn open(mut self) -> M {
         self.entry.counters().record_handled(self.sent_at.elapsed());
         match self.message.take() {
             Some(message) => message,
-            None => unreachable!("a tracked message is opened once"),
+            None => panic!("{INJECTED}"),
         }
     }
 }
@@ -117,9 +119,16 @@ impl<M> Clone for TrackedRef<M> {
 }
 
 impl<M: Send + 'static> TrackedRef<M> {
-    /// Wraps a reference; messages count in `entry`, and more than `limit` waiting ones are shed.
+    /// Wraps a reference; it becomes the instance of `entry`. Messages count there, and more than `limit` waiting ones are shed.
     #[must_use]
     pub fn new(actor: ActorRef<Tracked<M>>, entry: Arc<ActorEntry>, limit: u64) -> Self {
+        let target = actor.clone();
+        entry.set_instance(actor.get_cell(), move |entry| {
+            entry.counters().admit(u64::MAX);
+            let fault = Tracked { message: None, sent_at: Instant::now(), entry: Arc::clone(entry) };
+            // An instance that has ended needs no fault.
+            let _ = target.send_message(fault);
+        });
         Self { actor, entry, limit }
     }
 

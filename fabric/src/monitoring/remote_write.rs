@@ -256,7 +256,7 @@ impl RemoteWrite {
                     .map(|ended| ended.map_err(|error| error.to_string()))
                     .boxed()
             };
-            periodic_child(name, policy, self.config.poll, work).0
+            periodic_child(name, policy, self.config.poll, work)
         })
     }
 }

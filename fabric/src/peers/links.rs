@@ -144,8 +144,6 @@ pub enum LinksMessage {
     HubsMoved,
     /// Time has passed.
     Tick,
-    /// Panics, to test supervision.
-    Panic,
 }
 
 struct LinksActor {
@@ -337,7 +335,6 @@ impl Actor for LinksActor {
                 self.drive_membership(now, MembershipInput::Tick, state);
                 self.keep_up(now, state);
             }
-            LinksMessage::Panic => panic!("a fault was injected"),
         }
         let next = state.membership.next_tick(now).min(state.next_upkeep);
         // A reply postpones the tick that would have repeated its ping. A tick that is due soon stays, or a

@@ -1,46 +1,36 @@
 //! Faults on demand, for tests and for drills (failures that an operator causes on purpose). Only where the
 //! configuration enables them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
-
+use super::Member;
 use super::drill::{self, Fault};
+use crate::mailbox::{ActorEntry, Introspection};
 use crate::peers::SharedState;
-use crate::supervision::ChildRef;
+use crate::supervision::spawn_bounded;
 
 /// Time to wait for an actor to restart before the next panic. It exceeds `Policy::retry_after`, the delay
 /// after which a supervisor retries an actor that it has given up on.
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(90);
+/// Interval at which a restarting actor is looked at.
+const POLL: Duration = Duration::from_millis(10);
 /// Maximum number of panics in one request.
 const TIMES_MAX: u32 = 1_000;
 
-/// A trigger that makes one actor panic once. It yields `false` if the actor no longer runs.
-pub type Panic = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
-
-/// Fault injection for a process: its actors that can be made to panic, by name, and its network.
+/// Fault injection for a process: its actors and its network.
 #[derive(Clone)]
 pub struct Faults {
     enabled: bool,
     shared_state: Arc<SharedState>,
-    actors: BTreeMap<String, Panic>,
+    actors: Introspection,
 }
 
 impl Faults {
-    /// Creates a fault injector without actors.
+    /// Creates the fault injector of a member. Unless `enabled`, it refuses every fault.
     #[must_use]
-    pub fn new(enabled: bool, shared_state: Arc<SharedState>) -> Self {
-        Self { enabled, shared_state, actors: BTreeMap::new() }
-    }
-
-    /// Adds an actor under its name.
-    #[must_use]
-    pub fn with(mut self, name: &str, panic: Panic) -> Self {
-        self.actors.insert(name.to_owned(), panic);
-        self
+    pub fn new(enabled: bool, member: &Member) -> Self {
+        Self { enabled, shared_state: Arc::clone(&member.shared_state), actors: member.actors.clone() }
     }
 
     fn check_enabled(&self) -> Result<(), String> {
@@ -65,48 +55,61 @@ impl Faults {
     /// A message for the user if the request is invalid or faults are disabled.
     pub fn panic(&self, actor: &str, times: u32) -> Result<(), String> {
         self.check_enabled()?;
-        // `actor` may be a path such as `agent/swm/ledger`; only its last part counts.
-        let name = actor.rsplit('/').next().unwrap_or(actor);
-        let Some(panic) = self.actors.get(name).cloned() else {
-            let known: Vec<&str> = self.actors.keys().map(String::as_str).collect();
-            return Err(format!("actor {actor:?} is not known here; expected one of {}", known.join(", ")));
-        };
+        let entry = find(&self.actors, actor)?;
         if times == 0 || times > TIMES_MAX {
             return Err(format!("times: found {times}, expected 1 to {TIMES_MAX}"));
         }
-        tokio::spawn(async move {
+        spawn_bounded(RUNNING_TIMEOUT * times, async move {
             for _ in 0..times {
-                if !panic().await {
-                    return;
-                }
+                panic_once(&entry).await;
             }
         });
         Ok(())
     }
 }
 
-/// Returns a trigger that sends `message`, on which the actor must panic, to the current instance of `child`,
-/// and waits for that instance to end.
-pub fn panic_by<M: Send + 'static>(
-    child: &ChildRef<M>,
-    message: impl Fn() -> M + Send + Sync + 'static,
-) -> Panic {
-    let child = child.clone();
-    let message = Arc::new(message);
-    Arc::new(move || {
-        let (child, message) = (child.clone(), Arc::clone(&message));
-        async move {
-            let Ok(Some(running)) = tokio::time::timeout(RUNNING_TIMEOUT, child.running()).await else {
-                return false;
-            };
-            // The instance has ended already; the next attempt waits for its successor.
-            if running.send(message()).is_err() {
-                return true;
-            }
+/// Finds an actor by its path, such as `agent/swm/node/ledger`, or else by the last part of it.
+fn find(actors: &Introspection, wanted: &str) -> Result<Arc<ActorEntry>, String> {
+    if let Some(entry) = actors.get(wanted) {
+        return Ok(entry);
+    }
+    let paths: Vec<String> = actors.list().into_iter().map(|actor| actor.name).collect();
+    let has_name = |path: &&str| path.rsplit('/').next() == wanted.rsplit('/').next();
+    let namesakes: Vec<&str> = paths.iter().map(String::as_str).filter(has_name).collect();
+    let unknown = || format!("actor {wanted:?} is not known here; expected one of {}", paths.join(", "));
+    match namesakes[..] {
+        [] => Err(unknown()),
+        [path] => actors.get(path).ok_or_else(unknown),
+        _ => Err(format!("several actors are called {wanted:?}; name one of {}", namesakes.join(", "))),
+    }
+}
+
+/// Waits for a running instance, makes it panic, and waits for its end.
+async fn panic_once(entry: &Arc<ActorEntry>) {
+    loop {
+        if let Some(instance) = entry.inject_panic() {
             // A timeout needs no report: an actor that fails to end stays visible in `codeco get actors`.
-            let _ = running.actor().get_cell().wait(Some(RUNNING_TIMEOUT)).await;
-            true
+            let _ = instance.wait(Some(RUNNING_TIMEOUT)).await;
+            return;
         }
-        .boxed()
-    })
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actor_is_found_by_its_path_or_by_a_name_that_only_it_has() {
+        let actors = Introspection::default();
+        for (name, parent) in [("ledger", "agent/swm"), ("events", "agent/swm"), ("events", "agent/acm")] {
+            drop(actors.register(name, Some(parent)));
+        }
+        let found = |wanted| find(&actors, wanted).map(|entry| entry.name().to_owned());
+        assert_eq!(found("ledger").unwrap(), "agent/swm/ledger");
+        assert_eq!(found("agent/acm/events").unwrap(), "agent/acm/events");
+        assert!(found("events").unwrap_err().ends_with("one of agent/acm/events, agent/swm/events"));
+        assert!(found("home").unwrap_err().contains("is not known here"));
+    }
 }

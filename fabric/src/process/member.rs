@@ -29,7 +29,7 @@ use crate::mailbox::{ActorState, Introspection};
 use crate::peers::{Components, SharedState};
 use crate::process::catalog;
 use crate::rules::RulesStore;
-use crate::supervision::{Event, EventKind};
+use crate::supervision::{Event, EventKind, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
 
 /// Maximum size of a control message; the largest is the report of a full node.
 const SESSION_MESSAGE_MAX: usize = 1 << 20;
@@ -220,6 +220,25 @@ impl Member {
         // An empty change publishes the initial fact.
         member.update(|_| {});
         Ok(Arc::new(member))
+    }
+
+    /// Returns a seed for jitter that differs between members: the upper half of the random id.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        u64::try_from(self.shared_state.own.id.0 >> 64).unwrap_or(0)
+    }
+
+    /// Starts this member's tree of actors. Their failures become its events.
+    ///
+    /// # Errors
+    /// If ractor refuses to start the root; nothing runs then.
+    pub async fn supervise(
+        self: &Arc<Self>,
+        root: SupervisorSpec,
+    ) -> Result<SupervisorHandle, ractor::SpawnErr> {
+        let member = Arc::clone(self);
+        let observer = Arc::new(move |event| report_supervision(&member, event));
+        Supervisor::start(root, Tree { actors: self.actors.clone(), observer, seed: self.seed() }).await
     }
 
     /// Returns the fleet's rules, as this member has them.
@@ -459,39 +478,33 @@ async fn report_sessions(mut sessions: mpsc::Receiver<codeco_session::Event>, ev
     }
 }
 
-/// Turns supervision events into member events and readiness updates.
-pub async fn report_supervision(mut supervision: mpsc::Receiver<Event>, member: Arc<Member>) {
-    while let Some(Event { child, kind }) = supervision.recv().await {
-        let actor_event = |kind, reason, message| NewEvent {
-            kind,
-            reason,
-            object_kind: "Actor",
-            object: child.clone(),
-            message,
-        };
-        match kind {
-            EventKind::Started | EventKind::Stopped => tracing::debug!(%child, ?kind, "actor"),
-            EventKind::Failed { reason } => {
-                member.events.record(actor_event(
-                    EventType::Warning,
-                    "ActorFailed",
-                    format!("failed: {reason}"),
-                ));
-            }
-            EventKind::Restarting { .. } => {
-                member.events.record(actor_event(
-                    EventType::Normal,
-                    "ActorRestarting",
-                    "is started again by its supervisor".into(),
-                ));
-            }
-            EventKind::GivenUp { reason, retry_after } => {
-                let message = format!(
-                    "is given up on: {reason}; the process is not ready until it runs; it is retried every {retry_after:?}"
-                );
-                member.events.record(actor_event(EventType::Warning, "ActorGivenUp", message));
-            }
+/// Turns a change in the state of an actor into an event, and into the member's readiness.
+fn report_supervision(member: &Member, Event { child, kind }: Event) {
+    let actor_event = |kind, reason, message| NewEvent {
+        kind,
+        reason,
+        object_kind: "Actor",
+        object: child.clone(),
+        message,
+    };
+    match kind {
+        EventKind::Started | EventKind::Stopped => tracing::debug!(%child, ?kind, "actor"),
+        EventKind::Failed { reason } => {
+            member.events.record(actor_event(EventType::Warning, "ActorFailed", format!("failed: {reason}")));
         }
-        member.publish_readiness();
+        EventKind::Restarting { .. } => {
+            member.events.record(actor_event(
+                EventType::Normal,
+                "ActorRestarting",
+                "is started again by its supervisor".into(),
+            ));
+        }
+        EventKind::GivenUp { reason, retry_after } => {
+            let message = format!(
+                "is given up on: {reason}; the process is not ready until it runs; it is retried every {retry_after:?}"
+            );
+            member.events.record(actor_event(EventType::Warning, "ActorGivenUp", message));
+        }
     }
+    member.publish_readiness();
 }

@@ -22,13 +22,13 @@ pub use config::{
 };
 pub use daemon::{DaemonOptions, LogFormat, run_daemon};
 pub use drill::{AffectedPeers, Fault, PAUSE_SECONDS_MAX};
-pub use faults::{Faults, Panic, panic_by};
+pub use faults::Faults;
 pub use health::serve_health;
 pub use hubs::{HubAddress, Hubs};
 pub use identity::{IdentityState, TrustUpdater};
-pub use member::{Member, MemberConfig, MemberError, report_supervision};
+pub use member::{Member, MemberConfig, MemberError};
 pub use metrics::{Metric, MetricKind, MetricSpec, Samples, fleet_name, render, with_external_labels};
-pub use periodic::{IntervalBounds, PeriodicMessage, change_driven_child, periodic_child};
+pub use periodic::{Cadence, IntervalBounds, Routine, change_driven_child, periodic_child, routine_child};
 pub use profile::MembershipProfile;
 pub use readiness::Readiness;
 pub use relays::RelayStatus;

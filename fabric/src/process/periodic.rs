@@ -1,15 +1,16 @@
-//! An actor that runs one task repeatedly: the shell of components that only poll and publish.
+//! An actor that does one piece of work again and again, by the clock or after changes.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use async_trait::async_trait;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
 
 use crate::clock::Alarm;
 use crate::mailbox::Tracked;
-use crate::supervision::{ChildRef, ChildSpec, Policy};
+use crate::supervision::{ChildRef, ChildSpec, OwnedTask, Policy};
 
 /// Time without a change after which a task that is triggered by changes rests.
 const REST_AFTER: Duration = Duration::from_secs(15);
@@ -21,42 +22,14 @@ const STREAK_PER_SLOWDOWN: u32 = 4;
 /// Maximum factor by which it grows.
 const SLOWDOWN_MAX: u32 = 5;
 
-/// Messages of a periodic actor.
-#[derive(Debug)]
-pub enum PeriodicMessage {
-    /// Runs the task once.
-    Tick,
-    /// Panics, to test supervision.
-    Panic,
-}
+/// Maximum number of waiting ticks. Further ones are dropped, because the next run makes up for them.
+const TICKS_MAX: u64 = 4;
 
-/// The task to run.
-type Work = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
-
-struct Periodic {
-    work: Work,
-}
-
-impl Actor for Periodic {
-    type Msg = Tracked<PeriodicMessage>;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Self::Msg>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok((self.work)().await?)
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Self::Msg>,
-        message: Self::Msg,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
-        match message.open() {
-            PeriodicMessage::Tick => Ok((self.work)().await?),
-            PeriodicMessage::Panic => panic!("a fault was injected"),
-        }
-    }
+/// The state of a periodic actor, which each restart renews, and its work.
+#[async_trait]
+pub trait Routine: Send + 'static {
+    /// Does the work once. An error fails the actor.
+    async fn run(&mut self) -> Result<(), String>;
 }
 
 /// Bounds on the interval between runs of a task that is triggered by changes.
@@ -68,101 +41,153 @@ pub struct IntervalBounds {
     pub max: Duration,
 }
 
-/// Returns an actor that runs `work` at its start, soon after any of `triggers` changes, and periodically
-/// otherwise.
+/// The times at which a routine runs, besides its start.
+#[derive(Debug, Clone)]
+pub enum Cadence {
+    /// At a fixed interval.
+    Every(Duration),
+    /// Soon after any of the triggers changes, and periodically otherwise.
+    OnChange(IntervalBounds, Vec<watch::Receiver<u64>>),
+}
+
+/// Returns an actor whose state is made by `make` at each start.
+pub fn routine_child<R: Routine>(
+    name: &str,
+    policy: Policy,
+    cadence: Cadence,
+    make: impl Fn() -> R + Send + Sync + 'static,
+) -> ChildSpec {
+    routine_spec(name, policy, cadence, Box::new(move || Box::new(make())))
+}
+
+/// Returns an actor without state that does `work` at its start and then every `period`.
+pub fn periodic_child<F>(name: &str, policy: Policy, period: Duration, work: F) -> ChildSpec
+where
+    F: Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync + 'static,
+{
+    let work = Stateless(Arc::new(work));
+    routine_child(name, policy, Cadence::Every(period), move || work.clone())
+}
+
+/// Returns an actor without state that does `work` at its start and after changes.
 pub fn change_driven_child<F>(
     name: &str,
     policy: Policy,
     intervals: IntervalBounds,
     triggers: Vec<watch::Receiver<u64>>,
     work: F,
-) -> (ChildSpec, ChildRef<PeriodicMessage>)
+) -> ChildSpec
 where
     F: Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync + 'static,
 {
-    run_on_change(name, policy, intervals, triggers, Arc::new(work))
+    let work = Stateless(Arc::new(work));
+    routine_child(name, policy, Cadence::OnChange(intervals, triggers), move || work.clone())
 }
 
-/// An actor that does `work` at its start and then every `period`.
-pub fn periodic_child<F>(
-    name: &str,
-    policy: Policy,
-    period: Duration,
-    work: F,
-) -> (ChildSpec, ChildRef<PeriodicMessage>)
-where
-    F: Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync + 'static,
-{
-    repeat(name, policy, period, Arc::new(work))
+#[derive(Clone)]
+struct Stateless(Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>);
+
+#[async_trait]
+impl Routine for Stateless {
+    async fn run(&mut self) -> Result<(), String> {
+        (self.0)().await
+    }
 }
 
-// Not generic, so that the actor and its timers are compiled once here instead of for every kind of task.
+type MakeRoutine = Box<dyn Fn() -> Box<dyn Routine> + Send + Sync>;
 
-fn run_on_change(
-    name: &str,
-    policy: Policy,
-    intervals: IntervalBounds,
-    mut triggers: Vec<watch::Receiver<u64>>,
-    work: Work,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    let (spec, child) = periodic_spec(name, policy, work);
-    let ticker_ref = child.clone();
-    tokio::spawn(async move {
-        let (mut changed_at, mut is_change, mut streak) = (Instant::now(), true, 0_u32);
-        let alarm = Alarm::default();
-        loop {
-            for trigger in &mut triggers {
-                trigger.mark_unchanged();
-            }
-            // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
-            let _ = ticker_ref.try_send(PeriodicMessage::Tick);
-            if is_change {
-                // Changes that never pause are collected for longer.
-                let slowdown = (streak / STREAK_PER_SLOWDOWN + 1).min(SLOWDOWN_MAX);
-                tokio::time::sleep((slowdown * intervals.min).min(intervals.max)).await;
-                let goes_on = triggers.iter().any(|trigger| trigger.has_changed().unwrap_or(false));
-                streak = if goes_on { streak.saturating_add(1) } else { 0 };
-            }
-            let interval = if changed_at.elapsed() < REST_AFTER {
-                intervals.max
-            } else {
-                intervals.max.max(REST_INTERVAL)
-            };
-            let changes = triggers.iter_mut().map(|trigger| Box::pin(trigger.changed()));
-            // The watch senders live as long as the process, so only a change or the timeout ends the wait.
-            is_change = tokio::select! {
-                biased;
-                _ = futures::future::select_all(changes) => true,
-                () = alarm.sleep_on_grid(interval) => false,
-            };
-            if is_change {
-                changed_at = Instant::now();
+// Not generic, so that the actor and its timers are compiled once here instead of for every routine.
+fn routine_spec(name: &str, policy: Policy, cadence: Cadence, make: MakeRoutine) -> ChildSpec {
+    let own_ref = Arc::new(OnceLock::new());
+    let actor = Periodic { cadence, own_ref: Arc::clone(&own_ref) };
+    let (spec, child) = ChildSpec::tracked(name, policy, TICKS_MAX, move || (actor.clone(), make()));
+    own_ref.get_or_init(|| child);
+    spec
+}
+
+struct Tick;
+
+#[derive(Clone)]
+struct Periodic {
+    cadence: Cadence,
+    own_ref: Arc<OnceLock<ChildRef<Tick>>>,
+}
+
+struct PeriodicState {
+    routine: Box<dyn Routine>,
+    _timer: OwnedTask,
+}
+
+impl Actor for Periodic {
+    type Msg = Tracked<Tick>;
+    type State = PeriodicState;
+    type Arguments = Box<dyn Routine>;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Self::Msg>,
+        mut routine: Self::Arguments,
+    ) -> Result<PeriodicState, ActorProcessingErr> {
+        routine.run().await?;
+        let own_ref = self.own_ref.get().ok_or("started before its reference was set")?.clone();
+        let timer = OwnedTask::spawn(myself.get_cell(), "timer", keep_time(self.cadence.clone(), own_ref));
+        Ok(PeriodicState { routine, _timer: timer })
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Self::Msg>,
+        message: Self::Msg,
+        state: &mut PeriodicState,
+    ) -> Result<(), ActorProcessingErr> {
+        let Tick = message.open();
+        Ok(state.routine.run().await?)
+    }
+}
+
+async fn keep_time(cadence: Cadence, actor: ChildRef<Tick>) {
+    let Some(actor) = actor.running().await else { return };
+    let tick = move || drop(actor.try_send(Tick));
+    match cadence {
+        Cadence::Every(period) => {
+            let alarm = Alarm::default();
+            loop {
+                alarm.sleep_on_grid(period).await;
+                tick();
             }
         }
-    });
-    (spec, child)
+        Cadence::OnChange(intervals, triggers) => tick_on_change(intervals, triggers, tick).await,
+    }
 }
 
-fn repeat(
-    name: &str,
-    policy: Policy,
-    period: Duration,
-    work: Work,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    let (spec, child) = periodic_spec(name, policy, work);
-    let ticker_ref = child.clone();
-    tokio::spawn(async move {
-        let alarm = Alarm::default();
-        loop {
-            alarm.sleep_on_grid(period).await;
-            // If the actor is busy or restarting, this tick is dropped and the next one makes up for it.
-            let _ = ticker_ref.try_send(PeriodicMessage::Tick);
+async fn tick_on_change(intervals: IntervalBounds, mut triggers: Vec<watch::Receiver<u64>>, tick: impl Fn()) {
+    let mut changed_at = Instant::now();
+    let mut is_change = true;
+    let mut streak = 0_u32;
+    let alarm = Alarm::default();
+    loop {
+        for trigger in &mut triggers {
+            trigger.mark_unchanged();
         }
-    });
-    (spec, child)
-}
-
-/// Returns the child without its timer. Its mailbox is small, because surplus ticks can be dropped.
-fn periodic_spec(name: &str, policy: Policy, work: Work) -> (ChildSpec, ChildRef<PeriodicMessage>) {
-    ChildSpec::tracked(name, policy, 4, move || (Periodic { work: Arc::clone(&work) }, ()))
+        tick();
+        if is_change {
+            // Changes that never pause are collected for longer.
+            let slowdown = (streak / STREAK_PER_SLOWDOWN + 1).min(SLOWDOWN_MAX);
+            tokio::time::sleep((slowdown * intervals.min).min(intervals.max)).await;
+            let goes_on = triggers.iter().any(|trigger| trigger.has_changed().unwrap_or(false));
+            streak = if goes_on { streak.saturating_add(1) } else { 0 };
+        }
+        let interval =
+            if changed_at.elapsed() < REST_AFTER { intervals.max } else { intervals.max.max(REST_INTERVAL) };
+        let changes = triggers.iter_mut().map(|trigger| Box::pin(trigger.changed()));
+        // The watch senders live as long as the process, so only a change or the timeout ends the wait.
+        is_change = tokio::select! {
+            biased;
+            _ = futures::future::select_all(changes) => true,
+            () = alarm.sleep_on_grid(interval) => false,
+        };
+        if is_change {
+            changed_at = Instant::now();
+        }
+    }
 }

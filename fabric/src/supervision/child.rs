@@ -10,7 +10,8 @@ use ractor::{Actor, ActorCell};
 
 use super::restart::Policy;
 use super::slot::{ChildRef, ChildSlot};
-use crate::mailbox::{ActorEntry, Introspection, Tracked, TrackedRef};
+use super::supervisor::Tree;
+use crate::mailbox::{ActorEntry, Tracked, TrackedRef};
 
 /// Failure to start a child. Only text, because it is only shown in the list of actors and in events.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,8 +31,8 @@ pub struct ChildContext {
     pub supervisor: ActorCell,
     /// The child's entry in the list of actors: counters, state, path.
     pub entry: Arc<ActorEntry>,
-    /// The list itself, for children that start actors of their own.
-    pub introspection: Introspection,
+    /// The tree, for children that start actors of their own.
+    pub tree: Tree,
 }
 
 type Factory = dyn Fn(ChildContext) -> BoxFuture<'static, Result<ActorCell, StartError>> + Send + Sync;

@@ -12,11 +12,10 @@ use codeco_protocol::units::{BootTime, Micros};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
-use tokio::sync::mpsc;
 
 use super::child::{ChildContext, ChildSpec, StartError};
 use super::restart::{Action, ChildIndex, Input, Policy, RestartCore, Strategy, Ticket};
-use crate::mailbox::{ActorEntry, ActorState, Introspection};
+use crate::mailbox::{ActorEntry, ActorState, INJECTED, Introspection};
 
 /// Time to wait for a killed child. It either ends at its next await point or is blocking its thread forever.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,6 +55,26 @@ pub struct Event {
     pub kind: EventKind,
 }
 
+/// Receives the events of a tree, on the task of the supervisor concerned.
+pub type Observer = Arc<dyn Fn(Event) + Send + Sync>;
+
+/// The surroundings that all supervisors of one tree share.
+#[derive(Clone)]
+pub struct Tree {
+    /// The list in which its actors appear.
+    pub actors: Introspection,
+    /// The receiver of its events.
+    pub observer: Observer,
+    /// Seed of the jitter of restarts.
+    pub seed: u64,
+}
+
+impl std::fmt::Debug for Tree {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tree").finish_non_exhaustive()
+    }
+}
+
 /// A supervisor and its children, as data: start it with [`Supervisor::start`] or make it a child of another.
 #[derive(Debug, Clone)]
 pub struct SupervisorSpec {
@@ -65,14 +84,15 @@ pub struct SupervisorSpec {
     pub strategy: Strategy,
     /// The children, in the order in which they start.
     pub children: Vec<ChildSpec>,
-    /// Channel for events. If it is full, events are dropped with a warning; the list of actors still shows
-    /// all states.
-    pub events: mpsc::Sender<Event>,
-    /// Seed of the jitter.
-    pub seed: u64,
 }
 
 impl SupervisorSpec {
+    /// Returns a supervisor whose children start in this order.
+    #[must_use]
+    pub fn new(name: &str, strategy: Strategy, children: Vec<ChildSpec>) -> Self {
+        Self { name: name.to_owned(), strategy, children }
+    }
+
     /// Turns this supervisor into a child of another. Its timeouts for starting and stopping are the sums of
     /// its children's, plus one second; stopping also allows for killing each child.
     #[must_use]
@@ -84,9 +104,9 @@ impl SupervisorSpec {
         ChildSpec::new(&name, policy, move |context| {
             let spec = self.clone();
             async move {
-                let ChildContext { supervisor, entry, introspection } = context;
-                let arguments = (spec, entry, introspection);
-                let (actor, _) = Actor::spawn_linked(None, Supervisor, arguments, supervisor).await?;
+                let ChildContext { supervisor, entry, tree } = context;
+                let (actor, _) =
+                    Actor::spawn_linked(None, Supervisor, (spec, entry, tree), supervisor).await?;
                 Ok(actor.get_cell())
             }
         })
@@ -95,7 +115,7 @@ impl SupervisorSpec {
     }
 }
 
-/// A running root supervisor.
+/// A running tree.
 #[derive(Debug)]
 pub struct SupervisorHandle {
     actor: ActorRef<SupervisorMessage>,
@@ -103,12 +123,6 @@ pub struct SupervisorHandle {
 }
 
 impl SupervisorHandle {
-    /// The supervisor itself.
-    #[must_use]
-    pub fn cell(&self) -> ActorCell {
-        self.actor.get_cell()
-    }
-
     /// Stops the children in reverse order, each within its time, and waits for the end.
     pub async fn stop(self) {
         self.actor.stop(None);
@@ -122,18 +136,18 @@ impl SupervisorHandle {
 pub struct Supervisor;
 
 impl Supervisor {
-    /// Starts a root supervisor, which then starts its children one by one. Boxed so that the actor is
-    /// compiled only in this crate.
+    /// Starts a tree, whose root then starts its children one by one. The root is itself restarted, by a
+    /// supervisor that is not listed. Boxed so that the actor is compiled only in this crate.
     ///
     /// # Errors
     /// If ractor refuses to start the actor; nothing runs then.
-    pub fn start(
-        spec: SupervisorSpec,
-        list: &Introspection,
-    ) -> BoxFuture<'_, Result<SupervisorHandle, SpawnErr>> {
+    #[must_use]
+    pub fn start(root: SupervisorSpec, tree: Tree) -> BoxFuture<'static, Result<SupervisorHandle, SpawnErr>> {
         async move {
-            let entry = list.register(&spec.name, None);
-            let (actor, ended) = Actor::spawn(None, Self, (spec, entry, list.clone())).await?;
+            let above =
+                SupervisorSpec::new("", Strategy::OneForOne, vec![root.into_child(Policy::default())]);
+            let entry = Introspection::default().register("", None);
+            let (actor, ended) = Actor::spawn(None, Self, (above, entry, tree)).await?;
             Ok(SupervisorHandle { actor, ended })
         }
         .boxed()
@@ -147,6 +161,8 @@ pub enum SupervisorMessage {
     Begin,
     /// A wait is over.
     RestartDue(Ticket),
+    /// An injected fault.
+    Panic,
 }
 
 impl ractor::Message for SupervisorMessage {}
@@ -165,34 +181,38 @@ struct SupervisedChild {
 pub struct SupervisorState {
     core: RestartCore,
     children: Vec<SupervisedChild>,
-    events: mpsc::Sender<Event>,
     entry: Arc<ActorEntry>,
-    introspection: Introspection,
+    tree: Tree,
     began: Instant,
 }
 
 impl Actor for Supervisor {
     type Msg = SupervisorMessage;
     type State = SupervisorState;
-    type Arguments = (SupervisorSpec, Arc<ActorEntry>, Introspection);
+    type Arguments = (SupervisorSpec, Arc<ActorEntry>, Tree);
 
     async fn pre_start(
         &self,
         myself: ActorRef<Self::Msg>,
-        (spec, entry, introspection): Self::Arguments,
+        (spec, entry, tree): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
         let policies: Vec<Policy> = spec.children.iter().map(|child| child.policy).collect();
+        // The supervisor above the root has no name.
+        let parent = Some(entry.name()).filter(|path| !path.is_empty());
         let supervised = |spec: ChildSpec| {
-            let entry = introspection.register(&spec.name, Some(entry.name()));
-            SupervisedChild { spec, entry, cell: None, started_before: false }
+            let entry = tree.actors.register(&spec.name, parent);
+            // An earlier instance of this supervisor may have started the child.
+            let started_before = entry.state() != ActorState::Starting;
+            SupervisedChild { spec, entry, cell: None, started_before }
         };
+        let target = myself.clone();
+        entry.set_instance(myself.get_cell(), move |_| drop(target.send_message(SupervisorMessage::Panic)));
         myself.send_message(SupervisorMessage::Begin)?;
         Ok(SupervisorState {
-            core: RestartCore::new(spec.strategy, &policies, spec.seed),
+            core: RestartCore::new(spec.strategy, &policies, tree.seed),
             children: spec.children.into_iter().map(supervised).collect(),
-            events: spec.events,
             entry,
-            introspection,
+            tree,
             began: Instant::now(),
         })
     }
@@ -209,9 +229,9 @@ impl Actor for Supervisor {
                 Input::Begin
             }
             SupervisorMessage::RestartDue(ticket) => Input::RestartDue(ticket),
+            SupervisorMessage::Panic => return state.guard(|_| async { panic!("{INJECTED}") }.boxed()).await,
         };
-        state.run(&myself, input).await;
-        Ok(())
+        state.guard(|state| state.run(myself, input).boxed()).await
     }
 
     async fn handle_supervisor_evt(
@@ -222,24 +242,24 @@ impl Actor for Supervisor {
     ) -> Result<(), ActorProcessingErr> {
         let (cell, reason, failed) = match event {
             SupervisionEvent::ActorFailed(cell, error) => (cell, error.to_string(), true),
-            SupervisionEvent::ActorTerminated(cell, _, reason) => (
-                cell,
-                format!("ended unexpectedly ({})", reason.as_deref().unwrap_or("no reason given")),
-                false,
-            ),
+            // An actor is stopped with a reason when one of its tasks has ended.
+            SupervisionEvent::ActorTerminated(cell, _, Some(reason)) => (cell, reason, true),
+            SupervisionEvent::ActorTerminated(cell, _, None) => {
+                (cell, "ended unexpectedly".to_owned(), false)
+            }
             _ => return Ok(()),
         };
         // Ignore the end of an instance that the supervisor stopped itself, or that was already replaced.
         let Some(child) = state.child_running_as(cell.get_id()) else { return Ok(()) };
         state.children[child.0].cell = None;
-        if failed {
+        let input = if failed {
             state.record_failure(child, reason);
-            state.run(&myself, Input::Failed(child)).await;
+            Input::Failed(child)
         } else {
             state.children[child.0].entry.set_error(&reason);
-            state.run(&myself, Input::Finished(child)).await;
-        }
-        Ok(())
+            Input::Finished(child)
+        };
+        state.guard(|state| state.run(myself, input).boxed()).await
     }
 
     async fn post_stop(
@@ -247,9 +267,7 @@ impl Actor for Supervisor {
         _: ActorRef<Self::Msg>,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        for child in (0..state.children.len()).rev().map(ChildIndex) {
-            state.stop_child(child).await;
-        }
+        state.stop_children().await;
         state.entry.set_state(ActorState::Stopped);
         Ok(())
     }
@@ -261,13 +279,32 @@ impl SupervisorState {
         self.children.iter().position(has_id).map(ChildIndex)
     }
 
+    /// Runs `work`, and stops the children if it panics. ractor would kill them without waiting, and their
+    /// successors could then meet them at their files and ports.
+    async fn guard(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> BoxFuture<'_, ()>,
+    ) -> Result<(), ActorProcessingErr> {
+        if let Err(panic) = AssertUnwindSafe(work(self)).catch_unwind().await {
+            self.stop_children().await;
+            std::panic::resume_unwind(panic);
+        }
+        Ok(())
+    }
+
+    async fn stop_children(&mut self) {
+        for child in (0..self.children.len()).rev().map(ChildIndex) {
+            self.stop_child(child).await;
+        }
+    }
+
     /// Feeds the core and carries out its actions until none are left.
-    async fn run(&mut self, myself: &ActorRef<SupervisorMessage>, input: Input) {
+    async fn run(&mut self, myself: ActorRef<SupervisorMessage>, input: Input) {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             let now = BootTime(Micros::from(self.began.elapsed()).0);
             for action in self.core.handle(now, input) {
-                inputs.extend(self.carry_out(myself, action).await);
+                inputs.extend(self.carry_out(&myself, action).await);
             }
         }
     }
@@ -308,7 +345,7 @@ impl SupervisorState {
         let context = ChildContext {
             supervisor: myself.get_cell(),
             entry: Arc::clone(&child.entry),
-            introspection: self.introspection.clone(),
+            tree: self.tree.clone(),
         };
         match start(&child.spec, context).await {
             Ok(cell) => {
@@ -373,10 +410,7 @@ impl SupervisorState {
     }
 
     fn emit(&self, child: ChildIndex, kind: EventKind) {
-        let event = Event { child: self.children[child.0].entry.name().to_owned(), kind };
-        if let Err(mpsc::error::TrySendError::Full(event)) = self.events.try_send(event) {
-            tracing::warn!(child = event.child, kind = ?event.kind, "supervision event dropped: the channel is full");
-        }
+        (self.tree.observer)(Event { child: self.children[child.0].entry.name().to_owned(), kind });
     }
 }
 

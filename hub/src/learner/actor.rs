@@ -32,8 +32,6 @@ pub enum LearnerMessage {
     Tick,
     /// Adds examples from the past.
     Past(PastLoad),
-    /// Panics, to test supervision.
-    Panic,
 }
 
 struct LearnerActor {
@@ -69,7 +67,6 @@ impl Actor for LearnerActor {
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         let past = match message.open() {
-            LearnerMessage::Panic => panic!("a fault was injected"),
             LearnerMessage::Tick => Vec::new(),
             LearnerMessage::Past(past) => past,
         };

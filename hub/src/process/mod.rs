@@ -25,14 +25,13 @@ use codeco_actors::netma::NetworkMonitor;
 use codeco_actors::netma::netma_child;
 use codeco_api::{ApiTokens, ApiTokensError, Refusals};
 use codeco_fabric::cores::router::Cores;
-use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::peers::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_fabric::peers::{LinksConfig, LinksObserver, links_child};
 use codeco_fabric::process::{
     Faults, IdentityState, IntervalBounds, Member, MemberConfig, MemberError, Samples, TrustUpdater,
-    change_driven_child, panic_by, periodic_child, report_supervision, serve_health, with_external_labels,
+    change_driven_child, periodic_child, serve_health, with_external_labels,
 };
-use codeco_fabric::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
+use codeco_fabric::supervision::{Policy, Strategy, SupervisorSpec};
 use codeco_learning::evaluator::Learning;
 use codeco_protocol::api::EventType;
 use codeco_transport::identity::{
@@ -42,7 +41,6 @@ use codeco_transport::identity::{
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
 
 use crate::learner::{LearnerConfig, LearnerMessage, TrainingConfig, learner_child};
 use authority::Authority;
@@ -174,9 +172,7 @@ async fn run_until(config: HubConfig, shutdown: BoxFuture<'static, ()>) -> Resul
         admin_file_version: AtomicU64::new(0),
     };
     let tree = build_supervision_tree(&config, &member, &registrar, &Arc::new(keys), &tokens);
-    tokio::spawn(report_supervision(tree.supervision, Arc::clone(&member)));
-    let root =
-        Supervisor::start(tree.root, &member.actors).await.map_err(|e| HubError::Tree(e.to_string()))?;
+    let root = member.supervise(tree.root).await.map_err(|e| HubError::Tree(e.to_string()))?;
     publish_api_address(&member, api_address);
     let home = tree.home;
     let fleet = Arc::new(MemberFleet {
@@ -256,7 +252,6 @@ fn lock_state(path: &Path) -> Result<File, HubError> {
 
 struct Tree {
     root: SupervisorSpec,
-    supervision: mpsc::Receiver<codeco_fabric::supervision::Event>,
     home: HomeRef,
     faults: Faults,
     learner: Option<codeco_fabric::supervision::ChildRef<LearnerMessage>>,
@@ -272,16 +267,8 @@ fn build_supervision_tree(
     tokens: &Arc<ApiTokens>,
 ) -> Tree {
     let policy = Policy::default();
-    let (events, supervision) = mpsc::channel(1_024);
-    // The seed is the upper half of the member's random id.
-    let seed = u64::try_from(member.shared_state.own.id.0 >> 64).unwrap_or(0);
-    let supervisor = |name: &str, children| SupervisorSpec {
-        name: name.to_owned(),
-        strategy: Strategy::OneForOne,
-        children,
-        events: events.clone(),
-        seed,
-    };
+    let seed = member.seed();
+    let supervisor = |name: &str, children| SupervisorSpec::new(name, Strategy::OneForOne, children);
     let links_observer: Arc<dyn LinksObserver> =
         Arc::new(observer::HubObserver { member: Arc::clone(member) });
     // A hub is given no addresses to dial.
@@ -299,7 +286,7 @@ fn build_supervision_tree(
 
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
     member.shared_state.router.set_cores(Cores { ledger: None, elector: None, home: Some(home_ref.clone()) });
-    let (clusters, clusters_ref) = {
+    let clusters = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
         let interval = IntervalBounds { min: Duration::from_millis(50), max: Duration::from_secs(1) };
         let triggers = vec![
@@ -311,9 +298,8 @@ fn build_supervision_tree(
             async { Ok(()) }.boxed()
         })
     };
-    let (netma, netma_ref) =
-        netma_child(&NetworkMonitor::of(member), policy, config.membership.period, |_| {});
-    let (identity, _) = {
+    let netma = netma_child(&NetworkMonitor::of(member), policy, config.membership.period, |_| {});
+    let identity = {
         let (config, member, keys) = (config.clone(), Arc::clone(member), Arc::clone(keys));
         let trust = keys.authority.trust();
         let updater = Arc::new(TrustUpdater::new(&keys.authority.trust_path(), trust.version()));
@@ -327,21 +313,12 @@ fn build_supervision_tree(
             .boxed()
         })
     };
-    // Register the actors that an injected fault can crash, each with the message that makes it panic.
-    let faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
-        .with("links", panic_by(&links_ref, || LinksMessage::Panic))
-        .with("home", panic_by(&home_ref, || CoreMessage::Panic))
-        .with("clusters", panic_by(&clusters_ref, || codeco_fabric::process::PeriodicMessage::Panic))
-        .with("netma", panic_by(&netma_ref, || codeco_fabric::process::PeriodicMessage::Panic));
+    let faults = Faults::new(config.faults, member);
     let learner = (config.learning != Learning::Off).then(|| {
         let training = TrainingConfig { seed, ..TrainingConfig::default() };
         let learner_config = LearnerConfig { step_ms: config.load_step_ms, training };
         learner_child(learner_config, member, config.state.join("model"), policy)
     });
-    let faults = match &learner {
-        Some((_, learner)) => faults.with("learner", panic_by(learner, || LearnerMessage::Panic)),
-        None => faults,
-    };
     let inspector = inspector::HubInspector {
         registrar: registrar.clone(),
         clock: keys.clock.clone(),
@@ -352,13 +329,13 @@ fn build_supervision_tree(
     let gate = OrderGate { member: Arc::clone(member), tokens: Arc::clone(tokens), inner: inspector };
     // Cannot fail: this process builds only one tree.
     let _ = member.shared_state.inspector.set(Arc::new(gate));
-    let (tokens, _) = tokens_child(member, tokens, policy);
+    let tokens = tokens_child(member, tokens, policy);
     let acm = supervisor("acm", vec![home, clusters, tokens]);
     let mut children = vec![links, identity, netma, acm.into_child(policy)];
     let (learner_spec, learner) = learner.unzip();
     children.extend(learner_spec.map(|spec| supervisor("pdlc", vec![spec]).into_child(policy)));
     let root = supervisor("hub", children);
-    Tree { root, supervision, home: home_ref, faults, learner }
+    Tree { root, home: home_ref, faults, learner }
 }
 
 /// The hub's authority and its own certificate, with the state needed to keep them up to date.

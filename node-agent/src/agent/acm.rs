@@ -43,7 +43,7 @@ pub(super) fn children(
 ) -> (Vec<ChildSpec>, HomeRef) {
     let (home, home_ref) = home_child(&config.state, member, seed, policy);
     // This actor sends the home the current views of the clusters, whenever the fleet or a session changes.
-    let (clusters, _) = {
+    let clusters = {
         let (member, home) = (Arc::clone(member), home_ref.clone());
         let interval = IntervalBounds { min: Duration::from_millis(100), max: Duration::from_secs(1) };
         let triggers = vec![
@@ -55,7 +55,7 @@ pub(super) fn children(
             async { Ok(()) }.boxed()
         })
     };
-    let (token_sync, _) = token_sync_child(member, tokens, policy);
+    let token_sync = token_sync_child(member, tokens, policy);
     (vec![home, clusters, token_sync], home_ref)
 }
 

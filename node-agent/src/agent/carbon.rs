@@ -219,7 +219,7 @@ impl Carbon {
             async move { if waits { refreshing.await.map_err(|error| error.to_string()) } else { Ok(()) } }
                 .boxed()
         };
-        Some(periodic_child("carbon", policy, period.min(POLL_MAX), work).0)
+        Some(periodic_child("carbon", policy, period.min(POLL_MAX), work))
     }
 }
 

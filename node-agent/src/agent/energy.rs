@@ -16,7 +16,7 @@ use codeco_actors::pdlc::sampler::Sampler;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::process::{ConfigError, Member, Metric, catalog, periodic_child};
-use codeco_fabric::supervision::Policy;
+use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::gossip::{AccountsFact, AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
@@ -28,7 +28,7 @@ use super::carbon::Carbon;
 use super::options::{AgentConfig, RuntimeKind};
 use super::rapl::{self, Registers};
 use super::workloads::Workloads;
-use super::{LedgerRef, Periodic, accounts};
+use super::{LedgerRef, accounts};
 use crate::replica::RunningReplica;
 use crate::runtime::kubernetes::{KubernetesRuntime, pod_name};
 
@@ -443,7 +443,7 @@ pub(super) fn energy_child(
     workloads: &Arc<Workloads>,
     ledger: &LedgerRef,
     policy: Policy,
-) -> Periodic {
+) -> ChildSpec {
     let (energy, member, workloads) = (Arc::clone(energy), Arc::clone(member), Arc::clone(workloads));
     let ledger = ledger.clone();
     periodic_child("energy", policy, config.energy.period, move || {

@@ -11,7 +11,7 @@ use codeco_actors::pdlc::store::{HistoryFile, load_model, save_model};
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::process::{Member, PeriodicMessage, periodic_child};
+use codeco_fabric::process::{Member, periodic_child};
 use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_learning::evaluator::{EvaluatorNote, ForecastEvaluator, Learning, NodeLoadSummary};
 use codeco_learning::history::{FINE_PER_STEP, History, LoadSample, SlotWrite, thousandths};
@@ -36,8 +36,6 @@ const ADVICE_POLLS: u64 = 4;
 /// Minimum validity of advice, so that a busy machine is not mistaken for a dead forecaster.
 const ADVICE_MIN: Micros = Micros::from_secs(3);
 
-/// An actor's name, its specification and a reference to it.
-type Child = (&'static str, (ChildSpec, ChildRef<PeriodicMessage>));
 type ElectorRef = ChildRef<CoreMessage<Elector>>;
 
 /// Builds the PDLC actors: one measures the load, and one makes and evaluates forecasts while this node is
@@ -49,15 +47,15 @@ pub(super) fn children(
     watcher: &AgentWatcher,
     elector: &ElectorRef,
     policy: Policy,
-) -> Vec<Child> {
+) -> Vec<ChildSpec> {
     let evaluator = ForecastEvaluator::new(config.learning, cluster.clone(), config.load_step_ms, wall_now());
     let elector = elector.clone();
     let pdlc = pdlc_child(config, evaluator, member, watcher.elector_status(), elector, policy);
     if config.learning == Learning::Off {
         // This actor then only publishes that learning is off, while this node is the lead.
-        return vec![("pdlc", pdlc)];
+        return vec![pdlc];
     }
-    vec![("load", load_child(config, member, policy)), ("pdlc", pdlc)]
+    vec![load_child(config, member, policy), pdlc]
 }
 
 struct LoadRecorder {
@@ -122,11 +120,7 @@ fn reserved_shares(member: &Member) -> Option<(u16, u16)> {
     Some((cpu, share(node.capacity.memory.as_f64(), node.free.memory.as_f64())?))
 }
 
-fn load_child(
-    config: &AgentConfig,
-    member: &Arc<Member>,
-    policy: Policy,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+fn load_child(config: &AgentConfig, member: &Arc<Member>, policy: Policy) -> ChildSpec {
     // `FINE_PER_STEP` is the number of samples in one step.
     let period = Duration::from_millis(u64::from(config.load_step_ms) / FINE_PER_STEP).max(POLL_MIN);
     let (recorder, member) = (Arc::new(Mutex::new(LoadRecorder::new(config))), Arc::clone(member));
@@ -189,7 +183,7 @@ fn pdlc_child(
     elector_status: Arc<ElectorStatus>,
     elector: ElectorRef,
     policy: Policy,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+) -> ChildSpec {
     let step = Duration::from_millis(config.load_step_ms.into());
     let period = (step / 4).clamp(POLL_MIN, POLL_MAX);
     let is_off = config.learning == Learning::Off;

@@ -37,12 +37,12 @@ use codeco_actors::netma::{NetworkUpdate, netma_child};
 use codeco_fabric::cores::router::Cores;
 use codeco_fabric::cores::shell::{CoreMessage, core_child};
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::peers::{LinksConfig, LinksMessage, LinksObserver, links_child};
+use codeco_fabric::peers::{LinksConfig, LinksObserver, links_child};
 use codeco_fabric::process::{
-    Faults, IntervalBounds, Member, MemberConfig, MemberError, PeriodicMessage, change_driven_child,
-    panic_by, periodic_child, report_supervision, serve_health,
+    Faults, IntervalBounds, Member, MemberConfig, MemberError, change_driven_child, periodic_child,
+    serve_health,
 };
-use codeco_fabric::supervision::{Policy, Strategy, Supervisor, SupervisorSpec};
+use codeco_fabric::supervision::{ChildSpec, Policy, Strategy, SupervisorSpec};
 use codeco_placement::ledger::LedgerInput;
 use codeco_protocol::api::EventType;
 use codeco_protocol::gossip::Fact;
@@ -51,7 +51,6 @@ use codeco_protocol::ids::ClusterName;
 use codeco_transport::identity::{ClockFile, RenewHandler, TrustClock};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use tokio::sync::mpsc;
 
 use crate::replica::RuntimeEvent;
 use crate::runtime::{
@@ -126,7 +125,7 @@ pub struct Helpers {
 /// Interval between rounds of the Meta Data Manager (MDM).
 const MDM_PERIOD: Duration = Duration::from_secs(10);
 
-type RuntimeEvents = mpsc::Receiver<RuntimeEvent>;
+type RuntimeEvents = tokio::sync::mpsc::Receiver<RuntimeEvent>;
 
 /// The concrete runtime, for setup and shutdown steps that the `Runtime` trait does not cover.
 enum RuntimeHandle {
@@ -246,9 +245,7 @@ async fn run_until(
     let (home, faults, leave_requested) = (tree.home, tree.faults, tree.leave_requested);
     tokio::spawn(Arc::clone(&workloads).forward_events(reports));
     tokio::spawn(Arc::clone(&workloads).maintain_hosts());
-    tokio::spawn(report_supervision(tree.supervision, Arc::clone(&member)));
-    let root =
-        Supervisor::start(tree.root, &member.actors).await.map_err(|e| AgentError::Tree(e.to_string()))?;
+    let root = member.supervise(tree.root).await.map_err(|e| AgentError::Tree(e.to_string()))?;
     let (stop_api, api_stopped) = tokio::sync::watch::channel(false);
     let api = acm::serve(&config, &member, home, faults, tokens, api_stopped).await?;
     let (stop_http, http_stopped) = tokio::sync::oneshot::channel::<()>();
@@ -356,7 +353,6 @@ fn start_channels(
 
 struct AgentTree {
     root: SupervisorSpec,
-    supervision: mpsc::Receiver<codeco_fabric::supervision::Event>,
     home: codeco_actors::acm::home::HomeRef,
     elector: codeco_fabric::supervision::ChildRef<CoreMessage<codeco_placement::election::elector::Elector>>,
     elector_status: Arc<watch::ElectorStatus>,
@@ -381,16 +377,8 @@ fn build_supervision_tree(
     // Set once: this is the only tree of this process.
     let _ = member.hubs.set(config.hubs.clone());
     let policy = Policy::default();
-    let (events, supervision) = mpsc::channel(1_024);
-    // The upper half of the member id gives each member its own seed.
-    let seed = u64::try_from(member.shared_state.own.id.0 >> 64).unwrap_or(0);
-    let supervisor = |name: &str, strategy, children| SupervisorSpec {
-        name: name.to_owned(),
-        strategy,
-        children,
-        events: events.clone(),
-        seed,
-    };
+    let seed = member.seed();
+    let supervisor = SupervisorSpec::new;
     let watcher = Arc::new(watch::AgentWatcher::new(config, cluster, member));
     let links_config = LinksConfig {
         hubs: config.hubs.clone(),
@@ -423,13 +411,8 @@ fn build_supervision_tree(
     // If the workloads actor restarts, the ledger restarts with it.
     let node = supervisor("node", Strategy::RestForOne, vec![workloads_spec, ledger]);
 
-    // `panic_by` registers the message that makes an actor panic, for fault injection.
-    let mut faults = Faults::new(config.faults, Arc::clone(&member.shared_state))
-        .with("links", panic_by(&links_ref, || LinksMessage::Panic))
-        .with("workloads", panic_by(&workloads_ref, || workloads::WorkloadsMessage::Panic))
-        .with("ledger", panic_by(&ledger_ref, || CoreMessage::Panic));
+    let faults = Faults::new(config.faults, member);
     let (acm_children, home_ref) = acm::children(config, member, tokens, seed, policy);
-    faults = faults.with("home", panic_by(&home_ref, || CoreMessage::Panic));
     // A change of this value wakes the rebalancer for a drain.
     let (drain_sender, drain_receiver) = tokio::sync::watch::channel(0);
     let effects = swm::ElectorEffects {
@@ -445,7 +428,6 @@ fn build_supervision_tree(
     };
     let restore = swm::restore_elector(config, member, cluster);
     let (elector, elector_ref) = core_child(policy, restore, Arc::clone(&router), Arc::new(effects));
-    faults = faults.with("elector", panic_by(&elector_ref, || CoreMessage::Panic));
     let rebalancer = Arc::new(rebalancing::Rebalancer::new(
         member,
         cluster.clone(),
@@ -453,8 +435,7 @@ fn build_supervision_tree(
         watcher.elector_status(),
         (config.rebalance_every, config.moves_per_hour),
     ));
-    let (rebalancing, rebalancer_ref) = rebalancer.child(policy, drain_receiver);
-    faults = faults.with("rebalancer", panic_by(&rebalancer_ref, || PeriodicMessage::Panic));
+    let rebalancing = rebalancer.child(policy, drain_receiver);
     let swm_children = vec![elector, node.into_child(policy), rebalancing];
     let cores = Cores {
         ledger: Some(ledger_ref.clone()),
@@ -466,20 +447,14 @@ fn build_supervision_tree(
     }
     router.set_cores(cores);
 
-    let (mdm, mdm_ref) = mdm_child(config, member, workloads, &ledger_ref, policy);
-    let (netma, netma_ref) = netma(member, &ledger_ref, config.membership.period, policy);
+    let mdm = mdm_child(config, member, workloads, &ledger_ref, policy);
+    let netma = netma(member, &ledger_ref, config.membership.period, policy);
     let presence = presence::PresenceFeed::new(config, member);
-    let (follow, _) = watch::follow_lead(&watcher, member, presence, &ledger_ref, &elector_ref, policy);
-    let (identity, _) = identity_child(renewals, member, &watcher, policy);
-    faults = faults
-        .with("mdm", panic_by(&mdm_ref, || PeriodicMessage::Panic))
-        .with("netma", panic_by(&netma_ref, || PeriodicMessage::Panic));
+    let follow = watch::follow_lead(&watcher, member, presence, &ledger_ref, &elector_ref, policy);
+    let identity = identity_child(renewals, member, &watcher, policy);
     let learning = load::children(config, cluster, member, &watcher, &elector_ref, policy);
-    for (name, child) in learning.iter().map(|(name, (_, child))| (*name, child)) {
-        faults = faults.with(name, panic_by(child, || PeriodicMessage::Panic));
-    }
     let carbon = energy.carbon.child(member, &elector_ref, (config.energy.period, policy));
-    let (energy, _) = energy::energy_child(config, energy, member, workloads, &ledger_ref, policy);
+    let energy = energy::energy_child(config, energy, member, workloads, &ledger_ref, policy);
     let leave_requested = Arc::new(tokio::sync::Notify::new());
     let inspector = inspector::AgentInspector {
         sessions: exec::Sessions::default(),
@@ -502,14 +477,12 @@ fn build_supervision_tree(
     let mut children =
         vec![links, identity, mdm, energy, netma, swm.into_child(policy), acm.into_child(policy), follow];
     children.extend(carbon);
-    children.extend(learning.into_iter().map(|(_, (spec, _))| spec));
+    children.extend(learning);
     let root = supervisor("agent", Strategy::OneForOne, children);
     let (elector, elector_status) = (elector_ref, watcher.elector_status());
-    AgentTree { root, supervision, home: home_ref, elector, elector_status, faults, leave_requested }
+    AgentTree { root, home: home_ref, elector, elector_status, faults, leave_requested }
 }
 
-type Periodic =
-    (codeco_fabric::supervision::ChildSpec, codeco_fabric::supervision::ChildRef<PeriodicMessage>);
 type LedgerRef = codeco_fabric::supervision::ChildRef<CoreMessage<codeco_placement::ledger::Ledger>>;
 
 /// Builds the Meta Data Manager (MDM), which reports this node's capacity and facts about its host.
@@ -519,7 +492,7 @@ fn mdm_child(
     workloads: &Arc<workloads::Workloads>,
     ledger: &LedgerRef,
     policy: Policy,
-) -> Periodic {
+) -> ChildSpec {
     let (capacity, ledger, member) = (config.capacity.clone(), ledger.clone(), Arc::clone(member));
     let workloads = Arc::clone(workloads);
     let scanner = Arc::new(HostScanner {
@@ -562,7 +535,7 @@ fn netma(
     ledger: &LedgerRef,
     period: codeco_protocol::units::Micros,
     policy: Policy,
-) -> Periodic {
+) -> ChildSpec {
     let ledger = ledger.clone();
     netma_child(&NetworkMonitor::of(member), policy, period, move |measurement| {
         let input = match measurement {
@@ -580,7 +553,7 @@ fn identity_child(
     member: &Arc<Member>,
     watcher: &Arc<watch::AgentWatcher>,
     policy: Policy,
-) -> Periodic {
+) -> ChildSpec {
     let (renewals, member, watcher) = (Arc::clone(renewals), Arc::clone(member), Arc::clone(watcher));
     let intervals = IntervalBounds { min: Duration::from_millis(250), max: Duration::from_secs(1) };
     let triggers = vec![

@@ -11,7 +11,7 @@ use codeco_api::{MoveView, RebalanceView, TermView};
 use codeco_fabric::clock::boot_now;
 use codeco_fabric::cores::shell::{CoreMessage, ask};
 use codeco_fabric::evidence::NewEvent;
-use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
+use codeco_fabric::process::{IntervalBounds, Member, change_driven_child};
 use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_placement::election::elector::Elector;
 use codeco_placement::lead::{Lead, LeadOutput, Transfer, TransferError};
@@ -78,11 +78,7 @@ impl Rebalancer {
 
     /// Builds the actor that evacuates drained nodes as soon as `drained` changes, and periodically checks
     /// for better placements.
-    pub(super) fn child(
-        self: &Arc<Self>,
-        policy: Policy,
-        drained: watch::Receiver<u64>,
-    ) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+    pub(super) fn child(self: &Arc<Self>, policy: Policy, drained: watch::Receiver<u64>) -> ChildSpec {
         let rebalancer = Arc::clone(self);
         change_driven_child("rebalancer", policy, CHECK_INTERVAL, vec![drained], move || {
             let rebalancer = Arc::clone(&rebalancer);

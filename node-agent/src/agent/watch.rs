@@ -9,7 +9,7 @@ use std::time::Duration;
 use codeco_fabric::cores::shell::CoreMessage;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::peers::LinksObserver;
-use codeco_fabric::process::{IntervalBounds, Member, PeriodicMessage, change_driven_child};
+use codeco_fabric::process::{IntervalBounds, Member, change_driven_child};
 use codeco_fabric::supervision::{ChildRef, ChildSpec, Policy};
 use codeco_membership::Liveness;
 use codeco_placement::election::elector::{Elector, ElectorInput};
@@ -197,7 +197,7 @@ pub(super) fn follow_lead(
     ledger: &ChildRef<CoreMessage<Ledger>>,
     elector: &ChildRef<CoreMessage<Elector>>,
     policy: Policy,
-) -> (ChildSpec, ChildRef<PeriodicMessage>) {
+) -> ChildSpec {
     let (watcher, member) = (Arc::clone(watcher), Arc::clone(member));
     let (ledger, elector) = (ledger.clone(), elector.clone());
     let last_sent = Arc::new(Mutex::new(None));

@@ -54,8 +54,6 @@ pub(super) enum WorkloadsMessage {
     Stop(ReplicaId, Token),
     /// Replicas that need a lease may run until this time.
     Lease(BootTime),
-    /// Panic, for fault injection.
-    Panic,
 }
 
 /// The status of a running copy, as shown to users.
@@ -392,7 +390,6 @@ impl Actor for WorkloadsActor {
                     tracing::warn!(%error, "the lease was not handed to the runtime");
                 }
             }
-            WorkloadsMessage::Panic => panic!("a fault was injected"),
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Tests of supervisors with real actors.
 
 use ractor::RpcReplyPort;
-use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender};
+use tokio::sync::mpsc::{self, Receiver, UnboundedReceiver, UnboundedSender};
 
 use super::super::{Backoff, ChildRef, Intensity, RestartOn};
 use super::*;
@@ -53,7 +53,7 @@ impl Actor for Worker {
         match message.open() {
             Order::Panic => panic!("{} was told to panic", self.name),
             Order::Fail => return Err("told to fail".into()),
-            Order::Quit => myself.stop(Some("told to quit".to_owned())),
+            Order::Quit => myself.stop(None),
             Order::Hang => std::future::pending().await,
             Order::Lives(port) => port.send(self.instance_number)?,
         }
@@ -112,12 +112,14 @@ impl TreeBuilder {
 
     fn spec(&mut self, name: &str, strategy: Strategy) -> SupervisorSpec {
         let children = std::mem::take(&mut self.children);
-        SupervisorSpec { name: name.to_owned(), strategy, children, events: self.events.0.clone(), seed: 7 }
+        SupervisorSpec::new(name, strategy, children)
     }
 
     async fn start(&mut self, strategy: Strategy) -> SupervisorHandle {
         let spec = self.spec("root", strategy);
-        Supervisor::start(spec, &self.list).await.unwrap()
+        let events = self.events.0.clone();
+        let observer = Arc::new(move |event| drop(events.try_send(event)));
+        Supervisor::start(spec, super::Tree { actors: self.list.clone(), observer, seed: 7 }).await.unwrap()
     }
 
     /// Returns the next `count` lines of the workers' log.
@@ -213,7 +215,7 @@ async fn child_that_always_panics_is_given_up_and_reported() {
     assert_eq!((report.counters.failures, report.counters.restarts), (4, 3));
     assert!(report.last_error.unwrap().contains("4 times"));
     assert_eq!(instance_number(&bob).await, 1);
-    assert_eq!(supervisor.cell().get_status(), ractor::ActorStatus::Running);
+    assert_eq!(tree.list.get("root").unwrap().state(), ActorState::Running);
     supervisor.stop().await;
     assert_eq!(tree.list.given_up(), ["root/ann"], "still visible after the stop");
 }
@@ -337,18 +339,48 @@ async fn supervisors_nest_and_stop_as_a_tree() {
 }
 
 #[tokio::test]
-async fn full_event_channel_does_not_block_restarts() {
+async fn failed_root_stops_its_children_in_order_and_comes_back_with_them() {
     let mut tree = TreeBuilder::new();
-    tree.events = mpsc::channel(1);
-    let ann = tree.worker("ann");
+    let (ann, bob) = (tree.worker("ann"), tree.worker("bob"));
     let supervisor = tree.start(Strategy::OneForOne).await;
-    for life in 1..=3 {
-        assert_eq!(instance_number(&ann).await, life);
-        ann.send(Order::Panic).unwrap();
-        while ann.current().unwrap().actor().get_status() == ractor::ActorStatus::Running {
-            tokio::task::yield_now().await;
-        }
+    bob.running().await.unwrap();
+    tree.log_lines(2).await;
+    tree.list.get("root").unwrap().inject_panic().unwrap();
+    assert_eq!(tree.log_lines(4).await, ["-bob", "-ann", "+ann", "+bob"]);
+    assert_eq!(instance_number(&ann).await, 2);
+    assert_eq!(tree.list.get("root/ann").unwrap().report().counters.restarts, 1);
+    supervisor.stop().await;
+}
+
+#[tokio::test]
+async fn task_is_started_anew_after_its_own_panic_and_after_an_injected_one() {
+    let mut tree = TreeBuilder::new();
+    let (queue, items) = mpsc::channel(4);
+    let log = tree.log.0.clone();
+    tree.children.push(super::super::consumer_child(
+        "reader",
+        Policy::default(),
+        items,
+        move |item: &str| {
+            assert_ne!(item, "poison", "cannot read it");
+            log.send(item.to_owned()).unwrap();
+        },
+    ));
+    let supervisor = tree.start(Strategy::OneForOne).await;
+    for item in ["one", "poison", "two"] {
+        queue.send(item).await.unwrap();
     }
-    assert_eq!(instance_number(&ann).await, 4);
+    assert_eq!(tree.log_lines(2).await, ["one", "two"]);
+    let entry = tree.list.get("root/reader").unwrap();
+    assert!(entry.report().last_error.unwrap().contains("cannot read it"));
+
+    while entry.inject_panic().is_none() {
+        tokio::task::yield_now().await;
+    }
+    tree.event("root/reader", |kind| *kind == EventKind::Failed { reason: INJECTED.to_owned() }).await;
+    tree.event("root/reader", |kind| *kind == EventKind::Started).await;
+    queue.send("three").await.unwrap();
+    assert_eq!(tree.log_lines(1).await, ["three"]);
+    assert_eq!(entry.report().counters.restarts, 2);
     supervisor.stop().await;
 }
