@@ -16,6 +16,7 @@ use codeco_protocol::path::PathSample;
 use codeco_protocol::units::{BootTime, Micros};
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples};
 use crate::testbed::Error;
 
@@ -30,7 +31,7 @@ const EARTH_RADIUS_KM: f64 = 6_371.0;
 pub(crate) struct Options {
     /// Folder with `topologies/*.graphml`.
     #[arg(long, env = "CODECO_DATA")]
-    data: PathBuf,
+    data: Option<PathBuf>,
     /// Number of members that each one connects to, at random.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..))]
     peers: u8,
@@ -139,7 +140,7 @@ fn simulate(core: &[Vec<f64>], peers: u8, seed: u64) -> Vec<[f64; 3]> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let folder = options.data.join("topologies");
+    let folder = data_folder(options.data.as_deref())?.join("topologies");
     let entries = std::fs::read_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let files = entries
         .flatten()

@@ -19,6 +19,7 @@ use codeco_workloads::policies::{
 };
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples, confidence};
 
 /// Pods per job under the Sparrow policy.
@@ -30,8 +31,8 @@ const OUR_POLICY_COUNT: usize = 2;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with `power/SPECpower-full-results.csv`.
-    #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
-    data: PathBuf,
+    #[arg(long, env = "CODECO_DATA")]
+    data: Option<PathBuf>,
     /// Number of fleets, each with its own pods.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(2..=1000))]
     rounds: u64,
@@ -93,7 +94,7 @@ pub(crate) fn servers(data: &std::path::Path) -> Result<Vec<Server>, String> {
 /// # Errors
 /// If the SPECpower results cannot be read.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
-    let results = servers(&options.data)?;
+    let results = servers(data_folder(options.data.as_deref())?)?;
     let sleep_mode = if options.always_on { "always on" } else { "asleep when empty" };
     let setting = format!(
         "{} servers, {} boards, {sleep_mode}, {} days, {} moves an hour",

@@ -26,6 +26,7 @@ use codeco_learning::{HORIZON, WINDOW};
 use codeco_protocol::text;
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples};
 use ridge::Ridge;
 
@@ -42,8 +43,8 @@ const SEASON_STEPS: usize = SEASON as usize;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with a folder `series` of CSV files `timestamp,value`.
-    #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
-    data: PathBuf,
+    #[arg(long, env = "CODECO_DATA")]
+    data: Option<PathBuf>,
     /// Training steps.
     #[arg(long, default_value_t = 2_000)]
     steps: u32,
@@ -68,7 +69,7 @@ struct Series {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let series = read_all(&options.data)?;
+    let series = read_all(data_folder(options.data.as_deref())?)?;
     let train: Vec<Example> =
         series.iter().flat_map(|each_series| each_series.train.iter().copied()).collect();
     let validation: Arc<[Example]> =

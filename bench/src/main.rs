@@ -23,6 +23,7 @@ mod net;
 mod placement_trace;
 mod pods;
 mod power;
+mod public_data;
 mod reassignment;
 mod rebalance;
 mod rejoin;

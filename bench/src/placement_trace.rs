@@ -15,6 +15,7 @@ use codeco_workloads::policies::{
 use codeco_workloads::traces::{Trace, TraceStats, arrivals, read, run_trace};
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples};
 
 /// Load levels at which metrics are sampled: requested GPUs, in per cent of all GPUs.
@@ -26,8 +27,8 @@ const SPARROW_TASKS: usize = 10;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with `traces/openb_node_list_all_node.csv` and `traces/openb_pod_list_….csv`.
-    #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
-    data: PathBuf,
+    #[arg(long, env = "CODECO_DATA")]
+    data: Option<PathBuf>,
     /// Pod lists to replay.
     #[arg(long, value_delimiter = ',', default_values_t = ["default".to_owned(), "cpu100".to_owned()])]
     traces: Vec<String>,
@@ -80,10 +81,11 @@ const METRICS: [Metric; 7] = [
 /// # Errors
 /// If a trace cannot be read.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
+    let data = data_folder(options.data.as_deref())?;
     let traces: Vec<(&String, Trace)> = options
         .traces
         .iter()
-        .map(|name| read(&options.data, name).map(|trace| (name, trace)))
+        .map(|name| read(data, name).map(|trace| (name, trace)))
         .collect::<Result<_, _>>()?;
     let pods = traces.first().map_or(0, |(_, trace)| trace.pods.len() as u64);
     let mut report = Report::new("placement-trace", seed, pods, "pods one by one, none ends", bars);

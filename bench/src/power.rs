@@ -11,6 +11,7 @@ use codeco_protocol::units::MilliWatts;
 use codeco_workloads::energy::cells;
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples};
 
 /// The load levels of a SPECpower result: 100 %, 90 %, … and idle.
@@ -20,14 +21,14 @@ const LOADS: [f64; 11] = [1.0, 0.9, 0.8, 0.7, 0.6, 0.5, 0.4, 0.3, 0.2, 0.1, 0.0]
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with `power/SPECpower-full-results.csv`.
-    #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
-    data: PathBuf,
+    #[arg(long, env = "CODECO_DATA")]
+    data: Option<PathBuf>,
 }
 
 /// Runs the benchmark.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Box<dyn std::error::Error>> {
-    let path = options.data.join("power/SPECpower-full-results.csv");
+    let path = data_folder(options.data.as_deref())?.join("power/SPECpower-full-results.csv");
     let bytes = std::fs::read(&path).map_err(|e| format!("{}: {e}", path.display()))?;
     let text = String::from_utf8_lossy(&bytes);
     let mut lines = text.lines().map(cells);

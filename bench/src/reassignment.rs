@@ -17,6 +17,7 @@ use codeco_solver::check;
 use codeco_workloads::reassignment::{Limits, solve};
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples, median};
 use instances::Instance;
 use judge::Judge;
@@ -27,8 +28,8 @@ type Error = Box<dyn std::error::Error>;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with a folder `roadef2012`.
-    #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
-    data: PathBuf,
+    #[arg(long, env = "CODECO_DATA")]
+    data: Option<PathBuf>,
     /// Time budgets of a search, in seconds; each is reported separately.
     #[arg(long, value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=100_000),
         default_values_t = [1, 5, 60, 300])]
@@ -56,8 +57,9 @@ struct InstanceCosts<'a> {
 
 /// Runs the benchmark.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let instances = instances::load(&options.data.join("roadef2012"), &options.instances)?;
-    let judge = Judge::find(options.judge.as_deref(), &options.data)?;
+    let instances =
+        instances::load(&data_folder(options.data.as_deref())?.join("roadef2012"), &options.instances)?;
+    let judge = Judge::find(options.judge.as_deref(), data_folder(options.data.as_deref())?)?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = options.threads.unwrap_or(cores).max(1);
     let checkers = if judge.is_some() { "two checkers" } else { "one checker" };

@@ -1,12 +1,11 @@
 //! Tests that applications written for the published CRD, `codecoapps.codeco.he-codeco.eu`, load unchanged.
-//! Samples are generated from a built-in list of its fields, and from the CRD itself if it is available
-//! (`CODECO_DATA`, or `../shared/data` beside the project).
+//! Samples are generated from a built-in list of its fields, and from the CRD itself in the folder `CODECO_DATA`.
 #![allow(clippy::unwrap_used)]
 
 mod samples;
 
 use codeco_protocol::api::{CodecoApp, load_manifests};
-use samples::{data, fields, manifest, pods, samples};
+use samples::{fields, manifest, pods, published_crd, samples};
 use serde_json::{Value, json};
 
 fn as_text(manifest: &Value) -> String {
@@ -55,16 +54,9 @@ fn application_with_the_bandwidth_alias_is_read() {
 }
 
 #[test]
+#[ignore = "needs the published CRDs in the folder CODECO_DATA"]
 fn application_of_the_published_crd_is_read_with_every_field_of_its_schema() {
-    let Some(data) = data() else {
-        eprintln!(
-            "the published CRDs are not here: set CODECO_DATA to a folder with crds/codeco; the same fields, as written \
-             down in this file, are tested without it"
-        );
-        return;
-    };
-    let path = data.join("crds/codeco/codecoapps.codeco.he-codeco.eu.yaml");
-    let crd: Value = serde_yaml_ng::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let crd = published_crd();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"];
     let mut built_in = fields();
     let properties = built_in["properties"].as_object_mut().unwrap();

@@ -6,7 +6,7 @@ use codeco_protocol::demands::Level;
 use serde_json::Value;
 
 use crate::harness::{Harness, Node};
-use crate::samples::{data, fields, manifest, samples};
+use crate::samples::{fields, manifest, published_crd, samples};
 
 /// Returns two clusters of two nodes that meet every security and compliance class.
 fn fleet() -> Harness {
@@ -49,13 +49,9 @@ fn applications_with_every_published_field_are_placed_whatever_their_values() {
 }
 
 #[test]
+#[ignore = "needs the published CRDs in the folder CODECO_DATA"]
 fn applications_of_the_published_crd_are_placed() {
-    let Some(data) = data() else {
-        eprintln!("the published CRDs are not here: set CODECO_DATA to a folder with crds/codeco");
-        return;
-    };
-    let path = data.join("crds/codeco/codecoapps.codeco.he-codeco.eu.yaml");
-    let crd: Value = serde_yaml_ng::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let crd = published_crd();
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let (placed, _) = plan_all(&samples("spec", schema));
     assert!(placed >= 4, "{placed} placed");

@@ -15,6 +15,7 @@ use codeco_protocol::text;
 use codeco_workloads::policies::{Curve, KubeScheduler, Peaks, Scorer};
 
 use crate::bars::Bars;
+use crate::public_data::data_folder;
 use crate::report::{Report, Samples, confidence};
 use crate::testbed::Error;
 use model::{Outcome, Placer};
@@ -24,8 +25,8 @@ use world::World;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// Folder of public data, with `power/SPECpower-full-results.csv` and `power/grid-emissions-factors-gcp.csv`.
-    #[arg(long, env = "CODECO_DATA", default_value = "../shared/data")]
-    data: PathBuf,
+    #[arg(long, env = "CODECO_DATA")]
+    data: Option<PathBuf>,
     /// Number of worlds.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(2..=10_000))]
     rounds: u64,
@@ -65,7 +66,7 @@ fn placers(world: &World, guesses: bool, seed: u64) -> [(&'static str, Placer); 
 
 /// Reads the yearly intensity of each region, in g/kWh.
 fn zone_means(options: &Options) -> Result<Vec<f64>, String> {
-    let path = options.data.join("power/grid-emissions-factors-gcp.csv");
+    let path = data_folder(options.data.as_deref())?.join("power/grid-emissions-factors-gcp.csv");
     let table = text::read_file(&path, 1 << 20).map_err(|error| format!("{}: {error}", path.display()))?;
     let tons = table.lines().filter_map(|line| text::decimal(text::cells(line).get(2)?));
     let means: Vec<f64> = tons.map(|tons| tons * 1e6).collect();
@@ -86,7 +87,8 @@ fn savings(ours: &[Outcome], others: &[Outcome], figure: fn(&Outcome) -> f64) ->
 /// # Errors
 /// The data cannot be read, or a live fleet fails.
 pub(crate) fn run(options: &Options, seed: u64, bars: Bars) -> Result<Report, Error> {
-    let (servers, means) = (crate::energy::servers(&options.data)?, zone_means(options)?);
+    let (servers, means) =
+        (crate::energy::servers(data_folder(options.data.as_deref())?)?, zone_means(options)?);
     let switches = [
         (options.one_zone, ", one zone"),
         (options.guessed, ", guessed forecasts"),

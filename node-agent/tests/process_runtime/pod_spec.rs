@@ -162,9 +162,9 @@ async fn run_as_user_applies_to_program_probe_and_checkpoint() {
         runtime.start(workload).await.unwrap();
         return assert!(wait_for_unready(&mut events, &replica("web")).await.contains("agent is not root"));
     }
-    if probe_namespaces().is_err() {
-        // Skipped: the other user would need permission to execute the shim.
-        return;
+    if let Err(why) = probe_namespaces() {
+        // Without them the other user would need permission to execute the shim.
+        return assert!(std::env::var_os("CODECO_NO_SKIP").is_none(), "no PID namespaces: {why}");
     }
     runtime.start(workload).await.unwrap();
     wait_for_kind(&mut events, &replica("web"), &RuntimeEventKind::Ready).await;

@@ -1,14 +1,15 @@
 //! Generates sample applications from a schema, so that every value of every field occurs in at least one.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
-/// Returns the directory with the published CRDs, if it exists.
-pub(crate) fn data() -> Option<PathBuf> {
-    let default_folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/data");
-    let folder = std::env::var_os("CODECO_DATA").map_or(default_folder, PathBuf::from);
-    folder.is_dir().then_some(folder)
+/// Reads the published CRD of applications from the folder `CODECO_DATA`.
+pub(crate) fn published_crd() -> Value {
+    let folder = std::env::var_os("CODECO_DATA").expect("set CODECO_DATA to a folder with crds/codeco");
+    let path = Path::new(&folder).join("crds/codeco/codecoapps.codeco.he-codeco.eu.yaml");
+    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    serde_yaml_ng::from_str(&text).unwrap()
 }
 
 /// Returns representative values for one field of the CRD.
