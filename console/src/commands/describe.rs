@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::object::{self, Kind};
 use crate::render::clusters::voters;
 use crate::render::numbers::{age, since};
-use crate::render::{self, Fields, Row, TableOptions, clean};
+use crate::render::{self, Fields, Row, TableOptions, clean, columns};
 use crate::session::Session;
 
 /// Maximum number of events shown for one object.
@@ -315,12 +315,12 @@ fn facts(facts: &[FactView]) -> String {
     if facts.is_empty() {
         return "\nFacts: none received yet\n".to_owned();
     }
-    let width = facts.iter().map(|fact| fact.name.chars().count()).max().unwrap_or(0);
+    let width = facts.iter().map(|fact| columns::width(&fact.name)).max().unwrap_or(0);
     let mut text = "\nFacts:\n".to_owned();
     for fact in facts {
         let source = format!("{:?}", fact.source).to_lowercase();
-        let line =
-            format!("{:<width$}   {} ({source}, at most {} old)", fact.name, fact.value, age(fact.age_ms));
+        let name = columns::fitted(&fact.name, width);
+        let line = format!("{name}   {} ({source}, at most {} old)", fact.value, age(fact.age_ms));
         let _ = writeln!(text, "  {}", clean(&line));
     }
     text

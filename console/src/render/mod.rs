@@ -5,6 +5,7 @@ mod apps;
 mod certs;
 mod checks;
 pub(crate) mod clusters;
+pub(crate) mod columns;
 mod decisions;
 pub(crate) mod differences;
 mod events;

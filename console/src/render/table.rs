@@ -1,6 +1,6 @@
 //! Aligned plain tables.
 
-use super::clean;
+use super::{clean, columns};
 
 /// The condition under which a column is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl Table {
             .iter()
             .map(|&c| {
                 let cells =
-                    self.rows.iter().filter_map(|row| row.get(c)).map(|cell| cell.text.chars().count());
+                    self.rows.iter().filter_map(|row| row.get(c)).map(|cell| columns::width(&cell.text));
                 cells.chain([self.columns[c].title.len()]).max().unwrap_or(0)
             })
             .collect();
@@ -148,7 +148,7 @@ fn is_shown(visibility: ColumnVisibility, options: TableOptions) -> bool {
 fn line<'a>(cells: impl Iterator<Item = (&'a str, Tone)>, widths: &[usize], painted: bool) -> String {
     let mut line = String::new();
     for ((text, tone), width) in cells.zip(widths) {
-        let padding = width.saturating_sub(text.chars().count()) + 3;
+        let padding = width.saturating_sub(columns::width(text)) + 3;
         line.push_str(&paint(text, tone, painted));
         line.extend(std::iter::repeat_n(' ', padding));
     }
@@ -188,6 +188,16 @@ mod tests {
         assert_eq!(table("3s").lines(options)[0], "NAMESPACE   NAME     AGE   MORE");
         assert_eq!(table("3s").lines(options)[1], "default     origin   3s    -");
         assert_eq!(Table { columns: COLUMNS, rows: Vec::new() }.render(options), "");
+    }
+
+    #[test]
+    fn wide_characters_and_combining_marks_keep_the_columns_aligned() {
+        let row = |name: &str| vec![Cell::new("default"), Cell::new(name), Cell::new("3s")];
+        let table = Table { columns: COLUMNS, rows: vec![row("東京都"), row("cafe\u{301}")] };
+        assert_eq!(
+            table.lines(TableOptions::default()),
+            ["NAME     AGE", "東京都   3s", "cafe\u{301}     3s"]
+        );
     }
 
     #[test]

@@ -10,6 +10,7 @@ use ratatui::widgets::{Block, Clear, Paragraph};
 
 use super::rows::{self, Line};
 use super::state::{State, View};
+use crate::render::columns::{self, fitted};
 use crate::render::{Tone, clean};
 
 /// The key bindings shown in the help.
@@ -108,7 +109,7 @@ fn list(frame: &mut Frame<'_>, state: &State, area: Rect, now: WallTime) {
 fn widths(titles: &[&str], lines: &[Line]) -> Vec<usize> {
     let widest = |column: usize, title: &str| {
         let cells = lines.iter().filter_map(|line| line.cells.get(column));
-        cells.map(|cell| cell.text.chars().count()).chain([title.len()]).max().unwrap_or(0)
+        cells.map(|cell| columns::width(&cell.text)).chain([title.len()]).max().unwrap_or(0)
     };
     let last = titles.len().saturating_sub(1);
     let width = |(column, title): (usize, &&str)| {
@@ -121,16 +122,6 @@ fn widths(titles: &[&str], lines: &[Line]) -> Vec<usize> {
 fn padded(texts: &[&str], widths: &[usize]) -> String {
     let cells = texts.iter().zip(widths).map(|(text, width)| format!("{}  ", fitted(text, *width)));
     cells.collect::<String>().trim_end().to_owned()
-}
-
-/// Pads or truncates `text` to exactly `width` characters.
-fn fitted(text: &str, width: usize) -> String {
-    let count = text.chars().count();
-    if count <= width {
-        return format!("{text:<width$}");
-    }
-    let kept: String = text.chars().take(width.saturating_sub(1)).collect();
-    format!("{kept}…")
 }
 
 fn styled_row(line: &Line, widths: &[usize], selected: bool) -> Text<'static> {
