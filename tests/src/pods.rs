@@ -75,21 +75,9 @@ pub enum PodEvent {
 #[derive(Debug, Default)]
 pub struct PodLog(pub Vec<(u64, String, PodEvent)>);
 
-/// Parses an audit log timestamp (UTC, six fractional digits) into microseconds since the epoch.
+/// Parses an audit log timestamp into microseconds since the epoch.
 fn micros(text: &str) -> Option<u64> {
-    let (day, time) = text.trim_end_matches('Z').split_once('T')?;
-    let mut date = day.split('-').map(|part| part.parse::<u64>().ok());
-    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
-    let mut clock = time.split(':');
-    let (hours, minutes) = (clock.next()?.parse::<u64>().ok()?, clock.next()?.parse::<u64>().ok()?);
-    let (seconds, fraction) = clock.next()?.split_once('.')?;
-    // Days since the epoch, by Hinnant's algorithm.
-    let (year, months_since_march) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    // Years start in March here, so that a leap day comes last. 719,469 moves day 0 to 1 January 1970.
-    let days =
-        year * 365 + year / 4 - year / 100 + year / 400 + (153 * months_since_march + 2) / 5 + day - 719_469;
-    let seconds = ((days * 24 + hours) * 60 + minutes) * 60 + seconds.parse::<u64>().ok()?;
-    Some(seconds * 1_000_000 + format!("{fraction:0<6}").get(..6)?.parse::<u64>().ok()?)
+    u64::try_from(text.parse::<k8s_openapi::jiff::Timestamp>().ok()?.as_microsecond()).ok()
 }
 
 impl PodLog {
