@@ -14,9 +14,7 @@ mod supervisor;
 mod task;
 
 pub use child::{ChildContext, ChildSpec, StartError};
-pub use restart::{
-    Action, Backoff, ChildIndex, Input, Intensity, Policy, RestartCore, RestartOn, Strategy, Ticket,
-};
+pub use restart::{Action, ChildIndex, Input, Intensity, Policy, RestartCore, RestartOn, Strategy, Ticket};
 pub use slot::{ChildRef, ChildSlot};
 pub use supervisor::{Event, EventKind, Observer, Supervisor, SupervisorHandle, SupervisorSpec, Tree};
 pub use task::{OwnedTask, consumer_child, server_child, spawn_bounded, task_child};

@@ -7,7 +7,9 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod api;
+pub mod atomic_file;
 pub mod authority;
+pub mod backoff;
 pub mod carbon;
 pub mod channels;
 pub mod checkpoint;
@@ -26,9 +28,11 @@ pub mod resources;
 pub mod schedule;
 pub mod serial;
 pub mod settings;
+pub mod splitmix;
 pub mod taints;
 pub mod text;
 pub mod token;
+pub mod token_bucket;
 pub mod units;
 pub mod wire;
 pub mod workload;

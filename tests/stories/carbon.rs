@@ -4,6 +4,7 @@ use std::path::Path;
 
 use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::{ClusterView, EventView};
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::carbon::Consumption;
 use codeco_tests::{Fleet, FleetShape, Lease, Story, story};
 
@@ -36,9 +37,8 @@ fn write_table(path: &Path, now: [u16; 2], later: [u16; 2]) {
         let values = if at < start + 800 { now } else { later };
         [1, 2].map(|site| format!("{at};Zone-{site};{},0\r\n", values[site - 1]))
     });
-    std::fs::write(path.with_extension("new"), format!("Time;Zone;gCO2/kWh\r\n{}", rows.collect::<String>()))
-        .unwrap();
-    std::fs::rename(path.with_extension("new"), path).unwrap();
+    let text = format!("Time;Zone;gCO2/kWh\r\n{}", rows.collect::<String>());
+    atomic_file::replace(path, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced).unwrap();
 }
 
 fn await_intensities(fleet: &Fleet, wanted: [u16; 2]) {

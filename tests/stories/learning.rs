@@ -11,6 +11,7 @@ use std::path::Path;
 
 use crate::stage::{Stage, until};
 use codeco_console::local::RuntimeKind;
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_tests::{Story, story};
 use serde_json::Value;
 
@@ -40,10 +41,9 @@ fn noise() -> String {
 fn write_loads(folder: &Path, load: impl Fn(u32) -> String) {
     std::fs::create_dir_all(folder).unwrap();
     for node in 1..=3 {
-        // Rename into place, so that a node never reads a partial file.
-        let (draft, file) = (folder.join("draft"), folder.join(format!("node-{node}")));
-        std::fs::write(&draft, load(node)).unwrap();
-        std::fs::rename(&draft, &file).unwrap();
+        let file = folder.join(format!("node-{node}"));
+        atomic_file::replace(&file, load(node).as_bytes(), atomic_file::ORDINARY, Durability::Unsynced)
+            .unwrap();
     }
 }
 

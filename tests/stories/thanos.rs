@@ -16,6 +16,7 @@ use codeco_console::local::{self, free_address};
 use codeco_fabric::clock::wall_now;
 use codeco_fabric::monitoring::{Access, Series, Server};
 use codeco_protocol::api::{ClusterView, EventView};
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::units::WallTime;
 use codeco_tests::netlab::faketime_prefix;
 use codeco_tests::{
@@ -311,12 +312,8 @@ fn cut_site_off_for_a_day(centre: Centre) {
         ((wall_now().0 / 1_000 - DAY_SECONDS) / interval * interval - interval, DAY_SECONDS / interval + 1);
     let time_of = |step: u64| start + step * interval;
     let set_clock = |step: u64| {
-        std::fs::write(
-            clock.with_extension("new"),
-            format!("-{}\n", wall_now().0 / 1_000 - time_of(step) - 1),
-        )
-        .unwrap();
-        std::fs::rename(clock.with_extension("new"), &clock).unwrap();
+        let offset = format!("-{}\n", wall_now().0 / 1_000 - time_of(step) - 1);
+        atomic_file::replace(&clock, offset.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced).unwrap();
     };
     set_clock(0);
     fleet.local.kill_hub();

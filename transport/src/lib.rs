@@ -25,14 +25,12 @@
 //! | `close` | reasons for closing a connection |
 //! | `socket` | filters non-QUIC datagrams before quinn sees them |
 //! | `impair` | fault injection for drills and tests |
-//! | `backoff` | exponential back-off for redialling |
 //! | `relay` | relaying for members that cannot dial each other |
 //! | `trunk` | connections for the traffic of channels, which outlive their paths |
 //! | `reach` | a UDP reachability check |
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod accept;
-mod backoff;
 mod close;
 mod config;
 mod connection;
@@ -53,7 +51,6 @@ mod socket;
 mod stream;
 mod trunk;
 
-pub use backoff::{Backoff, BackoffBounds};
 pub use close::CloseReason;
 pub use config::{Limits, TransportConfig};
 pub use connection::{ConnectionEnd, DatagramError, PeerConnection, StreamError};

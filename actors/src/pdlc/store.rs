@@ -5,12 +5,13 @@
 //! load data.
 
 use std::fs::{File, OpenOptions};
-use std::io::{Read, Write as _};
+use std::io::Read;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use codeco_learning::forecaster::Forecaster;
 use codeco_learning::history::{History, RINGS_LEN, SlotWrite};
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::gossip::ModelFact;
 use codeco_protocol::wire::{self, WireMessage as _};
 
@@ -63,9 +64,7 @@ impl HistoryFile {
 /// A description of the failure; the previously saved model is left intact.
 pub fn save_model(path: &Path, fact: &ModelFact) -> Result<(), String> {
     let bytes = wire::encode(fact).map_err(|e| e.to_string())?;
-    let temporary = path.with_extension("new");
-    let written = File::create(&temporary).and_then(|mut file| file.write_all(&bytes));
-    written.and_then(|()| std::fs::rename(&temporary, path)).map_err(|e| format!("{}: {e}", path.display()))
+    atomic_file::replace(path, &bytes, atomic_file::ORDINARY, Durability::Unsynced).map_err(|e| e.to_string())
 }
 
 /// Loads and validates the saved model, if there is one.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use codeco_console::local::{self, LocalFleet, RuntimeKind};
 use codeco_fabric::clock::wall_now;
 use codeco_protocol::api::{ReplicaView, rfc3339};
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::units::WallTime;
 use serde_json::{Value, json};
 
@@ -29,8 +30,7 @@ const REGISTER_EVERY: Duration = Duration::from_millis(10);
 
 /// Replaces a file at once, so that no agent reads half of it.
 fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    std::fs::write(path.with_extension("new"), text)?;
-    std::fs::rename(path.with_extension("new"), path)
+    Ok(atomic_file::replace(path, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced)?)
 }
 
 fn register_of(folder: &Path, node: usize) -> PathBuf {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use codeco_fabric::http::client::{self, Proxy};
 use codeco_hub::api::{
     ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest,
     ForgetRequest, ForgetResponse, LostView, MaintenanceRequest, NewApiToken, PanicRequest, RebalanceView,
@@ -129,13 +130,9 @@ impl Client {
             if !server.starts_with("https://") {
                 return Err(invalid_context(format!("its server is {server:?}, expected https://HOST:PORT")));
             }
-            let config = Agent::config_builder()
-                .http_status_as_error(false)
-                .proxy(None)
-                .max_redirects(0)
+            let config = client::config(call_max, Proxy::Never)
                 .https_only(true)
                 .timeout_connect(Some(CONNECT_MAX))
-                .timeout_global(Some(call_max))
                 .build();
             let writes = Arc::default();
             // A connector chain starts at `()`. It opens a TCP connection and then wraps it in TLS.

@@ -1,5 +1,6 @@
-//! Limits that every HTTP server of a member keeps.
+//! Limits that every HTTP server of a member keeps, and the settings of HTTP clients.
 
+pub mod client;
 mod limits;
 mod peers;
 

@@ -6,6 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, header};
+use codeco_protocol::backoff::{Backoff, Retries};
+use codeco_protocol::units::Micros;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_timeout::TimeoutConnector;
 use hyper_util::client::legacy::Client as HttpClient;
@@ -14,7 +16,6 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::retry::RetryPolicy;
 use kube::client::{Body, ConfigExt as _};
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::runtime::utils::Backoff;
 use kube::{Client, Config};
 use tower::ServiceBuilder;
 use tower::retry::RetryLayer;
@@ -116,18 +117,15 @@ fn connect(config: Config) -> Result<Client, String> {
 /// Back-off for restarting a watch on an unreachable API server. Kube's default grows to a minute, during
 /// which a recovered cluster would still be considered unreachable.
 #[derive(Debug)]
-pub struct WatchBackoff {
-    next: Duration,
-    longest: Duration,
-}
+pub struct WatchBackoff(Retries);
 
 impl WatchBackoff {
-    const FIRST: Duration = Duration::from_millis(500);
+    const FIRST: Micros = Micros::from_millis(500);
 
     /// Creates a back-off that doubles up to `longest`. Choose a longer limit if many processes watch.
     #[must_use]
-    pub const fn within(longest: Duration) -> Self {
-        Self { next: Self::FIRST, longest }
+    pub fn within(longest: Duration) -> Self {
+        Self(Retries::new(Backoff { first: Self::FIRST, max: longest.into() }))
     }
 }
 
@@ -135,15 +133,13 @@ impl Iterator for WatchBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        let pause = self.next.min(self.longest);
-        self.next = pause * 2;
         // Jitter, so that processes do not all retry at once.
-        Some(pause.mul_f64(0.5 + fastrand::f64() / 2.0))
+        Some(self.0.next_wait().mul_f64(0.5 + fastrand::f64() / 2.0))
     }
 }
 
-impl Backoff for WatchBackoff {
+impl kube::runtime::utils::Backoff for WatchBackoff {
     fn reset(&mut self) {
-        self.next = Self::FIRST;
+        self.0.reset();
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use codeco_protocol::text;
@@ -11,8 +10,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::Deserialize;
 use ureq::http::Uri;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+use crate::http::client::{self, Proxy};
 use crate::process::ConfigError;
 
 /// Timeout of a whole call.
@@ -121,14 +120,8 @@ impl Server {
                 self.url
             ));
         }
-        let tls = TlsConfig::builder()
-            .root_certs(RootCerts::from(roots.iter().map(|der| Certificate::from_der(der).to_owned())))
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-            .build();
-        let config =
-            ureq::Agent::config_builder().tls_config(tls).http_status_as_error(false).max_redirects(0);
-        let config = config.user_agent(concat!("codeco/", env!("CARGO_PKG_VERSION")));
-        Ok(config.timeout_global(Some(CALL_MAX)).build().new_agent())
+        let config = client::config(CALL_MAX, Proxy::FromEnvironment).tls_config(client::trusting(&roots));
+        Ok(config.user_agent(concat!("codeco/", env!("CARGO_PKG_VERSION"))).build().new_agent())
     }
 
     fn post(&self, path: &str) -> Result<ureq::RequestBuilder<ureq::typestate::WithBody>, String> {

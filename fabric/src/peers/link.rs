@@ -164,7 +164,7 @@ async fn serve_streams(
     outbox: mpsc::Sender<Outgoing>,
 ) {
     let mut served = JoinSet::new();
-    let mut budget = Budget::new(STREAMS_PER_SECOND, 8 * STREAMS_PER_SECOND, boot_now());
+    let mut budget = Budget::new(STREAMS_PER_SECOND, 8 * STREAMS_PER_SECOND);
     loop {
         let (kind, send, recv) = match connection.accept_bi().await {
             Ok(stream) => stream,
@@ -224,8 +224,8 @@ async fn receive_gossip(
     let in_own_cluster =
         |other: &Identity| other.cluster().is_some() && other.cluster() == shared_state.own.cluster();
     let silence_max = if connection.is_frugal() { SILENCE_MAX_FRUGAL } else { SILENCE_MAX };
-    let mut frame_budget = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND, boot_now());
-    let mut rumor_budget = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND, boot_now());
+    let mut frame_budget = Budget::new(FRAMES_PER_SECOND, 8 * FRAMES_PER_SECOND);
+    let mut rumor_budget = Budget::new(RUMORS_PER_SECOND, 8 * RUMORS_PER_SECOND);
     // The time of the last request for all facts of each owner.
     let mut last_resync: BTreeMap<MemberId, BootTime> = BTreeMap::new();
     loop {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
@@ -28,8 +29,8 @@ const DEVIATION_MIN: Duration = Duration::from_millis(3);
 const NOISE_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of echoes in a series. Each moves the estimate by an eighth (RFC 9002 §5.3).
 const SERIES_MAX: u32 = 24;
-/// Shortest and longest pause between series. It doubles while they recur, as on a busy machine.
-const SERIES_PAUSE: (Micros, Micros) = (Micros::from_secs(2), Micros::from_secs(64));
+/// Pause between series. It doubles while they recur, as on a busy machine.
+const SERIES_PAUSE: Backoff = Backoff { first: Micros::from_secs(2), max: Micros::from_secs(64) };
 /// Marks the nonces of a series, whose other bits count its echoes.
 const SERIES_NONCE: u32 = 0xffff_ff00;
 
@@ -90,8 +91,8 @@ impl ProbeLane {
         if count == 0 {
             let pause = match lane.last_series {
                 Some((at, pause)) if now.since(at) < pause => return None,
-                Some((at, pause)) if now.since(at).0 < 2 * pause.0 => Micros(2 * pause.0).min(SERIES_PAUSE.1),
-                _ => SERIES_PAUSE.0,
+                Some((at, pause)) if now.since(at).0 < 2 * pause.0 => SERIES_PAUSE.after(pause),
+                _ => SERIES_PAUSE.first,
             };
             (lane.last_series, lane.is_rising) = (Some((now, pause)), round_trip > estimate);
             lane.deviation = deviation;
@@ -113,7 +114,7 @@ pub(super) async fn receive(
 ) {
     let from = connection.identity().id;
     // A budget is a token bucket; its arguments are the rate and the largest burst.
-    let mut budget = Budget::new(PROBES_PER_SECOND, 2 * PROBES_PER_SECOND, boot_now());
+    let mut budget = Budget::new(PROBES_PER_SECOND, 2 * PROBES_PER_SECOND);
     loop {
         let (decoded, is_pulse) = tokio::select! {
             pulse = connection.read_pulse() => (wire::decode::<Probe>(&pulse), true),

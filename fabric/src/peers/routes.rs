@@ -14,6 +14,7 @@
 
 use std::collections::BTreeMap;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::PeerConnection;
@@ -24,14 +25,10 @@ const DIRECT_TRIES: u32 = 2;
 pub(super) const RELAYS_PER_TRY: usize = 2;
 /// Delay from opening a relayed connection to the first direct attempt, if there was none before.
 const UPGRADE_SOON: Micros = Micros::from_millis(500);
-/// Shortest interval between direct attempts while a relayed connection is up.
-const UPGRADE_INTERVAL_MIN: Micros = Micros::from_secs(60);
-/// Longest interval between direct attempts while a relayed connection is up.
-const UPGRADE_INTERVAL_MAX: Micros = Micros::from_secs(3_600);
-/// Initial back-off after a member has refused this one.
-const REFUSED_WAIT_MIN: Micros = Micros::from_millis(500);
-/// Maximum back-off after a member has refused this one.
-const REFUSED_WAIT_MAX: Micros = Micros::from_secs(30);
+/// Interval between direct attempts while a relayed connection is up.
+const UPGRADE_INTERVAL: Backoff = Backoff { first: Micros::from_secs(60), max: Micros::from_secs(3_600) };
+/// Back-off after a member has refused this one.
+const REFUSED_WAIT: Backoff = Backoff { first: Micros::from_millis(500), max: Micros::from_secs(30) };
 /// Maximum number of members tracked. An evicted member is tried directly first.
 const MEMBERS_MAX: usize = codeco_membership::MEMBERS_MAX;
 
@@ -112,8 +109,8 @@ impl Routes {
     /// messages.
     pub(super) fn refused(&mut self, now: BootTime, member: MemberId) {
         // The back-off doubles if the previous one ended recently; otherwise it starts afresh.
-        let recent = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_WAIT_MAX);
-        let wait = recent.map_or(REFUSED_WAIT_MIN, |(_, wait)| Micros((wait.0 * 2).min(REFUSED_WAIT_MAX.0)));
+        let recent = self.refused.get(&member).filter(|(until, _)| now.since(*until) < REFUSED_WAIT.max);
+        let wait = recent.map_or(REFUSED_WAIT.first, |(_, wait)| REFUSED_WAIT.after(*wait));
         if self.refused.len() >= MEMBERS_MAX && !self.refused.contains_key(&member) {
             self.refused.clear();
         }
@@ -134,8 +131,8 @@ impl Routes {
         let route = self.route(member);
         route.relay_failures = 0;
         if route.upgrade.is_none() {
-            let wait = if route.direct_failures == 0 { UPGRADE_SOON } else { UPGRADE_INTERVAL_MIN };
-            route.upgrade = Some((now + wait, UPGRADE_INTERVAL_MIN));
+            let wait = if route.direct_failures == 0 { UPGRADE_SOON } else { UPGRADE_INTERVAL.first };
+            route.upgrade = Some((now + wait, UPGRADE_INTERVAL.first));
         }
     }
 
@@ -145,7 +142,7 @@ impl Routes {
         let Some(route) = self.members.get_mut(&member) else { return false };
         let Some((due, interval)) = route.upgrade.filter(|(due, _)| *due <= now) else { return false };
         debug_assert!(due <= now);
-        route.upgrade = Some((now + interval, Micros((interval.0 * 2).min(UPGRADE_INTERVAL_MAX.0))));
+        route.upgrade = Some((now + interval, UPGRADE_INTERVAL.after(interval)));
         true
     }
 
@@ -245,9 +242,9 @@ mod tests {
         }
         assert_eq!(waits, [5, 10, 20, 40, 80, 160, 300, 300], "tenths of a second");
         assert!(!routes.is_backing_off(BootTime(0), RELAYS[0]), "others are dialled");
-        now = now + REFUSED_WAIT_MAX;
+        now = now + REFUSED_WAIT.max;
         routes.refused(now, M);
-        assert_eq!(first_try(&routes, now).since(now), REFUSED_WAIT_MIN);
+        assert_eq!(first_try(&routes, now).since(now), REFUSED_WAIT.first);
     }
 
     #[test]

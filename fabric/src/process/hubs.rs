@@ -10,15 +10,16 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_protocol::backoff::{Backoff, Retries};
+use codeco_protocol::units::Micros;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 /// Timeout of one lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Shortest and longest pause between two lookups of one name.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Pause between two lookups of one name.
+const PAUSE: Backoff = Backoff { first: Micros::from_secs(1), max: Micros::from_secs(30) };
 
 /// The UDP address of a hub as a user gives it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,7 +147,8 @@ impl Hubs {
 }
 
 async fn follow_name(hub: Arc<Hub>, listen: SocketAddr, changes: watch::Sender<()>) {
-    let (name, mut pause) = (hub.given.to_string(), PAUSE_MIN);
+    let name = hub.given.to_string();
+    let mut lookups = Retries::new(PAUSE);
     loop {
         let found = match tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(&name)).await {
             Ok(found) => found.map(Iterator::collect).map_err(|error| error.to_string()),
@@ -163,13 +165,12 @@ async fn follow_name(hub: Arc<Hub>, listen: SocketAddr, changes: watch::Sender<(
             *hub.current.lock() = next;
             changes.send_replace(());
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(lookups.next_wait()).await;
         if hub.current().is_ok() {
             let since = tokio::time::Instant::now();
             hub.dial_failed.notified().await;
-            if since.elapsed() > 2 * PAUSE_MAX {
-                pause = PAUSE_MIN;
+            if since.elapsed() > 2 * PAUSE.max.to_duration() {
+                lookups.reset();
             }
         }
     }

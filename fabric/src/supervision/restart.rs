@@ -16,6 +16,7 @@
 
 use std::collections::VecDeque;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Selects the children that restart when one fails.
@@ -47,17 +48,6 @@ pub struct Intensity {
     pub window: Micros,
 }
 
-/// The wait before a restart: `first`, doubled per failure within the intensity window, at most `max`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backoff {
-    /// Wait before the first restart.
-    pub first: Micros,
-    /// Longest wait, before jitter.
-    pub max: Micros,
-    /// Maximum random addition to the wait, in percent, so that many children do not restart at once.
-    pub jitter_percent: u32,
-}
-
 /// Rules for one child.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
@@ -65,8 +55,10 @@ pub struct Policy {
     pub restart_on: RestartOn,
     /// The limit at which the child is given up.
     pub intensity: Intensity,
-    /// The wait before a restart.
+    /// The wait before a restart, which doubles with each failure within the intensity window.
     pub backoff: Backoff,
+    /// Maximum random addition to the wait, in percent, so that many children do not restart at once.
+    pub jitter_percent: u32,
     /// Delay before a child that was given up is retried. If it fails again within the window, it is given up
     /// at once.
     pub retry_after: Micros,
@@ -79,11 +71,8 @@ impl Default for Policy {
         Self {
             restart_on: RestartOn::AnyExit,
             intensity: Intensity { restarts_max: 5, window: Micros::from_secs(60) },
-            backoff: Backoff {
-                first: Micros::from_millis(50),
-                max: Micros::from_secs(5),
-                jitter_percent: 25,
-            },
+            backoff: Backoff { first: Micros::from_millis(50), max: Micros::from_secs(5) },
+            jitter_percent: 25,
             retry_after: Micros::from_secs(30),
         }
     }
@@ -283,7 +272,7 @@ impl RestartCore {
             actions.push(Action::GiveUp { ticket, children: group, failures, after: policy.retry_after });
         } else {
             self.set_all(&group, ChildState::Waiting(ticket));
-            let after = self.backoff_delay(policy.backoff, failures);
+            let after = self.backoff_delay(policy, failures);
             actions.push(Action::RestartAfter { ticket, children: group, after });
         }
         actions.extend(self.start_next());
@@ -323,10 +312,9 @@ impl RestartCore {
         Some(Action::Start(ChildIndex(index)))
     }
 
-    fn backoff_delay(&mut self, backoff: Backoff, failures: u32) -> Micros {
-        let doublings = failures.saturating_sub(1).min(32);
-        let base = backoff.first.0.saturating_mul(1 << doublings).min(backoff.max.0);
-        let jitter_max = base.saturating_mul(u64::from(backoff.jitter_percent)) / 100;
+    fn backoff_delay(&mut self, policy: Policy, failures: u32) -> Micros {
+        let base = policy.backoff.delay(failures.saturating_sub(1)).0;
+        let jitter_max = base.saturating_mul(u64::from(policy.jitter_percent)) / 100;
         Micros(base.saturating_add(self.rng.u64(0..=jitter_max)))
     }
 }

@@ -1,15 +1,14 @@
 //! An HTTPS client for one identity provider (OpenID Connect Discovery 1.0, section 4).
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_fabric::http::client::{self, Proxy};
 use codeco_protocol::api::is_private_url;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::Value;
 use ureq::Agent;
 use ureq::http::Response;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 /// Timeout of a whole call.
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -46,14 +45,9 @@ impl Provider {
         if roots.is_empty() && issuer.starts_with("https://") {
             return Err(format!("no authority is known for {issuer}: set signIn.ca in the fleet's rules"));
         }
-        let tls = TlsConfig::builder()
-            .root_certs(RootCerts::from(roots.iter().map(|der| Certificate::from_der(der).to_owned())))
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-            .build();
-        let config = Agent::config_builder().tls_config(tls).http_status_as_error(false).max_redirects(0);
         // A proxy would make a call to this machine's own address public.
-        let config = if issuer.starts_with("https://") { config } else { config.proxy(None) };
-        let agent = Agent::new_with_config(config.timeout_global(Some(CALL_MAX)).build());
+        let proxy = if issuer.starts_with("https://") { Proxy::FromEnvironment } else { Proxy::Never };
+        let agent = client::config(CALL_MAX, proxy).tls_config(client::trusting(&roots)).build().new_agent();
         let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
         let metadata = read(&url, agent.get(&url).call())?;
         if metadata["issuer"] != issuer {

@@ -18,6 +18,7 @@ pub mod vivaldi;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Liveness;
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::coordinate::{Coordinate, ERROR_USABLE_PERMILLE, RESOLUTION};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::path::PathSample;
@@ -219,8 +220,8 @@ impl Netma {
         }
         let links = self.links.values().filter(|link| link.state() == LinkState::Up).count();
         // The interval starts at one pace per link, counting 2 to 16 links, and doubles with each report.
-        let first_interval = self.pace.0.saturating_mul(links.clamp(2, 16) as u64);
-        self.next_point = now + Micros(first_interval << self.point_reports.min(16)).min(POINT_EVERY_MAX);
+        let first = Micros(self.pace.0.saturating_mul(links.clamp(2, 16) as u64));
+        self.next_point = now + Backoff { first, max: POINT_EVERY_MAX }.delay(self.point_reports);
         self.point_reports += 1;
         self.reported_point = Some(point);
         Some(point)

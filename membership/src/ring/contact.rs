@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::gossip::{LIST_MAX, Life, Rumor};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
@@ -18,9 +19,8 @@ const DIAL_IN_TURN: Micros = Micros::from_secs(2);
 // In a crowd: the same time, and the pause between a member's dials. All dials at once would starve the lead.
 const CROWDED_DIAL_IN_TURN: Micros = Micros::from_secs(8);
 const CROWDED_DIAL_PAUSE: Micros = Micros::from_secs(1);
-/// Delay between dials of one member; doubles with each failure, up to `REDIAL_MAX`.
-const REDIAL: Micros = Micros::from_millis(500);
-const REDIAL_MAX: Micros = Micros::from_secs(60);
+/// Delay between dials of one member.
+const REDIAL: Backoff = Backoff { first: Micros::from_millis(500), max: Micros::from_secs(60) };
 /// Number of members that a cut-off member dials every `SEARCH_EVERY`.
 const SEARCH: usize = 2;
 const SEARCH_EVERY: Micros = Micros::from_millis(250);
@@ -173,7 +173,7 @@ impl Ring {
             return;
         }
         let edge = self.edges.get_mut(index, now);
-        let wait = Micros((REDIAL.0 << edge.dials.min(8)).min(REDIAL_MAX.0));
+        let wait = REDIAL.delay(edge.dials);
         (edge.next_dial, edge.dialled_at) = (now + wait, None);
         edge.dials = edge.dials.saturating_add(1);
         if is_neighbour {
@@ -530,7 +530,7 @@ impl Ring {
     fn dial_now(&mut self, now: BootTime, index: u32, out: &mut Vec<MembershipOutput>) {
         // Do not dial again until the outcome is reported.
         let edge = self.edges.get_mut(index, now);
-        (edge.next_dial, edge.dialled_at) = (now + REDIAL_MAX, Some(now));
+        (edge.next_dial, edge.dialled_at) = (now + REDIAL.max, Some(now));
         out.push(MembershipOutput::Dial(self.identity(index)));
     }
 

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::splitmix::{GAMMA, mix};
 
 use super::roster::{BitSet, Roster};
 
@@ -257,20 +258,12 @@ impl Search<'_> {
 /// rings' orders are independent.
 fn ring_position(member: MemberId, ring: u64) -> u64 {
     let [high, low] = halves(member);
-    mix(mix(low ^ ring.wrapping_mul(0x9e37_79b9_7f4a_7c15)) ^ high)
+    mix(mix(low ^ ring.wrapping_mul(GAMMA)) ^ high)
 }
 
 #[allow(clippy::cast_possible_truncation)]
 pub(super) fn halves(member: MemberId) -> [u64; 2] {
     [(member.0 >> 64) as u64, member.0 as u64]
-}
-
-/// The SplitMix64 mixing function.
-pub(crate) fn mix(value: u64) -> u64 {
-    let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 #[cfg(test)]

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use codeco_protocol::gossip::Life;
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::splitmix::mix;
 
-use super::graph::{halves, mix};
+use super::graph::halves;
 use super::roster::{BitSet, Roster};
 use crate::Liveness;
 

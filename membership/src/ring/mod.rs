@@ -51,7 +51,6 @@ use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
 use edge::{Edge, Edges};
 use fast_path::{FastPath, FastPathParams, SCANNED_MAX};
-pub(crate) use graph::mix;
 use graph::{Graph, Reachability};
 use health::LocalHealth;
 use members::{Members, counts_as_living, member_hash};

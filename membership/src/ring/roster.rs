@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use codeco_protocol::ids::MemberId;
+use codeco_protocol::splitmix::mix;
 use parking_lot::Mutex;
 
-use super::graph::{Graph, halves, mix};
+use super::graph::{Graph, halves};
 
 /// Number of cached graphs. A few suffice, because members' views differ only briefly.
 const GRAPHS_MAX: usize = 16;

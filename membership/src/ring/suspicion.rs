@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::gossip::{Life, Rumor};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
@@ -24,10 +25,8 @@ const VOTES_PERCENT: usize = 60;
 const WITHDRAW_AFTER: Micros = Micros::from_millis(150);
 /// A member that has refuted a suspicion gets twice the suspicion timeout for this long.
 const REFUTED_FOR: Micros = Micros::from_secs(60);
-/// An observer whose vote was refuted does not vote on that member for this long. Doubles each time, up to
-/// `VOTE_BACKOFF_MAX`.
-const VOTE_BACKOFF: Micros = Micros::from_secs(10);
-const VOTE_BACKOFF_MAX: Micros = Micros::from_secs(300);
+/// An observer whose vote was refuted does not vote on that member for this long.
+const VOTE_BACKOFF: Backoff = Backoff { first: Micros::from_secs(10), max: Micros::from_secs(300) };
 /// All edges are probed at once if there are this many suspects, or `SILENT_ALARM` of our own edges are
 /// silent.
 const SUSPECTS_ALARM: usize = 3;
@@ -231,7 +230,7 @@ impl Ring {
             self.refuted.insert(index, now);
             if let Some(vote) = self.own_votes.get_mut(&index).filter(|_| was_accusing) {
                 // The member is alive, so our link to it is at fault: back off further votes.
-                let back_off = Micros((vote.back_off.0 * 2).clamp(VOTE_BACKOFF.0, VOTE_BACKOFF_MAX.0));
+                let back_off = VOTE_BACKOFF.after(vote.back_off);
                 *vote = OwnVote {
                     active: false,
                     number: vote.number,

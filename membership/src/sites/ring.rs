@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use codeco_protocol::ids::ClusterName;
-
-use crate::ring::mix;
+use codeco_protocol::splitmix::mix;
 
 /// A cluster's place on the ring; the name breaks ties.
 pub(super) type Place = (u64, ClusterName);

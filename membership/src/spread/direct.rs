@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use codeco_protocol::gossip::{AppFact, Fact};
 use codeco_protocol::ids::MemberId;
-
-use crate::ring::mix;
+use codeco_protocol::splitmix::mix;
 
 /// Maximum number of direct facts of one member.
 pub const DIRECT_FACTS_MAX: usize = 65_536;

@@ -3,8 +3,9 @@
 //! Every member of the cluster receives, verifies and forwards each change. A busy cluster, such as one that
 //! is starting or electing a lead, must not spend all its time on that. So the larger the cluster, the less
 //! often a member sends an update, and each update carries all changes since the previous one. Short bursts
-//! go out at once (the generic cell rate algorithm, ITU-T I.371).
+//! go out at once.
 
+use codeco_protocol::token_bucket::{Rate, TokenBucket};
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Average interval between updates, per member of the cluster. All members together then send at most twenty
@@ -21,9 +22,7 @@ const BURST_MAX: u64 = 8;
 /// Rate limiter for the updates of a member's own facts.
 #[derive(Debug, Default)]
 pub struct Pacing {
-    /// The end of the time used up by updates. Each update uses one period, starting here or at the present,
-    /// whichever is later.
-    spent_until: BootTime,
+    bucket: TokenBucket,
 }
 
 impl Pacing {
@@ -31,27 +30,21 @@ impl Pacing {
     /// as sent.
     pub fn due(&mut self, now: BootTime, members: usize) -> BootTime {
         let members = u64::try_from(members).unwrap_or(u64::MAX).max(1);
-        self.spend(now, members, (BURST_OF_ALL / members).clamp(1, BURST_MAX))
+        let rate = Rate::every(period(members), (BURST_OF_ALL / members).clamp(1, BURST_MAX));
+        let due = now + self.bucket.wait_for(now, rate, 1);
+        self.bucket.take(now, rate, 1);
+        due
     }
 
     /// Returns `true` if an urgent change may be sent now, and counts it as sent in that case.
     pub fn try_send_urgent(&mut self, now: BootTime, members: usize) -> bool {
-        let before = self.spent_until;
-        let is_allowed = self.spend(now, u64::try_from(members).unwrap_or(u64::MAX).max(1), BURST_MAX) == now;
-        if !is_allowed {
-            self.spent_until = before;
-        }
-        is_allowed
+        let members = u64::try_from(members).unwrap_or(u64::MAX).max(1);
+        self.bucket.try_take(now, Rate::every(period(members), BURST_MAX), 1)
     }
+}
 
-    /// Counts one update. Returns its send time, which is up to `burst - 1` periods ahead of the steady rate.
-    fn spend(&mut self, now: BootTime, members: u64, burst: u64) -> BootTime {
-        let period = PER_MEMBER.0.saturating_mul(members).min(PERIOD_MAX.0);
-        let allowance = period.saturating_mul(burst - 1);
-        let start = self.spent_until.max(now);
-        self.spent_until = start + Micros(period);
-        BootTime(start.0.saturating_sub(allowance)).max(now)
-    }
+fn period(members: u64) -> Micros {
+    Micros(PER_MEMBER.0.saturating_mul(members)).min(PERIOD_MAX)
 }
 
 #[cfg(test)]

@@ -3,11 +3,13 @@
 
 use std::time::{Duration, Instant};
 
+use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::journal::JournalError;
+use codeco_protocol::units::Micros;
 use codeco_transport::identity::{
     Credentials, CredentialsError, JoinRefusalCode, KeyError, MemberKey, TrustClock,
 };
-use codeco_transport::{Backoff, BackoffBounds, JoinConfig, JoinError, join_or_found};
+use codeco_transport::{JoinConfig, JoinError, join_or_found};
 
 use super::options::{AgentConfig, JOIN_DEADLINE};
 
@@ -104,8 +106,7 @@ async fn join(
     key: &MemberKey,
 ) -> Result<(Credentials, bool), EnrolError> {
     let began = Instant::now();
-    let bounds = BackoffBounds { first: Duration::from_millis(100), max: Duration::from_secs(2) };
-    let mut backoff = Backoff::new(bounds);
+    let mut backoff = Retries::new(Backoff { first: Micros::from_millis(100), max: Micros::from_secs(2) });
     let mut rng = fastrand::Rng::new();
     let mut last_error = None;
     let mut has_silent_hub = false;
@@ -150,6 +151,6 @@ async fn join(
                 config.hubs.unresolved().pop().map(|(name, why)| EnrolError::HubName { name, why });
             return Err(last_error.map(EnrolError::Join).or(unresolved).unwrap_or(EnrolError::NoHub));
         }
-        tokio::time::sleep(backoff.next_wait(&mut rng)).await;
+        tokio::time::sleep(backoff.next_random_wait(&mut rng)).await;
     }
 }

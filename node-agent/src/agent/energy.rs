@@ -3,7 +3,7 @@
 //! energy metrics), RAPL (the CPU's energy counters), or a curve that estimates power from the load.
 
 use std::fs::File;
-use std::io::{BufReader, Read as _, Write as _};
+use std::io::{BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,11 @@ use codeco_actors::mdm::energy::{
 use codeco_actors::pdlc::sampler::Sampler;
 use codeco_fabric::clock::{boot_now, wall_now};
 use codeco_fabric::cores::shell::CoreMessage;
+use codeco_fabric::http::client::{self, Proxy};
 use codeco_fabric::process::{ConfigError, Member, Metric, catalog, periodic_child};
 use codeco_fabric::supervision::{ChildSpec, Policy};
 use codeco_placement::ledger::LedgerInput;
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::gossip::{AccountsFact, AppEnergy, EnergyFact, EnergySource, Fact, FactKey};
 use codeco_protocol::units::{BootTime, Micros, MilliCpu, MilliWatts};
 use codeco_protocol::wire::{self, WireMessage as _};
@@ -138,12 +140,8 @@ impl EnergyReader {
             .zip(config.energy.kepler_port)
             .map(|(runtime, port)| KeplerAddress::Pod(runtime, port));
         if let Some(address) = config.energy.kepler.clone().map(KeplerAddress::Url).or(pod) {
-            let agent = ureq::Agent::config_builder()
-                .timeout_global(Some(KEPLER_DEADLINE))
-                // Kepler runs on this node, so no proxy is needed.
-                .proxy(None)
-                .max_redirects(0)
-                .build();
+            // Kepler runs on this node, so no proxy is needed.
+            let agent = client::config(KEPLER_DEADLINE, Proxy::Never).http_status_as_error(true).build();
             return Self::Kepler(agent.new_agent(), address);
         }
         let registers = match &config.energy.rapl {
@@ -348,7 +346,8 @@ impl Energy {
         Ok(Some(Reading { at, source, node, pods, replicas, capacity }))
     }
 
-    /// Saves the accounts atomically, at most once per `SAVE_EVERY`.
+    /// Saves the accounts atomically, at most once per `SAVE_EVERY`. They are not synced, because readers
+    /// of the state would wait for the disk.
     fn save(&self, state: &mut State, now: BootTime) {
         if state.saved_at.is_some_and(|saved| now.since(saved) < SAVE_EVERY) {
             return;
@@ -365,10 +364,9 @@ impl Energy {
             ),
         ];
         for (path, bytes) in files {
-            let temporary = path.with_extension("new");
             let written = bytes.and_then(|bytes| {
-                let written = File::create(&temporary).and_then(|mut file| file.write_all(&bytes));
-                written.and_then(|()| std::fs::rename(&temporary, &path)).map_err(|e| e.to_string())
+                atomic_file::replace(&path, &bytes, atomic_file::ORDINARY, Durability::Unsynced)
+                    .map_err(|e| e.to_string())
             });
             if let Err(why) = written {
                 tracing::warn!(path = %path.display(), %why, "energy accounts could not be saved");

@@ -7,20 +7,20 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use codeco_fabric::evidence::NewEvent;
 use codeco_fabric::process::{IdentityState, Member, TrustUpdater};
 use codeco_protocol::api::EventType;
+use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
-use codeco_protocol::units::WallTime;
+use codeco_protocol::units::{Micros, WallTime};
 use codeco_transport::identity::{
     ClockFile, Credentials, CredentialsError, ExpectedPeer, FileError, KeyError, LocalIssuer,
     LocalIssuerError, MemberKey, RenewGrant, RenewHandler, RenewRequest, RenewRequester, TlsError, Trust,
     TrustClock, TrustStoreError,
 };
-use codeco_transport::{Backoff, BackoffBounds};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
@@ -72,7 +72,7 @@ struct State {
     issuer: Option<Arc<LocalIssuer>>,
     renewals: u32,
     renewed_at: Option<WallTime>,
-    backoff: Backoff,
+    backoff: Retries,
     next_attempt: Instant,
     failure_reported: bool,
     clock_warning_reported: bool,
@@ -116,12 +116,11 @@ impl Renewals {
         // certificate's start of validity.
         clock.raise_floor(credentials.validity().not_before);
         let issuer = LocalIssuer::load(&config.state.join(ISSUER_FILE))?.map(Arc::new);
-        let bounds = BackoffBounds { first: Duration::from_secs(1), max: Duration::from_secs(60) };
         let state = State {
             issuer,
             renewals: 0,
             renewed_at: None,
-            backoff: Backoff::new(bounds),
+            backoff: Retries::new(Backoff { first: Micros::from_secs(1), max: Micros::from_secs(60) }),
             next_attempt: Instant::now(),
             failure_reported: false,
             clock_warning_reported: false,
@@ -314,7 +313,7 @@ impl Renewals {
 
     fn back_off(&self) {
         let mut state = self.state();
-        let wait = state.backoff.next_wait(&mut fastrand::Rng::new());
+        let wait = state.backoff.next_random_wait(&mut fastrand::Rng::new());
         state.next_attempt = Instant::now() + wait;
     }
 

@@ -17,6 +17,7 @@ use codeco_placement::election::electorate::Electorate;
 use codeco_placement::facts::{gossiped_electorate, gossiped_term};
 use codeco_placement::ledger::{Ledger, LedgerInput};
 use codeco_protocol::api::EventType;
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId, NodeName};
 use codeco_protocol::token::Term;
 use futures::FutureExt as _;
@@ -178,12 +179,12 @@ impl LinksObserver for AgentWatcher {
     }
 
     fn on_peer_addresses(&self, peers: Vec<SocketAddr>) {
-        // The file only speeds up the next start, so errors are ignored.
-        if let Ok(text) = serde_json::to_string(&peers) {
-            let temporary = self.peers_file.with_extension("new");
-            if std::fs::write(&temporary, text).is_ok() {
-                let _ = std::fs::rename(&temporary, &self.peers_file);
-            }
+        let Ok(text) = serde_json::to_vec(&peers) else { return };
+        // The file only speeds up the next start, so it is worth neither a sync nor a warning.
+        if let Err(error) =
+            atomic_file::replace(&self.peers_file, &text, atomic_file::ORDINARY, Durability::Unsynced)
+        {
+            tracing::debug!(%error, "the addresses of peers are not saved");
         }
     }
 }

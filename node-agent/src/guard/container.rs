@@ -7,6 +7,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::io::Errno;
 use rustix::process::{self, Pid, PidfdFlags, WaitOptions, pidfd_open, pidfd_send_signal, waitpid};
@@ -19,9 +20,8 @@ use super::{checkpoint_files, procfs};
 use crate::replica::Exit;
 use crate::replica::supervisor::{Signal, Slot};
 
-/// Initial and maximum interval between checks that an exited container has no processes left.
-const CHECK_INTERVAL_MIN: Micros = Micros::from_millis(1);
-const CHECK_INTERVAL_MAX: Micros = Micros::from_millis(100);
+/// Interval between checks that an exited container has no processes left.
+const CHECK_INTERVAL: Backoff = Backoff { first: Micros::from_millis(1), max: Micros::from_millis(100) };
 
 /// A container, supervised through its init process.
 #[derive(Debug)]
@@ -148,7 +148,7 @@ impl Container {
         }
         // An init exits successfully only after all its descendants are gone.
         self.has_orphans = !exit.success();
-        self.draining = Some((now, CHECK_INTERVAL_MIN));
+        self.draining = Some((now, CHECK_INTERVAL.first));
         self.checkpoint_saver = self.checkpoint.take().and_then(checkpoint_files::commit_in_background);
     }
 
@@ -165,7 +165,7 @@ impl Container {
                 let _ = waitpid(Some(pid), WaitOptions::NOHANG);
             }
         }
-        self.draining = Some((now + interval, Micros(interval.0 * 2).min(CHECK_INTERVAL_MAX)));
+        self.draining = Some((now + interval, CHECK_INTERVAL.after(interval)));
         !self.has_orphans && self.checkpoint_saver.as_ref().is_none_or(JoinHandle::is_finished)
     }
 }

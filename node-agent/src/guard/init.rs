@@ -14,10 +14,10 @@ use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::process::{ExitCode, Stdio};
-use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::units::{BootTime, Micros};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -41,8 +41,8 @@ pub(super) const ARGUMENT: &str = "--init";
 const LEASE_SLACK: Micros = Micros::from_millis(20);
 /// Interval for reaping exited orphans.
 const REAP_PAUSE: Micros = Micros::from_secs(2);
-/// Maximum pause between rounds of killing.
-const KILL_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// Pause between rounds of killing.
+const KILL_PAUSE: Backoff = Backoff { first: Micros::from_millis(1), max: Micros::from_millis(200) };
 /// `__WNOTHREAD` of wait(2): leaves the children of probes to be reaped by their own threads.
 const WAIT_OWN_THREAD_ONLY: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
 
@@ -262,12 +262,11 @@ impl Init {
     /// confirmation of the stop.
     fn kill_all(&mut self) {
         self.signal(Signal::KILL);
-        let mut pause = Duration::from_millis(1);
+        let mut rounds = Retries::new(KILL_PAUSE);
         // `|` evaluates both sides, in this order: a probe may spawn a child after the last one was reaped.
         while self.probes.may_spawn() | self.reap(WaitOptions::empty()) {
             procfs::kill_descendants(&[]);
-            std::thread::sleep(pause);
-            pause = (pause * 2).min(KILL_PAUSE_MAX);
+            std::thread::sleep(rounds.next_wait());
         }
     }
 

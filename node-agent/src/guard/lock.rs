@@ -2,10 +2,11 @@
 //! descendants carry in their environment, so that they can be found.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
+use codeco_protocol::atomic_file::{self, Durability};
 use uuid::Uuid;
 
 const LOCK_FILE: &str = "guard.lock";
@@ -50,18 +51,15 @@ pub(super) fn mark(folder: &Path) -> Result<Uuid, LockError> {
         Ok(text) => text.trim().parse().map_err(|_| LockError::Mark { file: file.display().to_string() }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let mark = Uuid::new_v4();
-            write_durably(folder, &file, &mark.to_string()).map_err(failed)?;
+            atomic_file::replace(
+                &file,
+                mark.to_string().as_bytes(),
+                atomic_file::PRIVATE,
+                Durability::Synced,
+            )
+            .map_err(|error| failed(error.into()))?;
             Ok(mark)
         }
         Err(error) => Err(failed(error)),
     }
-}
-
-fn write_durably(folder: &Path, file: &Path, text: &str) -> io::Result<()> {
-    let temporary = file.with_extension("new");
-    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    out.write_all(text.as_bytes())?;
-    out.sync_all()?;
-    fs::rename(&temporary, file)?;
-    File::open(folder)?.sync_all()
 }

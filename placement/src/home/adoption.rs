@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
+use codeco_protocol::splitmix;
 use codeco_protocol::token::{Epoch, MandateId};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::wire;
@@ -45,17 +46,14 @@ impl AdoptionPolicy {
     }
 }
 
-/// Returns a member's rendezvous weight for an application (SplitMix64's mixing, Steele et al., OOPSLA 2014).
+/// Returns a member's rendezvous weight for an application.
 pub(super) fn weight(app: AppUid, member: MemberId) -> u64 {
     let mut mixed = 0_u64;
     for part in [app.0, member.0] {
         for half in
             [u64::try_from(part >> 64).unwrap_or(0), u64::try_from(part & u128::from(u64::MAX)).unwrap_or(0)]
         {
-            mixed = (mixed ^ half).wrapping_add(0x9e37_79b9_7f4a_7c15);
-            mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            mixed ^= mixed >> 31;
+            mixed = splitmix::mix(mixed ^ half);
         }
     }
     mixed

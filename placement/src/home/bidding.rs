@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use codeco_protocol::api::REPLICAS_PER_APP_MAX;
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::demands::{Priority, SpreadPreference};
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId, ServiceName};
 use codeco_protocol::messages::{BidLine, ControlMessage, Demand, FilterReason};
@@ -315,7 +316,7 @@ impl Home {
         entry.roll_call_done |= ends_roll_call;
         let Some(cluster) = chosen.and_then(|name| ClusterName::new(name).ok()) else {
             let reason = feasibility::explain(&demand.resources, &reasons);
-            entry.retry_delay = Micros(entry.retry_delay.0 * 2).clamp(RETRY_FIRST, retry_max);
+            entry.retry_delay = Backoff { first: RETRY_FIRST, max: retry_max }.after(entry.retry_delay);
             entry.next_try = now + entry.retry_delay;
             // Compare only the kinds of reasons, so that changing ages and amounts cause no new event.
             let kinds = feasibility::reason_kinds(&reasons);

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{AppContext, Demand};
 use codeco_protocol::units::{BootTime, Micros};
@@ -17,9 +18,8 @@ use super::constraints::NodeRequest;
 const REQUESTED_FOR_MIN: Micros = Micros::from_secs(3);
 /// A demand that is not repeated for this long has been placed or withdrawn.
 const DEMAND_TTL: Micros = Micros::from_secs(5);
-/// Delay before the search for room is repeated. It doubles each time, up to `DOUBLINGS_MAX` times.
-const RETRY_DELAY: Micros = Micros::from_secs(15);
-const DOUBLINGS_MAX: u32 = 5;
+/// Delay before the search for room is repeated.
+const RETRY_DELAY: Backoff = Backoff::with_doublings(Micros::from_secs(15), 5);
 /// A demand may preempt other copies (have them stopped or moved in its favour) only if it was repeated
 /// within this time.
 const PREEMPTION_DEMAND_TTL: Micros = Micros::from_secs(2);
@@ -112,7 +112,7 @@ impl UnmetDemands {
     /// the same replica do not retry at the same time.
     pub(super) fn mark_tried(&mut self, now: BootTime, offset: Micros) {
         for unmet in self.0.values_mut().filter(|unmet| unmet.is_due(now)) {
-            unmet.due = now + Micros(RETRY_DELAY.0 << unmet.tries.min(DOUBLINGS_MAX)) + offset;
+            unmet.due = now + RETRY_DELAY.delay(unmet.tries) + offset;
             unmet.tries += 1;
         }
     }
@@ -170,7 +170,7 @@ mod tests {
                 is_due
             })
             .collect();
-        // The first search is due after `REQUESTED_FOR_MIN`, the second `RETRY_DELAY` later; the third would
+        // The first search is due after `REQUESTED_FOR_MIN`, the second `RETRY_DELAY.first` later; the third would
         // come after the 40 seconds.
         assert_eq!(due, [3, 18]);
         assert_eq!(unmet.due(second(100)).count(), 0, "nobody wants it any more");

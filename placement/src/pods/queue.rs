@@ -4,14 +4,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::units::{BootTime, Micros};
 
 use super::spec::PodSpec;
 
-/// Initial back-off of an unschedulable pod; doubles with each failure.
-const BACKOFF_FIRST: Micros = Micros::from_secs(1);
-/// Maximum back-off.
-const BACKOFF_MAX: Micros = Micros::from_secs(10);
+/// Back-off of an unschedulable pod.
+const BACKOFF: Backoff = Backoff { first: Micros::from_secs(1), max: Micros::from_secs(10) };
 /// Time after which an unschedulable pod is retried even if nothing in the cluster has changed.
 const RETRY_IF_UNCHANGED: Micros = Micros::from_secs(300);
 
@@ -105,7 +104,7 @@ impl Queue {
     fn back_off(&mut self, uid: &str, now: BootTime, retry_if_unchanged: Micros) {
         let Some(entry) = self.pods.get_mut(uid).filter(|entry| entry.backoff.is_none()) else { return };
         self.ready.remove(&(Reverse(entry.pod.priority), entry.arrived, uid.to_owned()));
-        let pause = Micros(BACKOFF_FIRST.0 << entry.refusals.min(10)).min(BACKOFF_MAX);
+        let pause = BACKOFF.delay(entry.refusals);
         entry.refusals += 1;
         let times = RetryTimes { if_changed: now + pause, if_unchanged: now + retry_if_unchanged.max(pause) };
         entry.backoff = Some(times);

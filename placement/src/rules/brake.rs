@@ -10,6 +10,7 @@
 //! Small groups are exempt: with two members there is no way to know which one was cut off, and a small
 //! cluster must still fail over.
 
+use codeco_protocol::token_bucket::{Rate, TokenBucket};
 use codeco_protocol::units::{BootTime, Micros};
 
 /// Minimum number of members for the brake to apply.
@@ -114,18 +115,16 @@ pub const STEP_BURST: u64 = 32;
 /// Time to earn one more step.
 pub const STEP_PERIOD: Micros = Micros::from_millis(125);
 
-/// Bounds the rate of destructive steps: [`STEP_BURST`] at once, then one every [`STEP_PERIOD`] (the generic
-/// cell rate algorithm, ITU-T I.371).
+/// Bounds the rate of destructive steps: [`STEP_BURST`] at once, then one every [`STEP_PERIOD`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StepLimiter {
-    /// The time at which the full burst is available again.
-    refilled_at: BootTime,
+    bucket: TokenBucket,
 }
 
 impl StepLimiter {
     /// Consumes one step. Returns `false` if none is available now.
     pub fn try_step(&mut self, now: BootTime) -> bool {
-        self.try_acquire(now, STEP_BURST, STEP_PERIOD)
+        self.bucket.try_take(now, Rate::every(STEP_PERIOD, STEP_BURST), 1)
     }
 
     /// Consumes one step under a limit of `per_second` steps in any second, half of which may come in a
@@ -133,18 +132,8 @@ impl StepLimiter {
     pub fn try_step_within(&mut self, now: BootTime, per_second: u64) -> bool {
         let burst = (per_second / 2).max(1);
         // The rest of the second's steps, after the burst, are spread evenly.
-        self.try_acquire(now, burst, Micros(Micros::from_secs(1).0.div_ceil(per_second.max(2) - burst)))
-    }
-
-    fn try_acquire(&mut self, now: BootTime, burst: u64, period: Micros) -> bool {
-        let refilled_at = self.refilled_at.max(now);
-        // Each step postpones the refill by one period, so this distance counts the steps of the burst that
-        // are used up.
-        if refilled_at.since(now).0 > period.0 * (burst - 1) {
-            return false;
-        }
-        self.refilled_at = refilled_at + period;
-        true
+        let period = Micros(Micros::from_secs(1).0.div_ceil(per_second.max(2) - burst));
+        self.bucket.try_take(now, Rate::every(period, burst), 1)
     }
 }
 

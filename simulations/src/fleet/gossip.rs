@@ -6,16 +6,17 @@
 
 use codeco_membership::spread::sender::{GossipSource as _, Outgoing};
 use codeco_membership::{DisconnectReason, MembershipInput, StateError};
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::gossip::{Fact, FactKey, GossipMessage};
+use codeco_protocol::units::Micros;
 
 use super::planted::PlantedDefect;
 use super::process::Link;
 use super::world::{Event, World};
 use crate::engine::invariant::{Invariant, Violation};
 
-/// Initial and maximum delay, in microseconds, before resending data that hit a network cut. The delay
-/// doubles each time.
-const RESEND: (u64, u64) = (60_000, 1_000_000);
+/// Delay before resending data that hit a network cut.
+const RESEND: Backoff = Backoff { first: Micros::from_millis(60), max: Micros::from_secs(1) };
 /// Delay before changed addresses wake the gossip senders: the least, and that for each connection. A hub
 /// takes about this long to wake them all.
 const HINTS_DELAY: (u64, u64) = (1_000, 50);
@@ -138,7 +139,7 @@ impl World {
         if !passes || connection.blocked_until > now || number != connection.received {
             // The message is resent until the connection is given up. Later messages wait behind it.
             if connection.blocked_until <= now && !passes {
-                connection.resend = (2 * connection.resend).clamp(RESEND.0, RESEND.1);
+                connection.resend = RESEND.after(Micros(connection.resend)).0;
                 connection.blocked_until = now + connection.resend;
             }
             let when = if connection.blocked_until > now { connection.blocked_until } else { now + 1_000 };

@@ -5,6 +5,7 @@
 
 use codeco_membership::spread::sender::{GossipSender, Outgoing};
 use codeco_membership::{DisconnectReason, Liveness, MembershipInput, MembershipOutput};
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::gossip::Probe;
 use codeco_protocol::ids::Identity;
 use codeco_protocol::units::Micros;
@@ -21,8 +22,8 @@ use crate::engine::probes::{ProbeLane, RESET_DELAY};
 const DIAL_TIMEOUT: u64 = 5_000_000;
 /// Delay before the first handshake packet is resent.
 const FIRST_RETRY: u64 = 1_000_000;
-/// Initial and maximum back-off between dials of one member.
-const DIAL_PAUSE: (u64, u64) = (100_000, 5_000_000);
+/// Back-off between dials of one member.
+const DIAL_PAUSE: Backoff = Backoff { first: Micros::from_millis(100), max: Micros::from_secs(5) };
 /// Delay before a process reacts to changed views, so that changes are batched.
 const RECONCILE_DELAY: u64 = 50_000;
 /// Shortest interval between reconciliations for each connection, because one visits them all.
@@ -284,7 +285,7 @@ impl World {
             dial.dialling = false;
             dial.failures += 1;
             // Exponential back-off; the second half of the pause is random.
-            let pause = (DIAL_PAUSE.0 << dial.failures.min(10)).min(DIAL_PAUSE.1);
+            let pause = DIAL_PAUSE.delay(dial.failures).0;
             dial.next = now + pause / 2 + self.rng.u64(0..pause / 2 + 1);
             let next = dial.next;
             self.schedule_reconcile(host, next);

@@ -1,5 +1,8 @@
 //! The simulated network between machines: reachability, delay and loss. Times are in microseconds.
 
+use codeco_protocol::backoff::Backoff;
+use codeco_protocol::units::Micros;
+
 use super::scenario::NetShape;
 
 /// A set of machine indices, as a bit set.
@@ -47,10 +50,8 @@ pub(crate) struct Net {
 }
 
 pub(crate) const MILLION: u32 = 1_000_000;
-/// Delay before a lost packet is resent. It doubles with each loss.
-const RESEND: u64 = 60_000;
-/// Maximum number of doublings.
-const DOUBLINGS_MAX: u32 = 4;
+/// Delay before a lost packet is resent.
+const RESEND: Backoff = Backoff::with_doublings(Micros::from_millis(60), 4);
 /// A batch of control messages is dropped if resending makes it take longer than this.
 pub(super) const CALL_TIMEOUT: u64 = 1_000_000;
 
@@ -124,10 +125,11 @@ impl Net {
 
     /// Draws the delay of stream data, which is resent until it arrives.
     pub(crate) fn stream_delay(&self, from: usize, to: usize, rng: &mut fastrand::Rng) -> u64 {
-        let (mut total, mut resend_delay) = (self.delay(from, to, rng), RESEND);
+        let mut total = self.delay(from, to, rng);
+        let mut resend_delay = RESEND.first;
         while self.loses(rng) {
-            total += resend_delay;
-            resend_delay = (resend_delay * 2).min(RESEND << DOUBLINGS_MAX);
+            total += resend_delay.0;
+            resend_delay = RESEND.after(resend_delay);
         }
         total
     }

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use codeco_protocol::atomic_file::{self, Durability};
+
 use super::tools::NamespaceGuard;
 use super::{Lab, Place, Process};
 use crate::fleet::kill;
@@ -176,11 +178,12 @@ fn prepare(
     Ok(())
 }
 
-/// Writes the clock offset to a temporary file and renames it, so that readers never see a partial value.
+/// Replaces the clock offset atomically, so that readers never see a partial value.
 fn write_clock(clock_folder: &Path, agent: usize, by_seconds: i64) -> Result<(), TestError> {
-    let (path, temporary) = (clock_folder.join(agent.to_string()), clock_folder.join(format!("{agent}.new")));
-    fs::write(&temporary, format!("{by_seconds:+}\n")).map_err(TestError::file(&temporary))?;
-    fs::rename(&temporary, &path).map_err(TestError::file(&path))
+    let path = clock_folder.join(agent.to_string());
+    let offset = format!("{by_seconds:+}\n");
+    atomic_file::replace(&path, offset.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced)
+        .map_err(|error| TestError::file(&path)(error.source))
 }
 
 /// Path of libfaketime, which gives a process its own wall clock, if it is installed.

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use codeco_console::kubernetes::{Cluster, KubernetesComponent, merged_kubeconfig};
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_tests::kubernetes;
 use serde_json::{Value, json};
 
@@ -67,10 +68,7 @@ fn commands(text: &str) -> String {
 
 /// Writes an executable file atomically.
 fn write_program(path: &Path, text: &str) {
-    let draft = path.with_extension("new");
-    std::fs::write(&draft, text).unwrap();
-    std::fs::set_permissions(&draft, std::fs::Permissions::from_mode(0o700)).unwrap();
-    std::fs::rename(draft, path).unwrap();
+    atomic_file::replace(path, text.as_bytes(), 0o700, Durability::Unsynced).unwrap();
 }
 
 /// Stands in for the kubelets: runs the program of each CODECO pod for as long as the pod exists.

@@ -1,9 +1,11 @@
 //! Atomic, durable reads and writes of files that only their owner may access.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use codeco_protocol::atomic_file::{self, Durability, ReplaceError};
 
 /// Error from reading or writing a file. After a failed write, the old file is intact.
 #[derive(Debug, thiserror::Error)]
@@ -50,30 +52,8 @@ impl FileError {
 /// # Errors
 /// [`FileError::Io`]; the old file is still there, unless only the folder could not be synced.
 pub fn write_private(path: &Path, content: &[u8]) -> Result<(), FileError> {
-    // `failed(action)` converts an I/O error during that action.
-    let failed = |action| move |source: io::Error| FileError::Io { action, path: path.to_owned(), source };
-    let name = path.file_name().ok_or_else(|| failed("name")(io::ErrorKind::InvalidInput.into()))?;
-    let folder = match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
-        _ => Path::new("."),
-    };
-    let temporary = folder.join(format!(".{}.new", name.to_string_lossy()));
-    // Remove any leftover from a crash. `create_new` below then never follows a planted symlink.
-    match std::fs::remove_file(&temporary) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(failed("replace")(e)),
-        _ => {}
-    }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temporary)
-        .map_err(failed("create"))?;
-    file.write_all(content).map_err(failed("write"))?;
-    file.sync_all().map_err(failed("sync"))?;
-    drop(file);
-    std::fs::rename(&temporary, path).map_err(failed("rename into place"))?;
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("sync the folder of"))
+    atomic_file::replace(path, content, atomic_file::PRIVATE, Durability::Synced)
+        .map_err(|ReplaceError { action, path, source }| FileError::Io { action, path, source })
 }
 
 /// Reads a file of at most `len_max` bytes that only its owner may access.

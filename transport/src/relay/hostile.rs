@@ -35,7 +35,7 @@ pub fn relayed(datagrams: &[(u8, &[u8])]) -> usize {
             receive_tag: [member; 8],
             relays: member == 2,
         };
-        table.admit(BootTime(0), MemberId(u128::from(member)), neighbour);
+        table.admit(MemberId(u128::from(member)), neighbour);
     }
     let mut accepted = 0;
     for (index, (from, datagram)) in (0_u64..).zip(datagrams) {

@@ -168,8 +168,7 @@ impl Relaying {
             receive_tag,
             relays,
         };
-        let (now, member) = (self.now(), connection.identity().id);
-        self.table().admit(now, member, neighbour);
+        self.table().admit(connection.identity().id, neighbour);
     }
 
     /// Removes an admitted connection that has ended.

@@ -217,7 +217,7 @@ impl Table {
     }
 
     /// Adds or updates a neighbour after it connects, moves or becomes a relay. Its budgets are preserved.
-    pub(super) fn admit(&mut self, now: BootTime, member: MemberId, neighbour: Neighbour) {
+    pub(super) fn admit(&mut self, member: MemberId, neighbour: Neighbour) {
         if member == self.own || is_virtual(neighbour.address) {
             return;
         }
@@ -234,7 +234,7 @@ impl Table {
             None => {
                 let retained = self.retained_budgets.remove(&member);
                 let (send_budget, receive_budget) =
-                    retained.unwrap_or_else(|| (Budget::new(now), Budget::new(now)));
+                    retained.unwrap_or_else(|| (Budget::new(), Budget::new()));
                 let entry = NeighbourEntry { neighbour, send_budget, receive_budget, trunk_budget: None };
                 self.neighbours.insert(member, entry);
             }
@@ -375,15 +375,14 @@ impl Table {
             Kind::To | Kind::TrunkTo if !self.serves => Err(RelayDrop::NotServing),
             Kind::TrunkTo => {
                 let (rate, len) = (self.trunk_rate, datagram.len());
-                let own =
-                    sender_entry.trunk_budget.get_or_insert_with(|| Budget::for_trunks(rate, now).into());
+                let own = sender_entry.trunk_budget.get_or_insert_with(|| Budget::for_trunks(rate).into());
                 let rate_of_all = rate.saturating_mul(TRUNK_RATES_MAX);
-                let all = self.trunks_budget.get_or_insert_with(|| Budget::for_trunks(rate_of_all, now));
+                let all = self.trunks_budget.get_or_insert_with(|| Budget::for_trunks(rate_of_all));
                 if !own.allows(now, len) || !all.allows(now, len) {
                     return Err(RelayDrop::OverRate);
                 }
-                own.charge(len);
-                all.charge(len);
+                own.charge(now, len);
+                all.charge(now, len);
                 let receiver = self.neighbours.get(&frame.member).filter(|_| frame.member != sender);
                 let Neighbour { address, source, send_tag, .. } =
                     receiver.ok_or(RelayDrop::UnknownDestination)?.neighbour;
@@ -395,7 +394,7 @@ impl Table {
                     return Err(RelayDrop::OverBudget);
                 }
                 // Charge the sender even if the packet cannot be forwarded.
-                sender_entry.send_budget.charge(datagram.len());
+                sender_entry.send_budget.charge(now, datagram.len());
                 if frame.member == sender {
                     return Err(RelayDrop::UnknownDestination);
                 }
@@ -404,7 +403,7 @@ impl Table {
                 if !receiver_entry.receive_budget.allows(now, datagram.len()) {
                     return Err(RelayDrop::OverBudget);
                 }
-                receiver_entry.receive_budget.charge(datagram.len());
+                receiver_entry.receive_budget.charge(now, datagram.len());
                 let Neighbour { address, source, send_tag, .. } = receiver_entry.neighbour;
                 Ok(Incoming::Forward(Hop {
                     to: address,
@@ -451,7 +450,7 @@ mod tests {
     /// Returns the table of a member that uses `RELAY`.
     fn client_table(own: MemberId) -> Table {
         let mut table = Table::new(own, own.0);
-        table.admit(NOW, RELAY, neighbour(own, RELAY));
+        table.admit(RELAY, neighbour(own, RELAY));
         table
     }
 
@@ -459,7 +458,7 @@ mod tests {
         let mut table = Table::new(RELAY, 1);
         table.set_serves(true);
         for member in [A, B] {
-            table.admit(NOW, member, neighbour(RELAY, member));
+            table.admit(member, neighbour(RELAY, member));
         }
         table
     }
@@ -515,7 +514,7 @@ mod tests {
     fn member_that_moves_is_known_at_its_new_address_only() {
         let mut relay = relay();
         let moved = SocketAddr::from(([203, 0, 113, 5], 1));
-        relay.admit(NOW, A, Neighbour { address: moved, ..neighbour(RELAY, A) });
+        relay.admit(A, Neighbour { address: moved, ..neighbour(RELAY, A) });
         let good = packet(&header(Kind::To, tag(A, RELAY), B));
         assert_eq!(relay.incoming(NOW, address_of(A), &good), Err(RelayDrop::UnknownSender));
         assert!(relay.incoming(NOW, moved, &good).is_ok());
@@ -524,7 +523,7 @@ mod tests {
     #[test]
     fn budgets_are_per_member_and_survive_reconnects() {
         let mut relay = relay();
-        relay.admit(NOW, MemberId(4), neighbour(RELAY, MemberId(4)));
+        relay.admit(MemberId(4), neighbour(RELAY, MemberId(4)));
         let packet_from = |from, to| packet(&header(Kind::To, tag(from, RELAY), to));
         let passed =
             (0..100_000).filter(|_| relay.incoming(NOW, address_of(A), &packet_from(A, B)).is_ok()).count();
@@ -544,7 +543,7 @@ mod tests {
             "A gets what is its own share"
         );
         relay.withdraw(A, 7);
-        relay.admit(NOW, A, neighbour(RELAY, A));
+        relay.admit(A, neighbour(RELAY, A));
         assert_eq!(
             relay.incoming(NOW, address_of(A), &packet_from(A, B)),
             Err(RelayDrop::OverBudget),
@@ -555,7 +554,7 @@ mod tests {
     #[test]
     fn relayed_peers_need_a_relay_are_bounded_and_expire() {
         let mut b = client_table(B);
-        b.admit(NOW, A, neighbour(B, A));
+        b.admit(A, neighbour(B, A));
         let from = |relay, member| packet(&header(Kind::From, tag(relay, B), member));
         assert_eq!(b.incoming(NOW, address_of(A), &from(A, MemberId(50))), Err(RelayDrop::NotARelay));
         assert_eq!(b.open(NOW, MemberId(50), A), Err(RelayError::NotARelay));
@@ -582,7 +581,7 @@ mod tests {
     fn route_fails_over_to_another_relay() {
         let mut a = client_table(A);
         let second = MemberId(5);
-        a.admit(NOW, second, Neighbour { relays: true, ..neighbour(A, second) });
+        a.admit(second, Neighbour { relays: true, ..neighbour(A, second) });
         let address = a.open(NOW, B, RELAY).unwrap();
         a.withdraw(RELAY, 7);
         assert_eq!(a.outgoing(NOW, address).unwrap().to, address_of(second));
@@ -608,7 +607,7 @@ mod tests {
     #[test]
     fn hostile_packets_leave_the_table_unchanged() {
         let (mut table, mut random) = (relay(), fastrand::Rng::with_seed(3));
-        table.admit(NOW, MemberId(4), Neighbour { relays: true, ..neighbour(RELAY, MemberId(4)) });
+        table.admit(MemberId(4), Neighbour { relays: true, ..neighbour(RELAY, MemberId(4)) });
         for _ in 0..200_000 {
             let len = random.usize(..80);
             let mut bytes: Vec<u8> = std::iter::repeat_with(|| random.u8(..)).take(len).collect();

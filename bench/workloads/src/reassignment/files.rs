@@ -4,6 +4,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_solver::{Balance, Node, Problem, Replica, Resource, Service};
 
 /// An error in reading or writing a file.
@@ -115,10 +116,8 @@ pub fn write_assignment(path: &Path, assignment: &[u32]) -> Result<(), FileError
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return std::fs::write(path, text).map_err(io);
     }
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".part");
-    std::fs::write(&temporary, text).map_err(io)?;
-    std::fs::rename(&temporary, path).map_err(io)
+    atomic_file::replace(path, text.as_bytes(), atomic_file::ORDINARY, Durability::Unsynced)
+        .map_err(|error| io(error.source))
 }
 
 /// Maximum file size. A model of 5,000 machines has 50 MB of distances.

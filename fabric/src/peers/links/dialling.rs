@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
+use codeco_protocol::backoff::{Backoff, Retries};
 use codeco_protocol::gossip::Hint;
 use codeco_protocol::ids::{Identity, MemberId, Role};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::identity::ExpectedPeer;
-use codeco_transport::{Backoff, BackoffBounds, CloseReason, ConnectError, is_relayed};
+use codeco_transport::{CloseReason, ConnectError, is_relayed};
 
 use super::super::relays::DialAttempt;
 use super::super::routes::{RouteKind, Routes};
@@ -32,7 +32,7 @@ pub(super) struct Target {
     pub(super) hinted_member: Option<MemberId>,
     /// The member that last answered at this address.
     pub(super) last_member: Option<MemberId>,
-    pub(super) backoff: Backoff,
+    pub(super) backoff: Retries,
     pub(super) next_dial: BootTime,
     pub(super) dialling: bool,
     /// True if the target is dialled regardless of other connections.
@@ -82,7 +82,7 @@ impl LinksActor {
         if let Some(member) = target.expected_member() {
             state.routes.failed(member, way);
         }
-        let wait = target.backoff.next_wait(&mut state.rng);
+        let wait = target.backoff.next_random_wait(&mut state.rng);
         target.next_dial = now + Micros::from(wait);
         if target.backoff.failures() == 1 {
             let member = target.expected_member();
@@ -280,8 +280,7 @@ impl Target {
     }
 
     pub(super) fn new(expected: ExpectedPeer, now: BootTime) -> Self {
-        let bounds = BackoffBounds { first: Duration::from_millis(100), max: Duration::from_secs(5) };
-        let backoff = Backoff::new(bounds);
+        let backoff = Retries::new(Backoff { first: Micros::from_millis(100), max: Micros::from_secs(5) });
         Self {
             expected,
             hinted_member: None,

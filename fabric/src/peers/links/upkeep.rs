@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use codeco_membership::{MembershipInput, Views};
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_transport::{PeerConnection, is_relayed};
@@ -166,7 +167,9 @@ impl LinksActor {
             } else {
                 SESSION_MISSING_LONG
             };
-            if now.since(missing.since) >= Micros(delay.0 << missing.tries.min(SESSION_TRIES_MAX)) {
+            if now.since(missing.since)
+                >= Backoff::with_doublings(delay, SESSION_TRIES_MAX).delay(missing.tries)
+            {
                 *missing = MissingSession { since: now, tries: missing.tries + 1 };
                 tokio::spawn(link::run_session(Arc::clone(&self.shared_state), connection));
             }

@@ -14,7 +14,8 @@ fn policy() -> Policy {
     Policy {
         restart_on: RestartOn::AnyExit,
         intensity: Intensity { restarts_max: 2, window: Micros::from_secs(10) },
-        backoff: Backoff { first: Micros(100), max: Micros(250), jitter_percent: 0 },
+        backoff: Backoff { first: Micros(100), max: Micros(250) },
+        jitter_percent: 0,
         retry_after: Micros::from_secs(60),
     }
 }
@@ -273,7 +274,7 @@ impl Shell {
 }
 
 fn jittery() -> Policy {
-    Policy { backoff: Backoff { jitter_percent: 50, ..policy().backoff }, ..policy() }
+    Policy { jitter_percent: 50, ..policy() }
 }
 
 proptest! {

@@ -1,9 +1,10 @@
 //! Tests of supervisors with real actors.
 
+use codeco_protocol::backoff::Backoff;
 use ractor::RpcReplyPort;
 use tokio::sync::mpsc::{self, Receiver, UnboundedReceiver, UnboundedSender};
 
-use super::super::{Backoff, ChildRef, Intensity, RestartOn};
+use super::super::{ChildRef, Intensity, RestartOn};
 use super::*;
 use crate::mailbox::Tracked;
 
@@ -70,7 +71,8 @@ fn fast_policy() -> Policy {
     Policy {
         restart_on: RestartOn::AnyExit,
         intensity: Intensity { restarts_max: 3, window: Micros::from_secs(3_600) },
-        backoff: Backoff { first: Micros(1_000), max: Micros(2_000), jitter_percent: 10 },
+        backoff: Backoff { first: Micros(1_000), max: Micros(2_000) },
+        jitter_percent: 10,
         retry_after: Micros::from_secs(3_600),
     }
 }

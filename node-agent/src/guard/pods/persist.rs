@@ -7,10 +7,11 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::Workload;
 
@@ -96,9 +97,6 @@ fn write_allowed(folder: &Path, boot: &str, workloads: &[Workload]) -> io::Resul
     replace(&folder.join(ALLOWED_FILE), &bytes)
 }
 
-/// Replaces a file atomically, without syncing.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary: PathBuf = path.with_extension("new");
-    fs::write(&temporary, bytes)?;
-    fs::rename(&temporary, path)
+    Ok(atomic_file::replace(path, bytes, atomic_file::ORDINARY, Durability::Unsynced)?)
 }

@@ -2,9 +2,9 @@
 
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::process::Stdio;
-use std::sync::Arc;
 use std::time::Duration;
 
+use codeco_fabric::http::client::{self, Proxy};
 use codeco_protocol::api::{Probe, ProbeAction};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open};
@@ -64,13 +64,9 @@ fn exec(words: &[String], environment: &ProcessEnvironment, timeout: Duration) -
 }
 
 fn http(url: &str, headers: &[(String, String)], timeout: Duration) -> Result<(), String> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     // Like the kubelet, skip certificate verification: no certificate is issued for a replica's address.
-    let tls = ureq::tls::TlsConfig::builder()
-        .disable_verification(true)
-        .unversioned_rustls_crypto_provider(provider);
-    let config = ureq::Agent::config_builder().timeout_global(Some(timeout)).proxy(None).max_redirects(0);
-    let agent = config.http_status_as_error(false).tls_config(tls.build()).build().new_agent();
+    let agent =
+        client::config(timeout, Proxy::Never).tls_config(client::trusting_anyone()).build().new_agent();
     let request = headers.iter().fold(agent.get(url), |request, (name, value)| request.header(name, value));
     match request.call().map(|response| response.status().as_u16()) {
         Ok(200..400) => Ok(()),

@@ -1,11 +1,10 @@
 //! Exponential back-off between restarts of a container.
 
+use codeco_protocol::backoff::Backoff;
 use codeco_protocol::units::Micros;
 
-/// Wait before the first restart; doubles with every further one.
-const MIN: Micros = Micros::from_millis(100);
-/// Longest wait before a restart.
-const MAX: Micros = Micros::from_secs(30);
+/// Wait before a restart.
+const DELAY: Backoff = Backoff { first: Micros::from_millis(100), max: Micros::from_secs(30) };
 /// A run of this length counts as healthy and resets the back-off.
 const HEALTHY_AFTER: Micros = Micros::from_secs(10);
 
@@ -22,8 +21,7 @@ impl BackOff {
         if run_length >= HEALTHY_AFTER {
             self.failures = 0;
         }
-        // Cap the shift, so that it cannot overflow.
-        let delay = Micros(MIN.0 << self.failures.min(16)).min(MAX);
+        let delay = DELAY.delay(self.failures);
         self.failures = self.failures.saturating_add(1);
         delay
     }

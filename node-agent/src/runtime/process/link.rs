@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use codeco_protocol::units::BootTime;
+use codeco_protocol::backoff::{Backoff, Retries};
+use codeco_protocol::units::{BootTime, Micros};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
@@ -17,9 +18,8 @@ use super::reconcile::ReportedPhases;
 use crate::guard::messages::{Answer, FromGuard, Request, RequestBody};
 use crate::replica::{REPLICA_COUNT_MAX, RunningReplica, RuntimeEvent};
 
-/// Minimum and maximum delay between reconnection attempts.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Delay between reconnection attempts.
+const RETRY_PAUSE: Backoff = Backoff { first: Micros::from_millis(50), max: Micros::from_secs(2) };
 /// Interval for checking if a full event queue has room again.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 /// Time for a guard to exit after it has confirmed its shutdown.
@@ -258,7 +258,7 @@ impl Link {
     }
 
     async fn reconnect(&mut self) -> Next {
-        let mut pause = RETRY_PAUSE_MIN;
+        let mut retries = Retries::new(RETRY_PAUSE);
         loop {
             let shutting_down = |pending: &Pending| matches!(pending.body, RequestBody::Shutdown { .. });
             if self.commands.is_closed() || self.pending.values().any(shutting_down) {
@@ -276,8 +276,7 @@ impl Link {
                 Err(error) => error.to_string(),
             };
             tracing::warn!(%error, "the guard cannot be reached; trying again");
-            sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+            sleep(retries.next_wait()).await;
         }
     }
 

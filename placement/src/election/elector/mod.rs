@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::ids::{Incarnation, MemberId};
 use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::splitmix;
 use codeco_protocol::token::Term;
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -414,13 +415,9 @@ impl Elector {
         self.config.lease
     }
 
-    /// Returns a pseudo-random duration shorter than `below` (SplitMix64, Steele et al., OOPSLA 2014).
+    /// Returns a pseudo-random duration shorter than `below`.
     fn random_below(&mut self, below: Micros) -> Micros {
-        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.rng_state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        Micros((mixed ^ (mixed >> 31)) % below.0.max(1))
+        Micros(splitmix::draw(&mut self.rng_state) % below.0.max(1))
     }
 
     /// Returns the lead if this member is the elected leader, even if it may not act right now.
