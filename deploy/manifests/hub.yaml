@@ -43,7 +43,6 @@ spec:
           protocol: TCP
         - port: 16443
           protocol: TCP
-
 ---
 # Source: codeco-hub/templates/guards.yaml
 apiVersion: policy/v1
@@ -62,7 +61,6 @@ spec:
     matchLabels:
       app.kubernetes.io/name: codeco-hub
       app.kubernetes.io/instance: codeco-hub
-
 ---
 # Source: codeco-hub/templates/rbac.yaml
 apiVersion: v1
@@ -76,7 +74,6 @@ metadata:
     app.kubernetes.io/part-of: codeco
     app.kubernetes.io/version: "0.3.0"
 automountServiceAccountToken: false
-
 ---
 # Source: codeco-hub/templates/definition.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -766,7 +763,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: codeco-hub/templates/rbac.yaml
 # Exactly what a hub asks for: tests/stories/kubernetes_install compares this with what it does.
@@ -789,7 +785,6 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create]
-
 ---
 # Source: codeco-hub/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -809,7 +804,6 @@ subjects:
   - kind: ServiceAccount
     name: codeco-hub
     namespace: codeco
-
 ---
 # Source: codeco-hub/templates/rbac.yaml
 # The Lease says which hub takes new applications where several serve one cluster.
@@ -827,7 +821,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, create, update]
-
 ---
 # Source: codeco-hub/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -848,7 +841,6 @@ subjects:
   - kind: ServiceAccount
     name: codeco-hub
     namespace: codeco
-
 ---
 # Source: codeco-hub/templates/service.yaml
 # For agents and people.
@@ -876,7 +868,6 @@ spec:
       port: 7443
       protocol: TCP
       targetPort: api
-
 ---
 # Source: codeco-hub/templates/service.yaml
 # For Prometheus, never outside of the cluster.
@@ -900,7 +891,6 @@ spec:
       port: 7301
       protocol: TCP
       targetPort: http
-
 ---
 # Source: codeco-hub/templates/statefulset.yaml
 # A StatefulSet, not a Deployment: a hub is who it is by what is on its disk. While its node is silent, a Deployment would

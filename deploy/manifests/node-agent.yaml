@@ -55,7 +55,6 @@ spec:
           protocol: TCP
         - port: 16443
           protocol: TCP
-
 ---
 # Source: codeco-node-agent/templates/guards.yaml
 # GKE admits pods of this class only to a namespace that has a quota for it.
@@ -77,7 +76,6 @@ spec:
       - scopeName: PriorityClass
         operator: In
         values: [system-node-critical]
-
 ---
 # Source: codeco-node-agent/templates/guards.yaml
 apiVersion: policy/v1
@@ -96,7 +94,6 @@ spec:
     matchLabels:
       app.kubernetes.io/name: codeco-node-agent
       app.kubernetes.io/instance: codeco-node-agent
-
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 apiVersion: v1
@@ -110,7 +107,6 @@ metadata:
     app.kubernetes.io/part-of: codeco
     app.kubernetes.io/version: "0.3.0"
 automountServiceAccountToken: false
-
 ---
 # Source: codeco-node-agent/templates/definition.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -351,7 +347,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 # Exactly what an agent asks for: tests/stories/kubernetes_install compares this with what it does. Applications may be of
@@ -412,7 +407,6 @@ rules:
   - apiGroups: [codeco.he-codeco.eu]
     resources: [edgeclusters/status]
     verbs: [patch]
-
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -432,7 +426,6 @@ subjects:
   - kind: ServiceAccount
     name: codeco-node-agent
     namespace: codeco
-
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 # The Lease says which agent leads, and in which term.
@@ -454,7 +447,6 @@ rules:
   - apiGroups: [qos-scheduler.siemens.com]
     resources: [networktopologies]
     verbs: [create, patch]
-
 ---
 # Source: codeco-node-agent/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -475,7 +467,6 @@ subjects:
   - kind: ServiceAccount
     name: codeco-node-agent
     namespace: codeco
-
 ---
 # Source: codeco-node-agent/templates/daemonset.yaml
 apiVersion: apps/v1
@@ -625,7 +616,6 @@ spec:
           hostPath:
             path: /var/lib/codeco/agent
             type: DirectoryOrCreate
-
 ---
 # Source: codeco-node-agent/templates/admission.yaml
 # Roles cannot name a node. The token of a pod does, and so a stolen one reaches no other node.
@@ -674,7 +664,6 @@ spec:
         slice.endpoints[0].nodeName in request.userInfo.extra['authentication.kubernetes.io/node-name'])
       message: an agent may change the endpoints of its own node only
       reason: Forbidden
-
 ---
 # Source: codeco-node-agent/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1

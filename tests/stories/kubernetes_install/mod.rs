@@ -117,7 +117,7 @@ fn manifests_of_codeco_install_match_the_rendered_charts() {
     };
     let (mut variants, mut objects) = (Vec::new(), Vec::<Value>::new());
     for chart in CHARTS {
-        let rendered = stage.render(chart, "preset=");
+        let rendered = without_gaps(&stage.render(chart, "preset="));
         let head = "# Made from the chart in deploy/helm: CODECO_RENEW_MANIFESTS=1 cargo test -p codeco-tests --test \
                     stories manifests -- --include-ignored\n";
         check(&format!("{chart}.yaml"), &(head.to_owned() + &rendered));
@@ -146,6 +146,12 @@ fn manifests_of_codeco_install_match_the_rendered_charts() {
     let objects: Vec<String> = objects.iter().map(Value::to_string).collect();
     let (variants, objects) = (variants.join(",\n"), objects.join(",\n"));
     check("variants.json", &format!("{{\"values\": {{\n{variants}\n}},\n\"objects\": [\n{objects}\n]}}\n"));
+}
+
+/// Drops the empty lines at the end of each document, in which Helm 4.2.0 and 4.2.4 differ.
+fn without_gaps(rendered: &str) -> String {
+    let documents: Vec<&str> = rendered.split("\n---\n").map(|text| text.trim_end_matches('\n')).collect();
+    documents.join("\n---\n") + "\n"
 }
 
 /// All values of a chart that the options of `codeco install` can stand for.
