@@ -115,7 +115,8 @@ impl Group {
                 let _ = fs::remove_dir(other.path());
             }
         }
-        fs::create_dir(&self.folder)
+        // The group may be left from another limit of this container, which could not be set.
+        if self.folder.is_dir() { Ok(()) } else { fs::create_dir(&self.folder) }
     }
 }
 
@@ -128,28 +129,52 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
 #[derive(Debug, Default)]
 pub(super) struct Groups(Vec<Group>);
 
+/// A limit that could not be set.
+#[derive(Debug, thiserror::Error)]
+#[error("resources.limits.{controller} has no effect: its control group cannot be set up: {cause}")]
+pub(super) struct UnsetLimit {
+    controller: &'static str,
+    cause: io::Error,
+}
+
 impl Groups {
-    pub(super) fn make(limits: &[Limit]) -> io::Result<Self> {
+    /// Sets each limit that can be set, and returns the others. A machine may lack only one controller: systemd
+    /// turns off that of the CPU while no unit asks for it.
+    pub(super) fn make(limits: &[Limit]) -> (Self, Vec<UnsetLimit>) {
+        let name = uuid::Uuid::new_v4().to_string();
+        Self::make_with(limits, |controller| {
+            let membership = fs::read_to_string("/proc/self/cgroup")?;
+            Ok(Group::find(Path::new(ROOT), &membership, controller, &name)
+                .ok_or(io::ErrorKind::Unsupported)?)
+        })
+    }
+
+    fn make_with(limits: &[Limit], find: impl Fn(&str) -> io::Result<Group>) -> (Self, Vec<UnsetLimit>) {
         let mut groups = Self::default();
-        if limits.is_empty() {
-            return Ok(groups);
-        }
-        let (membership, name) = (fs::read_to_string("/proc/self/cgroup")?, uuid::Uuid::new_v4().to_string());
+        let mut unset = Vec::new();
         for limit in limits {
-            let group = Group::find(Path::new(ROOT), &membership, limit.controller(), &name)
-                .ok_or(io::ErrorKind::Unsupported)?;
-            // In version 2, both limits share one group. Record the group even if setting the limit fails, so
-            // that it is removed on drop.
-            if !groups.0.contains(&group) {
-                group.make()?;
+            let controller = limit.controller();
+            if let Err(cause) = find(controller).and_then(|group| groups.set(group, *limit)) {
+                unset.push(UnsetLimit { controller, cause });
             }
-            let limited = group.limit(*limit);
-            if !groups.0.contains(&group) {
-                groups.0.push(group);
-            }
-            limited?;
         }
-        Ok(groups)
+        (groups, unset)
+    }
+
+    /// Keeps `group` only if it holds a limit: entering a group may fail, and would then fail the start.
+    fn set(&mut self, group: Group, limit: Limit) -> io::Result<()> {
+        // In version 2, both limits share one group.
+        if self.0.contains(&group) {
+            return group.limit(limit);
+        }
+        group.make()?;
+        if let Err(error) = group.limit(limit) {
+            // A group that stays is removed later, as a stale one.
+            let _ = fs::remove_dir(&group.folder);
+            return Err(error);
+        }
+        self.0.push(group);
+        Ok(())
     }
 
     /// Calls `spawn` while this process is inside the groups, so that its children start there.
@@ -176,12 +201,33 @@ impl Drop for Groups {
 /// Returns `true` if both limits can be set, by trying them on an empty group.
 pub(crate) fn can_be_set() -> bool {
     // Any valid limits will do: 10 millicores and 16 MiB.
-    Groups::make(&[Limit::Cpu(MilliCpu(10)), Limit::Memory(Bytes(1 << 24))]).is_ok()
+    let (_groups, unset) = Groups::make(&[Limit::Cpu(MilliCpu(10)), Limit::Memory(Bytes(1 << 24))]);
+    unset.is_empty()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn memory_is_limited_where_the_cpu_cannot_be() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join("system.slice/codeco-replica-x");
+        // The kernel gives a group only the files of the controllers that are on.
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("memory.max"), "").unwrap();
+        let membership = "0::/system.slice/a.service\n";
+        let find = |controller: &str| Ok(Group::find(root.path(), membership, controller, "x").unwrap());
+
+        let (groups, unset) =
+            Groups::make_with(&[Limit::Cpu(MilliCpu(250)), Limit::Memory(Bytes(4_096))], find);
+        assert_eq!(fs::read_to_string(folder.join("memory.max")).unwrap(), "4096");
+        assert_eq!(groups.0.len(), 1);
+        assert_eq!(unset.iter().map(|limit| limit.controller).collect::<Vec<_>>(), ["cpu"]);
+
+        let (groups, _) = Groups::make_with(&[Limit::Cpu(MilliCpu(250))], find);
+        assert!(groups.0.is_empty(), "a group without a limit is not entered");
+    }
 
     #[test]
     fn group_is_a_child_in_version_1_and_a_sibling_in_version_2() {

@@ -135,10 +135,10 @@ pub(super) fn prepare(launch: Launch, setup: &Setup) -> Result<PreparedContainer
     // An older guard sends no pod spec. The command then runs unexpanded, as it did on its first start.
     let command = if pod.is_null() { launch.command } else { expanded(&launch.command)? };
     // Not fatal: `plan` and `apply` have warned that this agent cannot create control groups.
-    let groups = Groups::make(&Limit::all_of(container)).unwrap_or_else(|error| {
-        shim::log_error(format!("resources.limits has no effect: no control group can be made: {error}"));
-        Groups::default()
-    });
+    let (groups, unset_limits) = Groups::make(&Limit::all_of(container));
+    for limit in unset_limits {
+        shim::log_error(limit.to_string());
+    }
     Ok(PreparedContainer {
         command,
         environment: ProcessEnvironment { environment, user },
