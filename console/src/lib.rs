@@ -15,6 +15,7 @@ pub mod hostile;
 mod install;
 pub mod kubernetes;
 pub mod local;
+mod manual;
 mod object;
 mod render;
 mod session;
@@ -75,6 +76,11 @@ enum Command {
     Completion {
         /// Shell to generate the script for.
         shell: Shell,
+    },
+    /// Write the manual pages, one for each command.
+    Manual {
+        /// Folder for the pages, such as ~/.local/share/man/man1.
+        folder: PathBuf,
     },
 }
 
@@ -156,6 +162,7 @@ fn run(arguments: impl IntoIterator<Item = OsString>, mut session: Session<'_>) 
         Command::Top(command) => command.run(&mut session),
         Command::Ask(command) => command.run(&mut session),
         Command::Completion { shell } => completion(shell, &mut session),
+        Command::Manual { folder } => manual::write_pages(Cli::command(), &folder),
     };
     let Err(failure) = result else { return ExitClass::Done };
     if !failure.class.is_silent() {
