@@ -1,7 +1,7 @@
 //! The limits of an API token beyond its role: an end, namespaces, and a pod security level.
 
-use codeco_protocol::api::ApiRole;
 use codeco_protocol::api::{CodecoApp, beyond_baseline};
+use codeco_protocol::gossip::TokenLimits;
 use codeco_protocol::ids::Namespace;
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
@@ -33,20 +33,16 @@ impl TokenScope {
         self.expires_at.is_some_and(|end| end <= now)
     }
 
-    /// Returns the role as it is gossiped. Limits follow the role's name, so that a member of an earlier
-    /// version, which could not enforce them, does not know the role and refuses the token.
-    pub(super) fn to_fact(&self, role: ApiRole) -> String {
-        if *self == Self::default() {
-            return role.to_string();
-        }
-        format!("{role} {}", serde_json::to_string(self).unwrap_or_else(|error| error.to_string()))
+    /// Returns the limits as they are gossiped.
+    pub(super) fn to_limits(&self) -> TokenLimits {
+        let Self { expires_at, namespaces, baseline } = self.clone();
+        TokenLimits { expires_at, namespaces, baseline }
     }
 
-    /// Reads [`Self::to_fact`]. `None` for an unknown role or limit.
-    pub(super) fn from_fact(text: &str) -> Option<(ApiRole, Self)> {
-        let (role, scope) = text.split_once(' ').unwrap_or((text, "{}"));
-        let scope: Self = serde_json::from_str(scope).ok()?;
-        (scope.namespaces.len() <= NAMESPACES_MAX).then_some((role.parse().ok()?, scope))
+    /// Reads [`Self::to_limits`]. `None` for too many namespaces.
+    pub(super) fn from_limits(limits: &TokenLimits) -> Option<Self> {
+        let TokenLimits { expires_at, namespaces, baseline } = limits.clone();
+        (namespaces.len() <= NAMESPACES_MAX).then_some(Self { expires_at, namespaces, baseline })
     }
 
     fn check_namespace(&self, namespace: Option<&str>) -> Result<(), String> {
@@ -89,25 +85,5 @@ impl TokenScope {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn limits_are_gossiped_as_a_role_that_earlier_versions_do_not_know() {
-        assert_eq!(TokenScope::default().to_fact(ApiRole::Admin), "admin");
-        let namespaces = vec![Namespace::new("shop").unwrap()];
-        let scope = TokenScope { expires_at: Some(WallTime(7)), namespaces, baseline: true };
-        let text = scope.to_fact(ApiRole::Operator);
-        assert!(text.parse::<ApiRole>().is_err(), "{text}");
-        assert_eq!(TokenScope::from_fact(&text), Some((ApiRole::Operator, scope)));
-        assert_eq!(
-            TokenScope::from_fact(r#"operator {"clusters":["a"]}"#),
-            None,
-            "a limit of a later version"
-        );
     }
 }

@@ -23,8 +23,6 @@ use super::token_files::{self, FORMAT};
 pub const TOKENS_MAX: usize = 256;
 /// Maximum number of hubs whose tokens a node stores.
 pub(super) const HUBS_MAX: usize = 16;
-/// The role of a fact that holds the public key of the token with the same name. Earlier versions skip it.
-const KEY_ROLE: &str = "key";
 /// Maximum length of a token's name.
 const NAME_LEN_MAX: usize = 63;
 /// Maximum length of a presented token; every real token or proof is shorter.
@@ -134,11 +132,16 @@ impl ApiTokens {
     pub fn facts(&self) -> Vec<ApiTokenFact> {
         let entries = self.entries.read();
         let own = || entries.iter().filter(|entry| entry.hub.is_none());
-        let fact =
-            |entry: &Entry, role, sha256| ApiTokenFact { name: entry.bearer.name.clone(), role, sha256 };
-        let hashes =
-            own().map(|entry| fact(entry, entry.bearer.scope.to_fact(entry.bearer.role), entry.hash));
-        hashes.chain(own().filter_map(|entry| Some(fact(entry, KEY_ROLE.to_owned(), entry.key?)))).collect()
+        let tokens = own().map(|entry| ApiTokenFact::Token {
+            name: entry.bearer.name.clone(),
+            role: entry.bearer.role.to_string(),
+            limits: entry.bearer.scope.to_limits(),
+            sha256: entry.hash,
+        });
+        let keys = own().filter_map(|entry| {
+            Some(ApiTokenFact::Key { name: entry.bearer.name.clone(), public_key: entry.key? })
+        });
+        tokens.chain(keys).collect()
     }
 
     /// Replaces the stored tokens of `hub` with `facts` and persists them. Tokens missing from the list stop
@@ -150,10 +153,17 @@ impl ApiTokens {
     pub fn set_hub_tokens(&self, hub: MemberId, facts: &[ApiTokenFact]) -> Result<(), ApiTokensError> {
         let facts = &facts[..facts.len().min(2 * TOKENS_MAX)];
         let entry = |fact: &ApiTokenFact| {
-            let (role, scope) = TokenScope::from_fact(&fact.role).filter(|_| is_valid_name(&fact.name))?;
-            let key = facts.iter().find(|other| other.role == KEY_ROLE && other.name == fact.name);
-            let bearer = Bearer { name: fact.name.clone(), role, scope };
-            Some(Entry { bearer, hash: fact.sha256, key: key.map(|key| key.sha256), hub: Some(hub) })
+            let ApiTokenFact::Token { name, role, limits, sha256 } = fact else { return None };
+            let bearer = Bearer {
+                name: name.clone(),
+                role: role.parse().ok()?,
+                scope: TokenScope::from_limits(limits)?,
+            };
+            let key = facts.iter().find_map(|other| match other {
+                ApiTokenFact::Key { name: token, public_key } if token == name => Some(*public_key),
+                _ => None,
+            });
+            is_valid_name(name).then_some(Entry { bearer, hash: *sha256, key, hub: Some(hub) })
         };
         self.change(|entries| {
             let hubs: std::collections::BTreeSet<_> = entries.iter().map(|entry| entry.hub).collect();
@@ -396,7 +406,12 @@ mod tests {
         // Another hub's empty list must not remove the tokens of hub 1.
         node.set_hub_tokens(MemberId(2), &[]).unwrap();
         assert!(node.check(&viewer).is_none() && node.check(&admin).is_some());
-        let unknown_role = ApiTokenFact { name: "x".into(), role: "root".into(), sha256: [1; 32] };
+        let unknown_role = ApiTokenFact::Token {
+            name: "x".into(),
+            role: "root".into(),
+            limits: Default::default(),
+            sha256: [1; 32],
+        };
         node.set_hub_tokens(MemberId(3), &[unknown_role]).unwrap();
         // Only Alice's token is left: the one with an unknown role was skipped.
         assert_eq!(node.list().len(), 1);
@@ -417,6 +432,9 @@ mod tests {
         let hub = ApiTokens::open(&path).unwrap();
         assert_eq!(hub.check(&limited), Some(bearer.clone()));
         assert_eq!(hub.facts().len(), 4, "two tokens and their keys");
+        let node = ApiTokens::open_cache(&folder.path().join("node")).unwrap();
+        node.set_hub_tokens(MemberId(1), &hub.facts()).unwrap();
+        assert_eq!(node.check(&limited), Some(bearer.clone()), "a node learns the limits too");
         assert!(matches!(hub.create_for(bearer.clone(), WallTime(99)), Err(ApiTokensError::Exists { .. })));
         hub.create_for(bearer, WallTime(100)).expect("the name of an expired token is free");
     }

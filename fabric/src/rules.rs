@@ -122,7 +122,7 @@ pub fn adopt(member: &Member, signed: SignedRules) -> Result<(), String> {
 pub(crate) fn publish_version(member: &Member) {
     let version = member.rules().version();
     if version > 0 {
-        member.shared_state.publish_fact(&FactKey::Rules, Fact::number(version));
+        member.shared_state.publish_fact(&FactKey::Rules, Fact::RulesVersion(version));
     }
 }
 

@@ -59,7 +59,7 @@ pub fn clusters_of(
                 coordinate: connectivity.coordinate(lead),
                 age: view.age(now),
                 traits: fact.traits.clone(),
-                carbon: view.carbon().map(std::sync::Arc::new),
+                carbon: view.carbon().cloned().map(std::sync::Arc::new),
                 taint: None,
                 reachable: is_own_view || (is_alive && connectivity.has_session(&view.identity)),
             },

@@ -14,7 +14,7 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
     let same_cluster = from.cluster().is_some() && from.cluster() == own.cluster();
     match message.addressee() {
         Addressee::Ledger => same_cluster && lead == Some(from.id),
-        Addressee::Lead => match message {
+        Addressee::Lead => match message.plain() {
             ControlMessage::Offer { epoch, .. } | ControlMessage::Recall { epoch, .. } => {
                 epoch.owner == from.id
             }
@@ -23,5 +23,6 @@ pub fn may_send(own: &Identity, lead: Option<MemberId>, from: &Identity, message
             _ => same_cluster,
         },
         Addressee::Home => message.is_backup_message() || from.cluster().is_some(),
+        Addressee::Nobody => false,
     }
 }

@@ -15,7 +15,7 @@ use bincode::de::Decoder;
 use bincode::error::DecodeError;
 use bincode::{Decode, Encode};
 
-use crate::wire::Opaque;
+use crate::wire::{MESSAGE_LEN_MAX, Opaque, WireMessage, kinds};
 
 /// Maximum number of extensions on one value. Their bytes count against the limit of the message or record
 /// that carries them.
@@ -120,6 +120,12 @@ impl Extensions {
     /// The empty list.
     pub const NONE: Self = Self(Vec::new());
 
+    /// Returns a list with `content` alone.
+    #[must_use]
+    pub fn of<C: Content>(content: &C) -> Self {
+        Self(vec![Extension::of(content)])
+    }
+
     /// Returns `true` if the list holds no extension.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -168,6 +174,11 @@ impl Extensions {
         Some(self.0.remove(index))
     }
 
+    /// Keeps only the extensions for which `keep` returns `true`.
+    pub fn retain(&mut self, keep: impl FnMut(&Extension) -> bool) {
+        self.0.retain(keep);
+    }
+
     fn position(&self, number: u16) -> Result<usize, usize> {
         self.0.binary_search_by_key(&number, |extension| extension.number)
     }
@@ -193,6 +204,12 @@ impl<Context> Decode<Context> for Extensions {
 }
 
 bincode::impl_borrow_decode!(Extensions);
+
+impl WireMessage for Extensions {
+    const KIND: u16 = kinds::EXTENSIONS;
+    const MAX_LEN: usize = MESSAGE_LEN_MAX;
+    crate::codec!();
+}
 
 #[cfg(test)]
 mod tests {

@@ -3,7 +3,10 @@
 //! They travel in a [`ControlBatch`] over an actor session; the sender's identity is the session's, never a
 //! field.
 
+mod extended;
 mod filter_reasons;
+mod refusals;
+mod routing;
 
 use bincode::{Decode, Encode};
 
@@ -11,6 +14,7 @@ use crate::checkpoint::{Checkpoint, Reference};
 use crate::coordinate::Coordinate;
 use crate::demands::{Demands, NodeTraits, PlaceRules};
 use crate::election::ElectionMessage;
+use crate::extension::Extension;
 use crate::ids::{AppName, AppUid, ClusterName, Incarnation, MemberId, Namespace, NodeName, ReplicaId};
 use crate::resources::Resources;
 use crate::taints::Taint;
@@ -19,7 +23,10 @@ use crate::units::{BitsPerSecond, Micros, MilliWatts};
 use crate::wire::Opaque;
 use crate::workload::{ChannelSpec, WorkloadSpec};
 
+pub use extended::Extended;
 pub use filter_reasons::{FilterReason, Shortage, watts};
+pub use refusals::{Refusal, Rejection};
+pub use routing::Addressee;
 
 /// Maximum number of messages in one batch.
 pub const BATCH_MAX: usize = 512;
@@ -140,13 +147,9 @@ pub enum ClosedReason {
     Stopped,
     /// The node refuses new work.
     Cordoned,
-    /// The container runtime has permanently refused or terminated it; the text gives the reason.
-    Rejected(String),
+    /// The container runtime has permanently refused or terminated it.
+    Rejected(Rejection),
 }
-
-/// Start of the text of [`ClosedReason::Rejected`] from a node that cannot get the replica's volume. It is a
-/// text and no variant, so that leads of every version can read the message.
-pub const NO_VOLUME: &str = "no volume: ";
 
 /// The requirements of one replica in a bid request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
@@ -220,14 +223,6 @@ pub enum DrainOutlook {
     MustLeaveCluster,
 }
 
-/// Prefix of a refusal that holds for all clusters, in a bid or in the answer to an offer. It is a string so
-/// that homes of any version can display it.
-pub const NAME_TAKEN: &str = "this name is taken";
-
-/// The answer of a bidder that already holds the replica's mandate. It goes in a second `BidLine` for that
-/// replica, because older homes read only the first.
-pub const HELD_HERE: &str = "it has a mandate for this replica";
-
 /// Maximum number of filter reasons in one bid.
 pub const FILTER_REASONS_MAX: usize = 512;
 
@@ -237,7 +232,7 @@ pub struct BidLine {
     /// The replica.
     pub replica: ReplicaId,
     /// The best node with its weighted score (lower is better), or the reason why no node fits.
-    pub answer: Result<(f64, NodeName), String>,
+    pub answer: Result<(f64, NodeName), Refusal>,
     /// The reason why each node was rejected, if none fits; at most [`FILTER_REASONS_MAX`] in a whole bid.
     pub filter_reasons: Vec<(NodeName, FilterReason)>,
     /// Estimated power draw of the replica on that node, if known.
@@ -246,8 +241,9 @@ pub struct BidLine {
     pub cost: Option<u64>,
 }
 
-/// One control message. Variants are append-only. A receiver that does not know a variant loses the whole
-/// batch that contains it.
+/// One control message. Variants and their fields never change, because a receiver loses a whole batch that
+/// it cannot decode. New kinds are an [`Extension`](Self::Extension), and new fields make a message
+/// [`Extended`](Self::Extended).
 #[derive(Debug, Clone, PartialEq, Encode, Decode)]
 pub enum ControlMessage {
     /// Node → lead: requests a lease and reports the node's state.
@@ -445,7 +441,7 @@ pub enum ControlMessage {
         /// The replica.
         replica: ReplicaId,
         /// The reason.
-        reason: String,
+        reason: Refusal,
     },
     /// Home → lead: give the mandate back.
     Recall {
@@ -554,7 +550,7 @@ pub enum ControlMessage {
         /// The replica.
         replica: ReplicaId,
         /// The reason, if the mandate was declined.
-        declined: Option<String>,
+        declined: Option<Refusal>,
         /// The checkpoint that a copy left.
         checkpoint: Checkpoint,
     },
@@ -588,6 +584,10 @@ pub enum ControlMessage {
         /// The hub's epoch.
         epoch: Epoch,
     },
+    /// A kind that was added after 0.2.0. Since protocol 5.
+    Extension(Extension),
+    /// One of the kinds before `Extension`, with fields that were added after 0.2.0. Since protocol 5.
+    Extended(Extended),
 }
 
 /// The state of a keeper's backup of an application.
@@ -606,87 +606,6 @@ pub enum BackupAnswer {
 pub struct ControlBatch {
     /// At most [`BATCH_MAX`].
     pub messages: Vec<ControlMessage>,
-}
-
-/// The actor within a process that handles a message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Addressee {
-    /// The node's ledger.
-    Ledger,
-    /// The cluster's lead.
-    Lead,
-    /// The application's home.
-    Home,
-}
-
-impl ControlMessage {
-    /// Returns `true` if the previous release cannot decode this message. It must be batched separately, or
-    /// an older receiver would lose the other messages too.
-    #[must_use]
-    pub fn is_unknown_to_previous_release(&self) -> bool {
-        matches!(
-            self,
-            Self::Holds { .. }
-                | Self::RequestBackup { .. }
-                | Self::BackupReply { .. }
-                | Self::TakeOver { .. }
-        )
-    }
-
-    /// Returns `true` for messages between a home and a keeper, which may be any member.
-    #[must_use]
-    pub fn is_backup_message(&self) -> bool {
-        use ControlMessage as M;
-        matches!(
-            self,
-            M::StoreBackup { .. }
-                | M::BackupStored { .. }
-                | M::DropBackup { .. }
-                | M::RequestBackup { .. }
-                | M::BackupReply { .. }
-        )
-    }
-
-    /// Returns the actor that handles this message.
-    #[must_use]
-    pub fn addressee(&self) -> Addressee {
-        use ControlMessage as M;
-        match self {
-            M::LeaseGrant { .. }
-            | M::Fence { .. }
-            | M::Reserve { .. }
-            | M::Commit { .. }
-            | M::Close { .. }
-            | M::Taken { .. } => Addressee::Ledger,
-            M::LeaseRequest { .. }
-            | M::Report { .. }
-            | M::Reserved { .. }
-            | M::Committed { .. }
-            | M::Closed { .. }
-            | M::Stale { .. }
-            | M::Status { .. }
-            | M::BidRequest { .. }
-            | M::Offer { .. }
-            | M::Recall { .. }
-            | M::Election(_)
-            | M::Watched { .. }
-            | M::TakeOver { .. }
-            | M::Left { .. } => Addressee::Lead,
-            M::Bid { .. }
-            | M::Accepted { .. }
-            | M::Declined { .. }
-            | M::Returned { .. }
-            | M::LeadIs { .. }
-            | M::Watch { .. }
-            | M::StoreBackup { .. }
-            | M::BackupStored { .. }
-            | M::DropBackup { .. }
-            | M::Holds { .. }
-            | M::RequestBackup { .. }
-            | M::BackupReply { .. }
-            | M::HandedBack { .. } => Addressee::Home,
-        }
-    }
 }
 
 impl crate::wire::WireMessage for ControlBatch {

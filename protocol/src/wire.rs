@@ -1,4 +1,4 @@
-//! Encoding and decoding of messages. This is the only module that uses bincode directly.
+//! Encoding and decoding of messages. This is the only module that runs bincode.
 //!
 //! A frame is an envelope of eight bytes, little endian, followed by the message:
 //!
@@ -50,6 +50,8 @@ pub mod kinds {
     pub const LIFE: u16 = 10;
     /// The fleet's rules, with the authority's signature.
     pub const SIGNED_RULES: u16 = 11;
+    /// A list of extensions (inside another value).
+    pub const EXTENSIONS: u16 = 12;
 }
 
 /// Bytes that are forwarded without being decoded, such as another member's records. They may contain an
@@ -84,8 +86,8 @@ impl Deref for Opaque {
 
 /// A message that may cross the wire.
 ///
-/// The type MUST NOT be recursive and MUST NOT contain collections of zero-sized elements: the decoder only
-/// limits memory, and neither of these counts against that limit.
+/// The type MUST NOT nest without a bound and MUST NOT contain collections of zero-sized elements: the
+/// decoder only limits memory, and neither of these counts against that limit.
 pub trait WireMessage: Encode + Decode<()> {
     /// Number of this kind of message. Append-only over the life of the project.
     const KIND: u16;

@@ -1,14 +1,14 @@
 //! API views of load forecast models, built from the facts that members publish.
 //!
-//! A learner is a hub that trains a model. A gate is a cluster's check that lets placement use a model only
+//! A learner is a hub that trains a learner. A gate is a cluster's check that lets placement use a model only
 //! while it beats simple baselines.
 
 use codeco_fabric::peers::SharedState;
 use codeco_protocol::api::{LossView, ModelState, ModelView};
-use codeco_protocol::gossip::{FULL_LOAD, Fact, FactKey, GateFact, GateState, LossPpm, ModelFact};
+use codeco_protocol::gossip::{FULL_LOAD, Fact, FactKey, GateFact, GateState, LearnerFact, LossPpm};
 use codeco_protocol::units::BootTime;
 
-/// Name of the model.
+/// Name of the learner.
 const MODEL: &str = "load-forecast";
 
 /// Returns the gates sorted by cluster, then the learners sorted by name. `name` is this member's name.
@@ -21,10 +21,7 @@ pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec
             Fact::Gate(gate) if shared_state.own.cluster() == Some(&gate.cluster) => {
                 gates.push(gate_view(&gate, 0));
             }
-            // A learner's status is a model fact without weights (`artefact`).
-            Fact::Model(model) if shared_state.own.is_hub() && model.artefact.is_empty() => {
-                learners.push(learner_view(&model, name, 0));
-            }
+            Fact::Learner(learner) => learners.push(learner_view(&learner, name, 0)),
             _ => {}
         }
     }
@@ -38,11 +35,11 @@ pub fn model_views(shared_state: &SharedState, name: &str, now: BootTime) -> Vec
             {
                 gates.push(gate_view(gate, age_ms));
             }
-            if let (true, Some(Fact::Model(model))) = (view.identity.is_hub(), view.fact(&FactKey::Learner))
-                && model.check().is_ok()
+            if let Some(learner) = view.learner()
+                && learner.check().is_ok()
             {
                 let hub = view.member().map_or("hub", |member| member.name.as_str());
-                learners.push(learner_view(model, hub, age_ms));
+                learners.push(learner_view(learner, hub, age_ms));
             }
         }
     });
@@ -84,23 +81,23 @@ fn gate_view(gate: &GateFact, age_ms: u64) -> ModelView {
     }
 }
 
-fn learner_view(model: &ModelFact, name: &str, age_ms: u64) -> ModelView {
-    let has_published = model.version > 0;
+fn learner_view(learner: &LearnerFact, name: &str, age_ms: u64) -> ModelView {
+    let has_published = learner.version > 0;
     ModelView {
         place: name.to_owned(),
         cluster: None,
         model: MODEL.into(),
-        version: model.version,
+        version: learner.version,
         trial: None,
         state: ModelState::Learner,
-        since: model.at,
-        reason: model.activity.clone(),
+        since: learner.at,
+        reason: learner.activity.clone(),
         rounds: None,
         coverage: None,
-        windows: has_published.then_some(model.windows),
-        nodes: has_published.then_some(model.nodes),
-        step_ms: Some(model.step_ms),
-        losses: losses(&model.losses),
+        windows: has_published.then_some(learner.windows),
+        nodes: has_published.then_some(learner.nodes),
+        step_ms: Some(learner.step_ms),
+        losses: losses(&learner.losses),
         age_ms,
     }
 }

@@ -191,6 +191,7 @@ impl Harness {
                     let Some(cluster) = self.clusters.get(&from).map(|c| c.name.clone()) else { continue };
                     self.feed_home(HomeInput::Message { from, cluster, message });
                 }
+                Addressee::Nobody => panic!("a core has sent {message:?}"),
             }
         }
     }

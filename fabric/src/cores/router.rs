@@ -14,10 +14,12 @@ use codeco_placement::election::elector::Elector;
 use codeco_placement::home::Home;
 use codeco_placement::ledger::Ledger;
 use codeco_placement::senders::may_send;
+use codeco_protocol::compat::control::{for_0_2_0, is_unknown_to_0_1_0};
 use codeco_protocol::ids::{ClusterName, Identity, MemberId};
 use codeco_protocol::messages::{Addressee, BATCH_MAX, ControlBatch, ControlMessage};
 use codeco_protocol::wire;
 use codeco_session::Sessions;
+use codeco_transport::PROTOCOL_EXTENSIONS;
 use parking_lot::RwLock;
 
 use super::shell::CoreMessage;
@@ -53,6 +55,18 @@ pub struct RouterCounters {
     pub lost: AtomicU64,
     /// Messages refused because their sender may not send them.
     pub refused: AtomicU64,
+    /// Received kinds and fields that this version does not know.
+    pub skipped: AtomicU64,
+    /// Messages of an added kind that were not sent, because their receiver could not decode them.
+    pub withheld: AtomicU64,
+}
+
+/// A member that has connected.
+#[derive(Debug)]
+struct Peer {
+    identity: Identity,
+    /// The protocol version of its latest connection. A rollback lowers it.
+    protocol: u16,
 }
 
 /// Callback for each refused message, given the sender and the reason.
@@ -77,8 +91,7 @@ pub struct ControlRouter {
     pub rules: RulesStore,
     cores: OnceLock<Cores>,
     sessions: OnceLock<Sessions>,
-    // Identities of the members that have connected, by id.
-    directory: RwLock<BTreeMap<MemberId, Identity>>,
+    directory: RwLock<BTreeMap<MemberId, Peer>>,
     in_flight: AtomicU64,
     superseded: AtomicBool,
     myself: Weak<ControlRouter>,
@@ -129,7 +142,8 @@ impl ControlRouter {
     /// life pass, or the work that it has here would stop after `lostAfter`.
     fn refusal_of_home(&self, from: &Identity, message: &ControlMessage) -> Option<&'static str> {
         let (own, other) = self.own.cluster().zip(from.cluster()).filter(|(own, other)| own != other)?;
-        if message.addressee() != Addressee::Lead || matches!(message, ControlMessage::Watched { .. }) {
+        if message.addressee() != Addressee::Lead || matches!(message.plain(), ControlMessage::Watched { .. })
+        {
             None
         } else if self.accepted_homes.get().is_some_and(|accepted| !accepted.contains(other)) {
             Some("a message of a home whose cluster is not in --accept-homes")
@@ -179,9 +193,19 @@ impl ControlRouter {
     }
 
     /// Registers a connected member, so that messages addressed to its id can be routed.
-    pub fn register_member(&self, identity: &Identity) {
-        let mut directory = self.directory.write();
-        directory.insert(identity.id, identity.clone());
+    pub fn register_member(&self, identity: &Identity, protocol: u16) {
+        self.directory.write().insert(identity.id, Peer { identity: identity.clone(), protocol });
+    }
+
+    /// Leaves out of `messages` what the member `to` cannot decode.
+    fn readable_by(&self, to: MemberId, messages: Vec<ControlMessage>) -> Vec<ControlMessage> {
+        if self.directory.read().get(&to).is_some_and(|peer| peer.protocol >= PROTOCOL_EXTENSIONS) {
+            return messages;
+        }
+        let count = messages.len();
+        let readable: Vec<_> = messages.into_iter().filter_map(for_0_2_0).collect();
+        self.counters.withheld.fetch_add((count - readable.len()) as u64, Ordering::Relaxed);
+        readable
     }
 
     /// Sends messages in the background, in several batches if necessary.
@@ -194,10 +218,8 @@ impl ControlRouter {
             });
             return;
         }
-        // Messages that the previous release cannot decode get their own batches, so that it can still read
-        // the others.
-        let (new_kinds, others) =
-            messages.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
+        // Messages that 0.1.0 cannot decode get their own batches, so that it can still read the others.
+        let (new_kinds, others) = self.readable_by(to, messages).into_iter().partition(is_unknown_to_0_1_0);
         for batch in split_into_batches(new_kinds).into_iter().chain(split_into_batches(others)) {
             if self.in_flight.fetch_add(1, Ordering::AcqRel) >= IN_FLIGHT_MAX {
                 self.in_flight.fetch_sub(1, Ordering::AcqRel);
@@ -213,7 +235,7 @@ impl ControlRouter {
     }
 
     async fn call(&self, to: MemberId, messages: Vec<ControlMessage>) {
-        let identity = self.directory.read().get(&to).cloned();
+        let identity = self.directory.read().get(&to).map(|peer| peer.identity.clone());
         let (Some(identity), Some(sessions)) = (identity, self.sessions.get()) else {
             self.counters.lost.fetch_add(1, Ordering::Relaxed);
             return;
@@ -249,10 +271,9 @@ impl ControlRouter {
                 Vec::new()
             }
         };
-        // Answers that the previous release cannot decode are sent separately, so that it can still read the
-        // reply.
+        // Answers that 0.1.0 cannot decode are sent separately, so that it can still read the reply.
         let (new_kinds, answers): (Vec<_>, _) =
-            answers.into_iter().partition(ControlMessage::is_unknown_to_previous_release);
+            self.readable_by(from.id, answers).into_iter().partition(is_unknown_to_0_1_0);
         if !new_kinds.is_empty() {
             self.send(from.id, new_kinds);
         }
@@ -273,7 +294,9 @@ impl ControlRouter {
         let lead = *self.lead.read();
         // Keyed by core, in the order of delivery: 0 is the ledger, 1 the elector, 2 the home.
         let mut by_core: BTreeMap<u8, Vec<ControlMessage>> = BTreeMap::new();
+        let mut skipped = 0;
         for message in messages.into_iter().take(BATCH_MAX) {
+            let Some(message) = message.known_part(&mut skipped) else { continue };
             if !may_send(&self.own, lead, from, &message) {
                 let to = format!("{:?}", message.addressee()).to_lowercase();
                 // A new lead's first order to its own node may arrive before `set_lead`; the order will be
@@ -287,7 +310,8 @@ impl ControlRouter {
                 self.refuse(from, refusal);
                 continue;
             }
-            if matches!(message, ControlMessage::LeaseGrant { .. }) && self.superseded.load(Ordering::Relaxed)
+            if matches!(message.plain(), ControlMessage::LeaseGrant { .. })
+                && self.superseded.load(Ordering::Relaxed)
             {
                 continue;
             }
@@ -295,9 +319,12 @@ impl ControlRouter {
                 Addressee::Ledger => 0,
                 Addressee::Lead => 1,
                 Addressee::Home => 2,
+                // `known_part` has skipped and counted these.
+                Addressee::Nobody => continue,
             };
             by_core.entry(core_index).or_default().push(message);
         }
+        self.counters.skipped.fetch_add(skipped, Ordering::Relaxed);
         let mut answers = Vec::new();
         for (core_index, messages) in by_core {
             answers.extend(match core_index {
@@ -351,9 +378,11 @@ fn split_into_batches(messages: Vec<ControlMessage>) -> Vec<Vec<ControlMessage>>
 
 #[cfg(test)]
 mod tests {
+    use codeco_transport::PROTOCOL_EXTENSIONS;
     use parking_lot::Mutex;
     use std::marker::PhantomData;
 
+    use codeco_protocol::extension::{Extension, Extensions, numbers};
     use codeco_protocol::ids::Role;
     use codeco_protocol::token::Term;
     use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -425,8 +454,42 @@ mod tests {
         router.deliver(&node(2), batch.clone(), true).await;
         assert_eq!(std::mem::take(&mut *deliveries.lock()), expected);
         // Node 3 is not the lead, so its order does not reach the ledger.
-        router.deliver(&node(3), batch, true).await;
+        router.deliver(&node(3), batch.clone(), true).await;
+        assert_eq!(std::mem::take(&mut *deliveries.lock()), expected[1..]);
+
+        // A later version adds a kind, and a field to each message. Neither changes what the cores get, or
+        // who may give orders.
+        let mut later = vec![ControlMessage::Extension(unknown())];
+        later.extend(batch.into_iter().map(with_unknown_field));
+        let encoded = wire::encode(&ControlBatch { messages: later }).unwrap();
+        router.receive(node(2), encoded.clone()).await;
+        assert_eq!(std::mem::take(&mut *deliveries.lock()), expected);
+        assert_eq!(router.counters.skipped.load(Ordering::Relaxed), 4);
+        router.receive(node(3), encoded).await;
         assert_eq!(*deliveries.lock(), expected[1..]);
         tree.stop().await;
+    }
+
+    fn unknown() -> Extension {
+        Extension { number: numbers::UNASSIGNED, bytes: vec![1].into() }
+    }
+
+    fn with_unknown_field(message: ControlMessage) -> ControlMessage {
+        let mut fields = Extensions::NONE;
+        fields.insert(unknown()).unwrap();
+        message.with_fields(fields)
+    }
+
+    #[test]
+    fn member_that_is_rolled_back_is_sent_no_extensions() {
+        let hub = |id| Identity { role: Role::Hub, id: MemberId(id) };
+        let router = ControlRouter::new(hub(1));
+        let plain = ControlMessage::Fence { term: Term::default() };
+        let messages = vec![ControlMessage::Extension(unknown()), with_unknown_field(plain.clone())];
+        router.register_member(&hub(2), PROTOCOL_EXTENSIONS);
+        assert_eq!(router.readable_by(MemberId(2), messages.clone()), messages);
+        router.register_member(&hub(2), PROTOCOL_EXTENSIONS - 1);
+        assert_eq!(router.readable_by(MemberId(2), messages), [plain]);
+        assert_eq!(router.counters.withheld.load(Ordering::Relaxed), 1);
     }
 }

@@ -416,7 +416,7 @@ impl LinksActor {
         }
         state.routes.connected(now, identity.id, RouteKind::of(&connection));
         self.shared_state.clear_forgotten(identity.id);
-        self.shared_state.router.register_member(&identity);
+        self.shared_state.router.register_member(&identity, connection.protocol());
         let role = self.session_role(&identity, connection.is_dialled());
         let (outbox, outbox_receiver) = mpsc::channel(OUTBOX_MAX);
         let (shared_state, myself) = (Arc::clone(&self.shared_state), self.myself.clone());

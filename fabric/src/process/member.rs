@@ -215,7 +215,7 @@ impl Member {
         if member.dial_out_only {
             member.shared_state.publish_fact(&FactKey::Dialable, Fact::Dialable(false));
         }
-        member.shared_state.publish_fact(&FactKey::Frugal, Fact::Dialable(true));
+        member.shared_state.publish_fact(&FactKey::Frugal, Fact::Frugal);
         crate::rules::publish_version(&member);
         // An empty change publishes the initial fact.
         member.update(|_| {});
@@ -383,6 +383,8 @@ impl Member {
             (vec![("result", "delivered".to_owned())], load(&router_counters.delivered)),
             (vec![("result", "lost".to_owned())], load(&router_counters.lost)),
             (vec![("result", "refused".to_owned())], load(&router_counters.refused)),
+            (vec![("result", "skipped".to_owned())], load(&router_counters.skipped)),
+            (vec![("result", "withheld".to_owned())], load(&router_counters.withheld)),
         ];
         let gossip_sent = self.shared_state.sent.counts();
         let gossip_samples =

@@ -10,13 +10,16 @@ use codeco_actors::acm::apps::{AppPages, PagedApp};
 use codeco_fabric::peers::InspectRequest;
 use codeco_membership::{OwnState, Signer};
 use codeco_placement::home::HomeRecord;
+use codeco_protocol::carbon::CarbonForecast;
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::demands::{Demands, Level, NodeTraits, PlaceRules, SpreadLimits};
+use codeco_protocol::extension::{Extension, Extensions, numbers};
 use codeco_protocol::gossip::FactKey;
 use codeco_protocol::gossip::{
-    Delta, Fact, GateFact, GateState, GossipMessage, HORIZON, Hint, Life, LoadFact, LoadSeries, MapVersion,
-    ModelFact, NOWHERE, ReplicaFact, ReplicaState, Rumor, WINDOW, Weights,
+    ApiTokenFact, Delta, Fact, GateFact, GateState, GossipMessage, HORIZON, Hint, LearnerFact, Life,
+    LoadFact, LoadSeries, MapVersion, ModelFact, NOWHERE, ReplicaFact, ReplicaState, Rumor, TokenLimits,
+    UplinkFact, WINDOW, Weights,
 };
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, Identity, Incarnation, MemberId, Namespace, NodeName, ReplicaId, Role,
@@ -215,6 +218,35 @@ pub(crate) fn replica_fact() -> Fact {
     }))
 }
 
+/// An extension of a later version.
+pub(crate) fn unknown_extension() -> Extension {
+    Extension { number: numbers::UNASSIGNED, bytes: vec![8, 1].into() }
+}
+
+pub(crate) fn unknown_extensions() -> Extensions {
+    let mut extensions = Extensions::NONE;
+    // An empty list has room.
+    let _ = extensions.insert(unknown_extension());
+    extensions
+}
+
+/// A delta with the facts that travel inside another kind.
+fn carried_facts() -> GossipMessage {
+    let limits = TokenLimits { baseline: true, ..TokenLimits::default() };
+    let token =
+        ApiTokenFact::Token { name: "a".to_owned(), role: "viewer".to_owned(), limits, sha256: [1; 32] };
+    let mut state = OwnState::new(1);
+    state.set(&FactKey::ApiTokens, Fact::ApiTokens(vec![token]));
+    state.set(&FactKey::Frugal, Fact::Frugal);
+    state.set(&FactKey::Rules, Fact::RulesVersion(3));
+    state.set(&FactKey::Uplink, Fact::Uplink(UplinkFact { reserved: BitsPerSecond(5), is_busy: true }));
+    state.set(&FactKey::Accounts, Fact::Accounts(Box::default()));
+    state.set(&FactKey::Carbon, Fact::Carbon(Box::new(CarbonForecast::constant(300))));
+    state.set(&FactKey::Learner, Fact::Learner(Box::new(LearnerFact::new(&model(), "waits".to_owned()))));
+    state.set_fields(&FactKey::Rules, unknown_extensions());
+    GossipMessage::State(state.delta(0))
+}
+
 /// A signed fact map of [`node`] 1.
 pub(crate) fn signed_state() -> OwnState {
     let sign = std::sync::Arc::new(|text: &[u8]| key().sign(text).ok());
@@ -253,6 +285,7 @@ pub(crate) fn gossip() -> Vec<GossipMessage> {
             facts: delta().facts.into_iter().map(|(key, _, fact)| (key, fact)).collect(),
         }),
         GossipMessage::WantSites(24),
+        carried_facts(),
         GossipMessage::Offer(vec![(OTHER, map_version), (OWN, MapVersion::default())]),
     ];
     let mut state = signed_state();

@@ -55,7 +55,7 @@ impl Actor for LearnerActor {
             None
         });
         if let Some(fact) = &saved {
-            self.publish(&FactKey::Model, fact.clone());
+            self.publish_model(fact.clone());
         }
         Ok(Some(Box::new(Learner::new(self.config.clone(), saved))))
     }
@@ -85,7 +85,7 @@ impl Actor for LearnerActor {
         if let Some(fact) = new_model {
             self.publish_and_save(fact).await;
         }
-        self.publish(&FactKey::Learner, learner.status());
+        self.member.shared_state.publish_fact(&FactKey::Learner, Fact::Learner(Box::new(learner.status())));
         *state = Some(learner);
         Ok(())
     }
@@ -124,12 +124,12 @@ impl LearnerActor {
         })
     }
 
-    fn publish(&self, key: &FactKey, fact: ModelFact) {
-        self.member.shared_state.publish_fact(key, Fact::Model(Box::new(fact)));
+    fn publish_model(&self, fact: ModelFact) {
+        self.member.shared_state.publish_fact(&FactKey::Model, Fact::Model(Box::new(fact)));
     }
 
     async fn publish_and_save(&self, fact: ModelFact) {
-        self.publish(&FactKey::Model, fact.clone());
+        self.publish_model(fact.clone());
         // A loss is a forecast's error, in millionths. The first is the model's; the others are those of the
         // baselines, simple forecasts such as the mean.
         let losses_from = |skip| fact.losses.iter().skip(skip).map(|(_, loss)| f64::from(*loss) / 1e6);

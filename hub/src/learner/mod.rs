@@ -16,7 +16,7 @@ use codeco_learning::baseline::{BASELINES, baselines};
 use codeco_learning::evaluator::losses;
 use codeco_learning::forecaster::Forecaster;
 use codeco_learning::loss::loss;
-use codeco_protocol::gossip::ModelFact;
+use codeco_protocol::gossip::{LearnerFact, ModelFact};
 use codeco_protocol::units::WallTime;
 
 pub use actor::{LearnerMessage, learner_child};
@@ -155,22 +155,11 @@ impl Learner {
         })
     }
 
-    /// Returns the learner's current status, as a model fact without weights.
+    /// Returns the learner's current status.
     #[must_use]
-    pub fn status(&self) -> ModelFact {
-        let empty = ModelFact {
-            version: 0,
-            artefact: Vec::new(),
-            checksum: 0,
-            at: WallTime(0),
-            windows: 0,
-            nodes: 0,
-            step_ms: self.config.step_ms,
-            losses: Vec::new(),
-            activity: String::new(),
-        };
-        let last = self.published.clone().unwrap_or(empty);
-        ModelFact { artefact: Vec::new(), checksum: 0, activity: self.activity.clone(), ..last }
+    pub fn status(&self) -> LearnerFact {
+        let no_model = ModelFact { step_ms: self.config.step_ms, ..ModelFact::NONE };
+        LearnerFact::new(self.published.as_ref().unwrap_or(&no_model), self.activity.clone())
     }
 }
 

@@ -1,12 +1,31 @@
 //! Typed accessors for the facts in a view.
 
 use codeco_protocol::carbon::CarbonForecast;
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip;
 use codeco_protocol::gossip::{Fact, FactKey};
 
 use super::View;
 
 impl View {
+    /// Returns the content of a fact whose kind was added after 0.2.0.
+    #[must_use]
+    pub fn extensions(&self, key: &FactKey) -> Option<&Extensions> {
+        match self.fact(key) {
+            Some(Fact::Extensions(extensions)) => Some(extensions),
+            _ => None,
+        }
+    }
+
+    /// Returns the fields that were added to a fact after 0.2.0.
+    #[must_use]
+    pub fn fields(&self, key: &FactKey) -> Option<&Extensions> {
+        match &*self.map.facts.get(&key.text_of_fields())?.1 {
+            Fact::Extensions(fields) => Some(fields),
+            _ => None,
+        }
+    }
+
     /// Returns the member's description of itself.
     #[must_use]
     pub fn member(&self) -> Option<&gossip::MemberFact> {
@@ -118,16 +137,40 @@ impl View {
         }
     }
 
-    /// Returns the member's accounts of energy and carbon, if it is a node. Decodes them at each call.
+    /// Returns the member's accounts of energy and carbon, if it is a node.
     #[must_use]
-    pub fn accounts(&self) -> Option<gossip::AccountsFact> {
-        self.fact(&FactKey::Accounts)?.as_document()
+    pub fn accounts(&self) -> Option<&gossip::AccountsFact> {
+        match self.fact(&FactKey::Accounts) {
+            Some(Fact::Accounts(fact)) => Some(fact),
+            _ => None,
+        }
     }
 
     /// Returns the carbon intensity that the member expects. It counts only while the member leads.
     #[must_use]
-    pub fn carbon(&self) -> Option<CarbonForecast> {
-        self.fact(&FactKey::Carbon)?.as_document().filter(CarbonForecast::is_valid)
+    pub fn carbon(&self) -> Option<&CarbonForecast> {
+        match self.fact(&FactKey::Carbon) {
+            Some(Fact::Carbon(forecast)) if forecast.is_valid() => Some(forecast),
+            _ => None,
+        }
+    }
+
+    /// Returns the member's use of its cluster's uplink, if it has any to tell.
+    #[must_use]
+    pub fn uplink(&self) -> Option<gossip::UplinkFact> {
+        match self.fact(&FactKey::Uplink) {
+            Some(Fact::Uplink(fact)) => Some(*fact),
+            _ => None,
+        }
+    }
+
+    /// Returns the status of the member's learner, if it is a hub.
+    #[must_use]
+    pub fn learner(&self) -> Option<&gossip::LearnerFact> {
+        match self.fact(&FactKey::Learner) {
+            Some(Fact::Learner(fact)) if self.identity.is_hub() => Some(fact),
+            _ => None,
+        }
     }
 
     /// Returns the applications for which the member is the home or a keeper.
@@ -150,7 +193,10 @@ impl View {
     /// Returns the version of the fleet's rules that the member enforces; zero without any.
     #[must_use]
     pub fn rules_version(&self) -> u64 {
-        self.fact(&FactKey::Rules).and_then(Fact::as_number).unwrap_or(0)
+        match self.fact(&FactKey::Rules) {
+            Some(Fact::RulesVersion(version)) => *version,
+            _ => 0,
+        }
     }
 
     /// Returns the address of the member's HTTP API.

@@ -15,6 +15,7 @@ use seal::entry_checksum;
 pub use seal::{SealError, Sign, Signer, verify};
 
 use crate::spread::direct::{DIRECT_FACTS_MAX, FactMap};
+use codeco_protocol::extension::Extensions;
 use codeco_protocol::gossip::{Delta, DirectDelta, Fact, MapVersion, Seal, SealedDelta};
 use codeco_protocol::ids::{Identity, MemberId};
 use codeco_protocol::units::{BootTime, Micros};
@@ -218,7 +219,20 @@ impl OwnState {
 
     /// Sets a fact. Returns `true` if the map changed. New keys are refused beyond 8,192.
     pub fn set(&mut self, key: &FactKey, fact: Fact) -> bool {
-        let key = &*key.text();
+        self.set_entry(&key.text(), fact)
+    }
+
+    /// Sets the added fields of a fact, which stay until they are set again or the fact is removed. Returns
+    /// `true` if the map changed. Fact and fields are two changes, and a reader may get them one at a time.
+    pub fn set_fields(&mut self, key: &FactKey, fields: Extensions) -> bool {
+        if fields.is_empty() {
+            self.remove_entry(&key.text_of_fields())
+        } else {
+            self.set_entry(&key.text_of_fields(), Fact::Extensions(fields))
+        }
+    }
+
+    fn set_entry(&mut self, key: &str, fact: Fact) -> bool {
         let existing = self.map.facts.get(key);
         if existing.is_some_and(|(_, old)| **old == fact)
             || (existing.is_none() && self.map.facts.len() >= FACTS_MAX)
@@ -232,9 +246,16 @@ impl OwnState {
         true
     }
 
-    /// Removes a fact. Returns `true` if it existed.
+    /// Removes a fact with its added fields. Returns `true` if it existed.
     pub fn remove(&mut self, key: &FactKey) -> bool {
-        let key = &*key.text();
+        let existed = self.remove_entry(&key.text());
+        if existed {
+            self.remove_entry(&key.text_of_fields());
+        }
+        existed
+    }
+
+    fn remove_entry(&mut self, key: &str) -> bool {
         if !self.map.drop_fact(key) {
             return false;
         }
@@ -539,7 +560,12 @@ impl Views {
         let facts = Arc::make_mut(&mut view.direct);
         for (key, fact) in delta.facts {
             // Other kinds decide about leads and trust, and must reach all peers alike.
-            let is_direct_kind = |fact: &Fact| matches!(fact, Fact::App(_) | Fact::Load(_) | Fact::Energy(_));
+            let is_direct_kind = |fact: &Fact| {
+                matches!(
+                    fact,
+                    Fact::App(_) | Fact::Load(_) | Fact::Energy(_) | Fact::Accounts(_) | Fact::Extensions(_)
+                )
+            };
             match fact {
                 None => drop(facts.remove(&key)),
                 Some(fact) if !is_direct_kind(&fact) || !FactKey::may_be_direct(&key) => {}

@@ -2,9 +2,12 @@
 //! member's facts between two versions; a seal is the owner's signature of one change.
 
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
+use codeco_protocol::extension::{Extension, numbers};
+use codeco_protocol::gossip::GossipMessage;
 use codeco_protocol::ids::{ClusterName, NodeName, Role};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::Term;
+use codeco_protocol::wire;
 
 use super::*;
 
@@ -151,6 +154,40 @@ fn state_forwarded_with_signatures_verifies_and_converges() {
             assert_eq!(view.fresh_at, BootTime(0), "receipt is not freshness");
         }
     }
+}
+
+/// Sends a delta over the wire, and applies it at a member that has checked its signatures.
+fn deliver(sealed: SealedDelta, owner_key: &[u8], views: &mut Views) {
+    let frame = wire::encode(&GossipMessage::Sealed(sealed)).unwrap();
+    let Ok(GossipMessage::Sealed(received)) = wire::decode(&frame) else { panic!("{frame:?}") };
+    verify_with(&received, "d", owner_key).unwrap();
+    views.apply_sealed(BootTime(1), received, false).unwrap();
+}
+
+#[test]
+fn unknown_kind_and_field_pass_through_a_member_with_their_signatures() {
+    let mut unknown = Extensions::NONE;
+    unknown.insert(Extension { number: numbers::UNASSIGNED, bytes: vec![1, 2, 3].into() }).unwrap();
+    let (mut own, key) = signed_state();
+    own.set(&FactKey::Cluster, fact(1));
+    own.set_fields(&FactKey::Cluster, unknown.clone());
+    own.set_entry("of-a-later-version", Fact::Extensions(unknown.clone()));
+    own.set(&FactKey::Rules, Fact::RulesVersion(3));
+
+    let mut forwarder = Views::default();
+    let mut reader = Views::default();
+    deliver(own.sealed(0, &[]).unwrap(), &key, &mut forwarder);
+    deliver(forwarder.get(owner().id).unwrap().sealed(0).unwrap(), &key, &mut reader);
+    let view = reader.get(owner().id).unwrap();
+    assert_eq!(view.map.facts, own.map.facts);
+    assert_eq!(view.cluster().unwrap().mandates, 1);
+    assert_eq!(view.fields(&FactKey::Cluster), Some(&unknown));
+    assert_eq!(view.rules_version(), 3);
+
+    let known = own.version();
+    own.remove(&FactKey::Cluster);
+    deliver(own.sealed(known, &[]).unwrap(), &key, &mut reader);
+    assert_eq!(reader.get(owner().id).unwrap().fields(&FactKey::Cluster), None, "fields end with their fact");
 }
 
 #[test]

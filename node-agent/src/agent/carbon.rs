@@ -190,7 +190,7 @@ impl Carbon {
         }
         let forecast = state.intensity.as_ref().filter(|_| member.is_lead())?.forecast(wall_now())?;
         if is_news(state.published.as_ref(), &forecast) {
-            member.shared_state.publish_fact(&FactKey::Carbon, Fact::document(&forecast));
+            member.shared_state.publish_fact(&FactKey::Carbon, Fact::Carbon(Box::new(forecast.clone())));
             state.published = Some(forecast.clone());
         }
         Some(forecast)

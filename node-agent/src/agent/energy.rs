@@ -457,7 +457,9 @@ pub(super) fn energy_child(
             let sampling = tokio::task::spawn_blocking(move || shared.sample(replicas, capacity));
             if let Some((fact, accounts)) = sampling.await.map_err(|e| e.to_string())? {
                 if let Some(accounts) = accounts {
-                    member.shared_state.publish_sample(&FactKey::Accounts, Fact::document(&accounts));
+                    member
+                        .shared_state
+                        .publish_sample(&FactKey::Accounts, Fact::Accounts(Box::new(accounts)));
                 }
                 member.shared_state.publish_sample(&FactKey::Energy, Fact::Energy(Box::new(fact)));
             }

@@ -209,7 +209,7 @@ impl Workloads {
                     &workload,
                     EventType::Warning,
                     "Rejected",
-                    reason.clone(),
+                    reason.to_string(),
                 );
                 self.wanted.remove(&replica, token);
                 self.forget(&replica, token);

@@ -3,6 +3,7 @@
 
 use bincode::{Decode, Encode};
 use codeco_protocol::ids::ReplicaId;
+use codeco_protocol::messages::Rejection;
 use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -73,7 +74,7 @@ pub enum StartError {
         /// The replica.
         replica: ReplicaId,
         /// The reason for the rejection.
-        reason: String,
+        reason: Rejection,
     },
     /// The runtime could not be reached, and the replica may or may not have started. Retry: `start` is
     /// idempotent.

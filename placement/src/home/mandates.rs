@@ -6,7 +6,7 @@
 
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, ClusterName, NodeName, ReplicaId};
-use codeco_protocol::messages::{ControlMessage, DrainOutlook, NAME_TAKEN, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, RunPhase};
 use codeco_protocol::token::{MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
@@ -307,12 +307,12 @@ impl Home {
         term: Term,
         mandate: MandateId,
         replica: &ReplicaId,
-        (declined, checkpoint): (Option<String>, Option<Checkpoint>),
+        (declined, checkpoint): (Option<Refusal>, Option<Checkpoint>),
         out: &mut Vec<HomeOutput>,
     ) {
         // If the cluster declined because another application has this name, pause only briefly: the name may
         // become free at any moment.
-        let is_name_taken = declined.as_ref().is_some_and(|reason| reason.starts_with(NAME_TAKEN));
+        let is_name_taken = matches!(declined, Some(Refusal::NameTaken(_)));
         let paused_until = now + if is_name_taken { ASK_SOON } else { self.config.decline_pause };
         // A deletion stopped waiting for this mandate (wrote it off), but its lost cluster has returned it
         // after all.
@@ -336,7 +336,11 @@ impl Home {
         self.record_checkpoint(replica, mandate, checkpoint, out);
         self.take_back(replica, mandate, out);
         let reason = declined.unwrap_or_else(|| "returned".into());
-        out.push(HomeOutput::Note(HomeNote::HandedBack(replica.clone(), cluster.clone(), reason.clone())));
+        out.push(HomeOutput::Note(HomeNote::HandedBack(
+            replica.clone(),
+            cluster.clone(),
+            reason.to_string(),
+        )));
         if let Some(entry) = self.replica_mut(replica) {
             entry.next_try = now;
             if !recalled {

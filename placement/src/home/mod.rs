@@ -57,7 +57,7 @@ use codeco_protocol::demands::{ClusterTraits, SpreadLimits};
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
 };
-use codeco_protocol::messages::{AppContext, ControlMessage, DrainOutlook, RunPhase};
+use codeco_protocol::messages::{AppContext, ControlMessage, DrainOutlook, Refusal, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
@@ -400,7 +400,7 @@ pub struct HomeReplica {
     /// Current retry delay: the time from the last failed try to `next_try`.
     retry_delay: Micros,
     // Clusters that declined the replica, each with the end of its pause and its reason.
-    declined: BTreeMap<ClusterName, (BootTime, String)>,
+    declined: BTreeMap<ClusterName, (BootTime, Refusal)>,
     /// The checkpoint that a copy left for the next one, and the mandate it was returned with.
     checkpoint: Option<(MandateId, Checkpoint)>,
     /// True once the roll call has shown that no cluster holds a mandate missing from the journal.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use codeco_protocol::ids::{AppName, AppUid, MemberId, Namespace, ReplicaId};
-use codeco_protocol::messages::{HELD_HERE, NAME_TAKEN};
+use codeco_protocol::messages::Refusal;
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::{BootTime, Micros};
 
@@ -49,10 +49,9 @@ impl App {
     /// Returns the reason why a name conflict blocks further mandates, if it does.
     fn conflict_reason(&self) -> Option<String> {
         let rival = self.rival().filter(|_| AdoptionPolicy::of(self).fenced)?;
-        Some(format!(
-            "{NAME_TAKEN}: home {} has it for app {}; the later one is deleted",
-            rival.epoch.owner, rival.uid
-        ))
+        let holder =
+            format!("home {} has it for app {}; the later one is deleted", rival.epoch.owner, rival.uid);
+        Some(Refusal::NameTaken(holder).to_string())
     }
 
     /// Returns a reason that rules out every cluster because a copy with this name may be running somewhere.
@@ -79,11 +78,11 @@ impl App {
         // journal or backup. `Rule` is a switch with which simulations turn a safety rule off.
         let journal_may_lag = self.inherited && !bidding.is_plan() && Rule::HomeHearsLeads.is_enabled();
         for (cluster, reason) in refusals.chain(declined) {
-            if reason.starts_with(NAME_TAKEN) {
-                return Some(reason.clone());
+            if matches!(reason, Refusal::NameTaken(_)) {
+                return Some(reason.to_string());
             }
             // The cluster holds the replica under a mandate that this home does not know.
-            if reason == HELD_HERE
+            if *reason == Refusal::HeldHere
                 && journal_may_lag
                 && entry.mandate.iter().chain(&entry.lost).all(|held| held.cluster != *cluster)
             {
@@ -98,8 +97,10 @@ impl App {
     /// replicas may be moving between clusters.
     pub(super) fn note_refused_name(&mut self, now: BootTime, bidding: &Bidding) {
         let mut refusals = bidding.answers.values().flatten().filter_map(|line| line.answer.as_ref().err());
-        if let Some(why) = refusals.find(|why| why.starts_with(NAME_TAKEN)).filter(|_| !self.is_placed()) {
-            self.name_refused = Some((why.clone(), now + CONFLICT_WAIT));
+        if let Some(why) =
+            refusals.find(|why| matches!(why, Refusal::NameTaken(_))).filter(|_| !self.is_placed())
+        {
+            self.name_refused = Some((why.to_string(), now + CONFLICT_WAIT));
         }
     }
 

@@ -327,7 +327,7 @@ fn plan_change(
 fn empty_refusal(replica: &ReplicaId) -> BidLine {
     BidLine {
         replica: replica.clone(),
-        answer: Err(String::new()),
+        answer: Err(String::new().into()),
         filter_reasons: Vec::new(),
         power: None,
         cost: None,

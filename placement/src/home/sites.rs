@@ -74,7 +74,7 @@ impl Home {
                         because("not in this round's sample")
                     }
                     (.., None) => because("did not bid in time"),
-                    (.., Some(BidLine { answer: Err(reason), .. })) => because(reason),
+                    (.., Some(BidLine { answer: Err(reason), .. })) => because(&reason.to_string()),
                     (.., Some(BidLine { answer: Ok(_), .. })) => None,
                 };
                 // A veto and the fleet's rules take precedence; the constraints on spread and uplinks count only if nothing else

@@ -485,8 +485,10 @@ fn name_refusal_for_one_replica_blocks_the_whole_new_application() {
     let mut fixture = Fixture::new();
     let mut asked = fixture.apply(app(2, 100));
     let (lead, M::BidRequest { request, demands, .. }) = asked.remove(0) else { panic!("{asked:?}") };
-    let lines =
-        vec![BidLine { answer: Err(codeco_protocol::messages::NAME_TAKEN.into()), ..no_room(&demands[0]) }];
+    let lines = vec![BidLine {
+        answer: Err(codeco_protocol::messages::Refusal::NameTaken("by another".into())),
+        ..no_room(&demands[0])
+    }];
     fixture.receive(lead, M::Bid { request, term: term(1, lead), cluster: cluster(lead), lines });
     assert_eq!(offers(&fixture.answer_bids(&asked, EAST)), []);
     // The refusal still blocks after one second; ten seconds later both replicas are offered.

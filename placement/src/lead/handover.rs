@@ -4,7 +4,7 @@
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
-use codeco_protocol::messages::ControlMessage;
+use codeco_protocol::messages::{ControlMessage, Refusal};
 use codeco_protocol::token::{Epoch, MandateId, Token};
 use codeco_protocol::workload::WorkloadSpec;
 
@@ -169,7 +169,7 @@ impl Lead {
         replica: ReplicaId,
         epoch: Epoch,
         mandate: MandateId,
-        declined: Option<String>,
+        declined: Option<Refusal>,
     ) -> ControlMessage {
         let term = self.term;
         let handed_back = self.handed_back.get(&(replica.clone(), epoch.owner));

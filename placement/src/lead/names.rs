@@ -2,7 +2,7 @@
 //! homes differ.
 
 use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
-use codeco_protocol::messages::{AppContext, BidLine, Demand, HELD_HERE, NAME_TAKEN};
+use codeco_protocol::messages::{AppContext, BidLine, Demand, Refusal};
 use codeco_protocol::token::Epoch;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::PartitionPolicy;
@@ -33,10 +33,10 @@ impl Lead {
         replica: &ReplicaId,
         context: &AppContext,
         is_fenced: bool,
-    ) -> Option<String> {
+    ) -> Option<Refusal> {
         let rival = self.conflicting_mandates(replica, context, is_fenced).next()?;
         let (cluster, uid, home) = (&self.config.cluster, rival.context.uid, rival.home.owner);
-        Some(format!("{NAME_TAKEN}: cluster {cluster} has it for app {uid} of home {home}"))
+        Some(Refusal::NameTaken(format!("cluster {cluster} has it for app {uid} of home {home}")))
     }
 
     /// Updates a bid, which has one line per demanded replica. It refuses replicas whose names are taken, and
@@ -67,7 +67,7 @@ impl Lead {
             }
             if let Some(m) = self.mandates.get(replica).filter(|m| m.home.owner == home) {
                 // The mark is an extra refusal line, appended after the regular lines.
-                held.push(refusal(HELD_HERE.to_owned()));
+                held.push(refusal(Refusal::HeldHere));
                 self.send(home, self.holds_message(replica, m), out);
             }
         }

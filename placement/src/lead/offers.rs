@@ -4,7 +4,7 @@ use codeco_protocol::api::REPLICAS_PER_APP_MAX;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, ReplicaId};
 use codeco_protocol::messages::{
-    AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason,
+    AppContext, BidLine, ControlMessage, Demand, DrainOutlook, FILTER_REASONS_MAX, FilterReason, Refusal,
     ReplacePolicy, RunPhase,
 };
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
@@ -50,7 +50,7 @@ impl Offer {
 fn refused_line(replica: &ReplicaId, reason: String) -> BidLine {
     BidLine {
         replica: replica.clone(),
-        answer: Err(reason),
+        answer: Err(Refusal::Other(reason)),
         filter_reasons: Vec::new(),
         power: None,
         cost: None,
@@ -113,14 +113,14 @@ impl Lead {
     fn accept_mandate(&mut self, now: BootTime, from: MemberId, offer: Offer, out: &mut Vec<LeadOutput>) {
         if self.mandates.len() >= MANDATES_MAX {
             let Offer { epoch, mandate, replica, .. } = offer;
-            let reason = format!("the cluster already has {MANDATES_MAX} mandates");
+            let reason = Refusal::Other(format!("the cluster already has {MANDATES_MAX} mandates"));
             let message = ControlMessage::Declined { term: self.term, epoch, mandate, replica, reason };
             self.send(from, message, out);
             return;
         }
         let replica = offer.replica.clone();
         // A mandate that is refused is journalled too, and then handed back like any other.
-        let refusal = self.rule_against_offer(&offer).or_else(|| {
+        let refusal = self.rule_against_offer(&offer).map(Refusal::Other).or_else(|| {
             self.name_taken(&replica, &offer.context, offer.spec.partition == PartitionPolicy::Fence)
         });
         self.record(offer.into_record(), out);
@@ -354,7 +354,7 @@ impl Lead {
     pub(super) fn hand_back(
         &mut self,
         replica: &ReplicaId,
-        declined: Option<String>,
+        declined: Option<Refusal>,
         out: &mut Vec<LeadOutput>,
     ) {
         let Some(m) = self.mandates.get(replica) else { return };
@@ -367,7 +367,7 @@ impl Lead {
             self.record(LeadRecord::HandedBack { replica: replica.clone(), epoch, mandate }, out);
         }
         let replica = replica.clone();
-        let why = declined.clone().unwrap_or_else(|| "recalled by its home".into());
+        let why = declined.as_ref().map_or_else(|| "recalled by its home".into(), Refusal::to_string);
         out.push(LeadOutput::Note(LeadNote::HandedBack(replica.clone(), why)));
         self.send(home, self.handed_back_message(replica, epoch, mandate, declined), out);
     }
@@ -466,7 +466,7 @@ impl Lead {
             replica: request.replica.clone(),
             answer: match best {
                 Some(best) => Ok((score::bid_of(best), self.name_of(best.id))),
-                None => Err(ranking.reasons()),
+                None => Err(Refusal::Other(ranking.reasons())),
             },
             filter_reasons: Vec::new(),
             power: facts.and_then(|facts| power_of(facts, request.resources.cpu)),

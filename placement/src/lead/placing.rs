@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use codeco_protocol::demands::{Priority, SpreadPreference};
 use codeco_protocol::ids::{NodeId, ReplicaId};
 use codeco_protocol::messages::{
-    AppContext, ClosedReason, ControlMessage, FilterReason, HeldBrief, NO_VOLUME, ReplacePolicy, ReportOrder,
+    AppContext, ClosedReason, ControlMessage, FilterReason, HeldBrief, Rejection, ReplacePolicy, ReportOrder,
     RunPhase, Shortage,
 };
 use codeco_protocol::resources::{PODS, Resources};
@@ -460,8 +460,8 @@ impl Lead {
         let rejected = matches!(reason, ClosedReason::Rejected(_));
         // A node without the replica's volume has made no pod, so the others are asked without a pause. Only
         // the first such answer of a round counts as a rejection, which makes the rounds back off.
-        let is_search_for_volume = !m.search.refused.is_empty()
-            && matches!(reason, ClosedReason::Rejected(text) if text.starts_with(NO_VOLUME));
+        let is_search_for_volume =
+            !m.search.refused.is_empty() && matches!(reason, ClosedReason::Rejected(Rejection::NoVolume(_)));
         // The node did not accept this attempt, so try other nodes first.
         if rejected || matches!(m.stage, Stage::Reserving(_) | Stage::Committing(_)) {
             m.search.refused.insert(p.node);

@@ -101,7 +101,7 @@ impl Lead {
             out.push(LeadOutput::Note(LeadNote::Unplaceable(replica.clone(), reason.clone())));
         }
         if inputs.should_hand_back() {
-            self.hand_back(replica, Some(reason), out);
+            self.hand_back(replica, Some(reason.into()), out);
         }
     }
 }

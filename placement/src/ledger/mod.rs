@@ -21,7 +21,7 @@ use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::coordinate::Coordinate;
 use codeco_protocol::ids::{Incarnation, MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::{
-    ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, ReportOrder, RunPhase,
+    ControlMessage, HeldBrief, HeldPhase, HeldReplica, NodeFacts, Rejection, ReportOrder, RunPhase,
 };
 use codeco_protocol::resources::Resources;
 use codeco_protocol::taints::Taint;
@@ -81,7 +81,7 @@ pub enum RuntimeFact {
     /// It is being stopped from outside (evicted), and will not run here again.
     Leaving,
     /// It is proven not to run, and the container runtime refuses it for the given reason.
-    Rejected(String),
+    Rejected(Rejection),
 }
 
 /// An input of a ledger.

@@ -9,7 +9,7 @@ use super::Fact;
 use crate::ids::Identity;
 
 /// The changes to a member's map between two versions.
-#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode)]
 pub struct Delta {
     /// The owner's life. A restarted member begins a new map, with a higher life.
     pub life: u64,
@@ -55,7 +55,7 @@ pub struct SealedDelta {
 
 /// Changes to the facts that an owner sends to one peer only. They are never forwarded, so the connection
 /// authenticates them and they need no seals.
-#[derive(Debug, Clone, PartialEq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Encode)]
 pub struct DirectDelta {
     /// The owner's life.
     pub life: u64,

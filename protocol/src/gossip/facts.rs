@@ -4,16 +4,18 @@ use std::net::SocketAddr;
 
 use bincode::{Decode, Encode};
 
-use super::energy::EnergyFact;
-use super::learning::{GateFact, LoadFact, ModelFact};
+use super::energy::{AccountsFact, EnergyFact};
+use super::learning::{GateFact, LearnerFact, LoadFact, ModelFact};
 use super::{ApiTokenFact, AppFact};
+use crate::carbon::CarbonForecast;
 use crate::demands::ClusterTraits;
+use crate::extension::Extensions;
 use crate::ids::{AppName, ClusterName, Incarnation, MemberId, Namespace, NodeName, ReplicaId};
 use crate::messages::{HeldPhase, NodeFacts, RunPhase};
 use crate::resources::Resources;
 use crate::serial::Serial;
 use crate::token::{Term, Token};
-use crate::units::WallTime;
+use crate::units::{BitsPerSecond, WallTime};
 
 /// A member's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -179,8 +181,18 @@ pub struct CertificateFact {
     pub trust: u64,
 }
 
-/// One fact.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+/// A node's use of its cluster's uplink for channels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct UplinkFact {
+    /// Sum of the reservations that are in use.
+    pub reserved: BitsPerSecond,
+    /// True if the node has traffic beyond its reservations, and so wants a share of the rest.
+    pub is_busy: bool,
+}
+
+/// One fact. Its bytes are those of 0.2.0 ([`compat`](crate::compat)), so the list of kinds is closed: new
+/// kinds and fields are [`Extensions`](Self::Extensions).
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fact {
     /// The member itself.
     Member(Box<MemberFact>),
@@ -212,33 +224,19 @@ pub enum Fact {
     Brake(Box<BrakeFact>),
     /// Energy used by a node and its applications.
     Energy(Box<EnergyFact>),
-}
-
-impl Fact {
-    /// Returns a fact that holds a number, in a kind that every version can decode.
-    #[must_use]
-    pub fn number(number: u64) -> Self {
-        Self::ApiTokens(vec![ApiTokenFact { name: number.to_string(), role: String::new(), sha256: [0; 32] }])
-    }
-
-    /// Returns a fact that holds a value as JSON, in a kind that every version can decode and that may be direct.
-    #[must_use]
-    pub fn document(value: &impl serde::Serialize) -> Self {
-        let problem = serde_json::to_string(value).unwrap_or_default();
-        Self::Energy(Box::new(EnergyFact { problem, ..EnergyFact::default() }))
-    }
-
-    /// Reads [`Self::document`].
-    #[must_use]
-    pub fn as_document<T: serde::de::DeserializeOwned>(&self) -> Option<T> {
-        let Self::Energy(fact) = self else { return None };
-        serde_json::from_str(&fact.problem).ok()
-    }
-
-    /// Reads [`Self::number`].
-    #[must_use]
-    pub fn as_number(&self) -> Option<u64> {
-        let Self::ApiTokens(list) = self else { return None };
-        list.first()?.name.parse().ok()
-    }
+    /// It may rest, and lets its peers rest.
+    Frugal,
+    /// Version of the fleet's rules that it enforces.
+    RulesVersion(u64),
+    /// A node's use of its cluster's uplink.
+    Uplink(UplinkFact),
+    /// A node's accounts of energy and carbon.
+    Accounts(Box<AccountsFact>),
+    /// The carbon intensity that it expects for its cluster, if it is the lead.
+    Carbon(Box<CarbonForecast>),
+    /// Status of a hub's learner.
+    Learner(Box<LearnerFact>),
+    /// A kind that was added after 0.2.0, or the added fields of another fact. Members of every version
+    /// store and forward them.
+    Extensions(Extensions),
 }

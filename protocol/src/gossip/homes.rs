@@ -1,9 +1,11 @@
 //! Facts about application homes and API tokens.
 
 use bincode::{Decode, Encode};
+use serde::{Deserialize, Serialize};
 
 use crate::ids::{AppName, AppUid, Namespace};
 use crate::token::Epoch;
+use crate::units::WallTime;
 
 /// An application, as published by its home or a keeper.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -22,14 +24,40 @@ pub struct AppFact {
     pub deleting: bool,
 }
 
-/// An API token, as published by the hub that issued it. Only its hash is included, which does not reveal the
-/// token.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct ApiTokenFact {
-    /// Name of the token's holder.
-    pub name: String,
-    /// Role: `viewer`, `operator` or `admin`.
-    pub role: String,
-    /// SHA-256 of the token.
-    pub sha256: [u8; 32],
+/// An entry in the list of API tokens that a hub has issued. Neither kind reveals the token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ApiTokenFact {
+    /// A token.
+    Token {
+        /// Name of the token's holder.
+        name: String,
+        /// Role: `viewer`, `operator` or `admin`. A token of any other role must be refused.
+        role: String,
+        /// Its limits.
+        limits: TokenLimits,
+        /// SHA-256 of the token.
+        sha256: [u8; 32],
+    },
+    /// The key that checks proofs of a token.
+    Key {
+        /// Name of the token.
+        name: String,
+        /// The Ed25519 key.
+        public_key: [u8; 32],
+    },
+}
+
+/// The limits of an API token beyond its role. The default has none.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct TokenLimits {
+    /// The time at which the token stops working.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<WallTime>,
+    /// The namespaces to which the token is confined. Empty for the whole fleet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<Namespace>,
+    /// True if its applications must meet the pod security standard `baseline`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub baseline: bool,
 }

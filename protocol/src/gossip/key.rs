@@ -4,6 +4,9 @@ use std::borrow::Cow;
 
 use crate::ids::{AppUid, ReplicaId};
 
+/// Appended to a fact's key to make the key of its added fields.
+const FIELDS_SUFFIX: char = '+';
+
 /// The reach of a fact: it decides if a change wakes the cores of homes and leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FactScope {
@@ -68,7 +71,7 @@ macro_rules! fact_keys {
             /// Scope of a received key. An unknown key counts as `Fleet`: a needless wake-up does no harm.
             #[must_use]
             pub fn of(key: &str) -> Self {
-                match key {
+                match key.strip_suffix(FIELDS_SUFFIX).unwrap_or(key) {
                     $($text => Self::$scope,)*
                     _ if FactKey::is_replica(key) => Self::Member,
                     _ => Self::Fleet,
@@ -123,6 +126,13 @@ impl FactKey {
     /// The facts that a member withdraws when it stops leading.
     pub const OF_A_LEAD: [Self; 3] = [Self::Cluster, Self::Electorate, Self::Brake];
 
+    /// The key on the wire of this fact's added fields. They are an entry of their own, so that a member of
+    /// 0.2.0 reads the fact as ever, and forwards the fields as a key that it does not know.
+    #[must_use]
+    pub fn text_of_fields(&self) -> String {
+        format!("{}{FIELDS_SUFFIX}", self.text())
+    }
+
     /// Returns `true` if a received key is that of an application.
     #[must_use]
     pub fn is_app(key: &str) -> bool {
@@ -164,6 +174,8 @@ mod tests {
         );
         assert_eq!(of_member.map(|key| FactScope::of(&key.text())), [FactScope::Member; 9]);
         assert_eq!(of_fleet.map(|key| FactScope::of(&key.text())), [FactScope::Fleet; 7]);
+        assert_eq!(Member.text_of_fields(), "member+");
+        assert_eq!(FactScope::of("member+"), FactScope::Member);
         assert_eq!(FactScope::of("of-a-later-version"), FactScope::Fleet);
     }
 }

@@ -160,11 +160,24 @@ pub struct ModelFact {
     pub step_ms: u32,
     /// Loss of the model and of each baseline, on held-out windows.
     pub losses: Vec<LossPpm>,
-    /// The learner's current activity.
+    /// Empty. Released versions send and store the field; see [`LearnerFact::activity`].
     pub activity: String,
 }
 
 impl ModelFact {
+    /// The fact of a hub that has no model.
+    pub const NONE: Self = Self {
+        version: 0,
+        artefact: Vec::new(),
+        checksum: 0,
+        at: WallTime(0),
+        windows: 0,
+        nodes: 0,
+        step_ms: 0,
+        losses: Vec::new(),
+        activity: String::new(),
+    };
+
     /// Checks all but the weights themselves.
     ///
     /// # Errors
@@ -182,6 +195,42 @@ impl WireMessage for ModelFact {
     const KIND: u16 = 81;
     const MAX_LEN: usize = 64 << 10;
     crate::codec!();
+}
+
+/// Status of a hub's learner, with the figures of the model that it has published last.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LearnerFact {
+    /// Version of that model; 0 while there is none.
+    pub version: u64,
+    /// Time of its publication.
+    pub at: WallTime,
+    /// Number of windows that it was trained on.
+    pub windows: u32,
+    /// Number of nodes that supplied those windows.
+    pub nodes: u32,
+    /// Length of a step, in milliseconds.
+    pub step_ms: u32,
+    /// Loss of the model and of each baseline, on held-out windows.
+    pub losses: Vec<LossPpm>,
+    /// The learner's current activity.
+    pub activity: String,
+}
+
+impl LearnerFact {
+    /// Describes a learner whose last model is `model`.
+    #[must_use]
+    pub fn new(model: &ModelFact, activity: String) -> Self {
+        let ModelFact { version, at, windows, nodes, step_ms, .. } = *model;
+        Self { version, at, windows, nodes, step_ms, losses: model.losses.clone(), activity }
+    }
+
+    /// Checks the lengths of a received fact.
+    ///
+    /// # Errors
+    /// [`LearningError`] names the field.
+    pub fn check(&self) -> Result<(), LearningError> {
+        check_texts(&self.activity, &self.losses)
+    }
 }
 
 /// State of the gate that decides if a lead uses forecasts.

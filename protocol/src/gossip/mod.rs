@@ -16,12 +16,12 @@ pub use energy::{
 };
 pub use facts::{
     BrakeFact, CertificateFact, ClusterFact, ElectorateFact, Fact, HOST_ITEMS_MAX, HostFact, MemberFact,
-    ReplicaFact, ReplicaState, VoterFact,
+    ReplicaFact, ReplicaState, UplinkFact, VoterFact,
 };
-pub use homes::{ApiTokenFact, AppFact};
+pub use homes::{ApiTokenFact, AppFact, TokenLimits};
 pub use key::{FactKey, FactScope};
 pub use learning::{
-    ARTEFACT_MAX, FULL_LOAD, GateFact, GateState, HORIZON, LearningError, LoadFact, LoadSeries, LossPpm,
-    ModelFact, WINDOW, Weights,
+    ARTEFACT_MAX, FULL_LOAD, GateFact, GateState, HORIZON, LearnerFact, LearningError, LoadFact, LoadSeries,
+    LossPpm, ModelFact, WINDOW, Weights,
 };
 pub use message::{GossipMessage, Hint, LIST_MAX, Life, NOWHERE, Probe, Rumor};

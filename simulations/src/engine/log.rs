@@ -89,7 +89,12 @@ impl fmt::Display for Brief<'_> {
                 write!(f, "LeaseGrant {:x} {term}", nonce & 0xffff)?;
                 revoke.iter().try_for_each(|(replica, token)| write!(f, " revokes {replica} {token}"))
             }
-            M::Holds { .. } | M::RequestBackup { .. } | M::BackupReply { .. } | M::TakeOver { .. } => {
+            M::Holds { .. }
+            | M::RequestBackup { .. }
+            | M::BackupReply { .. }
+            | M::TakeOver { .. }
+            | M::Extension(_)
+            | M::Extended(_) => {
                 write!(f, "{:?}", self.0)
             }
             M::Fence { term } => write!(f, "Fence {term}"),

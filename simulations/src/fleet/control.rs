@@ -115,6 +115,7 @@ impl World {
                 }
                 Addressee::Lead => to_lead.push(ElectorInput::Message { from: id, message }),
                 Addressee::Home => to_home.extend(Home::message(&sender, message)),
+                Addressee::Nobody => {}
             }
         }
         self.feed_elector_all(to, to_lead)?;

@@ -142,7 +142,7 @@ impl World {
             .network
             .measured
             .then(|| SimNetworkMonitor::new(machine.identity.id, self.ring.period, clock));
-        process.knowledge.publish_fact(clock, &FactKey::Frugal, Fact::Dialable(true));
+        process.knowledge.publish_fact(clock, &FactKey::Frugal, Fact::Frugal);
         self.machines[host].process = Some(Box::new(process));
         self.note(host, format_args!("starts"));
         self.publish_member(host);

@@ -268,7 +268,7 @@ impl World {
                 self.feed_peer(input);
                 Ok(())
             }
-            Addressee::Ledger | Addressee::Lead | Addressee::Home => Ok(()),
+            Addressee::Ledger | Addressee::Lead | Addressee::Home | Addressee::Nobody => Ok(()),
         }
     }
 

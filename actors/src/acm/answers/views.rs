@@ -100,11 +100,11 @@ impl Copies {
                 for app in metered.iter().take(APPS_METERED_MAX).filter(|app| apps.contains(&app.app)) {
                     *energy.entry(app.app).or_default().entry(app.source).or_default() += app.energy;
                 }
-                let accounted = view.accounts().into_iter().flat_map(|accounts| accounts.services);
+                let accounted = view.accounts().into_iter().flat_map(|accounts| &accounts.services);
                 for (app, service, used) in
                     accounted.take(SERVICES_ACCOUNTED_MAX).filter(|(app, ..)| apps.contains(app))
                 {
-                    *services.entry(app).or_default().entry(service).or_default() += used;
+                    *services.entry(*app).or_default().entry(service.clone()).or_default() += *used;
                 }
                 let node =
                     || format!("{cluster}/{}", view.member().map_or("?", |member| member.name.as_str()));

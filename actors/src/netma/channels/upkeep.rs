@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use codeco_fabric::clock::boot_now;
 use codeco_membership::{Liveness, View};
 use codeco_protocol::channels::Datagram;
-use codeco_protocol::gossip::{Fact, FactKey};
+use codeco_protocol::gossip::{Fact, FactKey, UplinkFact};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Micros};
 
 use super::Channels;
@@ -48,13 +48,6 @@ struct UplinkUse {
     busy_nodes: u64,
 }
 
-impl UplinkUse {
-    /// A node's fact is one number: twice its reservations, plus one if it is busy.
-    fn of_node(number: u64) -> Self {
-        Self { reserved: BitsPerSecond(number / 2), busy_nodes: number % 2 }
-    }
-}
-
 impl Channels {
     pub(super) async fn keep_up(self: Arc<Self>) {
         let (mut last, mut others, mut others_at) = (boot_now(), UplinkUse::default(), BootTime(0));
@@ -70,7 +63,7 @@ impl Channels {
             drop(entries);
             tokio::time::sleep(tick.to_duration()).await;
         }
-        self.publish_uplink_use(0);
+        self.publish_uplink_use(UplinkFact::default());
     }
 
     fn survey(&self, lines: Vec<Arc<Line>>, now: BootTime, elapsed: Micros) -> Vec<Entry> {
@@ -124,32 +117,34 @@ impl Channels {
         let exceeds = |entry: &&mut Entry| entry.used.iter().any(|used| used.0 / 3 > entry.reserved.0 / 2);
         let wants_more = |entry: &&mut Entry| exceeds(entry) || (entry.is_busy && entry.reserved.0 == 0);
         let is_busy = is_contended && foreign.iter().any(wants_more);
-        self.publish_uplink_use(own.0.saturating_mul(2) | u64::from(is_busy));
+        self.publish_uplink_use(UplinkFact { reserved: own, is_busy });
         if is_contended {
             let rest = unreserved(capacity, own + others.reserved);
             limit(foreign, BitsPerSecond(rest.0 / (others.busy_nodes + 1)));
         }
     }
 
-    fn publish_uplink_use(&self, number: u64) {
-        self.shared_state().publish(|state| match number {
-            0 => drop(state.remove(&FactKey::Uplink)),
-            _ => drop(state.set(&FactKey::Uplink, Fact::number(number))),
+    fn publish_uplink_use(&self, own: UplinkFact) {
+        self.shared_state().publish(|state| {
+            if own == UplinkFact::default() {
+                state.remove(&FactKey::Uplink);
+            } else {
+                state.set(&FactKey::Uplink, Fact::Uplink(own));
+            }
         });
     }
 
     fn uplink_use_of_others(&self) -> UplinkUse {
         let shared_state = self.shared_state();
         let use_of = |view: &View| {
-            let number = view.fact(&FactKey::Uplink)?.as_number()?;
+            let uplink = view.uplink()?;
             let is_alive = shared_state.liveness(view.identity.id) == Some(Liveness::Alive);
-            (is_alive && view.identity.cluster() == shared_state.own.cluster())
-                .then(|| UplinkUse::of_node(number))
+            (is_alive && view.identity.cluster() == shared_state.own.cluster()).then_some(uplink)
         };
         shared_state.with_views(|views| {
             views.iter().filter_map(use_of).fold(UplinkUse::default(), |sum, node| UplinkUse {
                 reserved: sum.reserved + node.reserved,
-                busy_nodes: sum.busy_nodes + node.busy_nodes,
+                busy_nodes: sum.busy_nodes + u64::from(node.is_busy),
             })
         })
     }

@@ -5,7 +5,7 @@ use codeco_protocol::election::{ElectionMessage, Position};
 use codeco_protocol::ids::MemberId;
 use codeco_protocol::messages::{
     BackupAnswer, BidLine, ClosedReason, ControlBatch, ControlMessage, Demand, DrainOutlook, FilterReason,
-    HeldBrief, HeldPhase, HeldReplica, ReplacePolicy, ReportOrder, RunPhase, Shortage,
+    HeldBrief, HeldPhase, HeldReplica, Refusal, ReplacePolicy, ReportOrder, RunPhase, Shortage,
 };
 use codeco_protocol::token::MandateId;
 use codeco_protocol::units::{BitsPerSecond, Micros, MilliWatts};
@@ -13,7 +13,7 @@ use codeco_protocol::wire;
 
 use super::{
     APP, INCARNATION, OTHER, OWN, app_records, cluster, context, epoch, lead_records, node_facts, node_name,
-    reference, replica, resources, rules, term, token, workload_spec,
+    reference, replica, resources, rules, term, token, unknown_extension, unknown_extensions, workload_spec,
 };
 use codeco_placement::home::{AppRecords, HomeRecord};
 
@@ -121,7 +121,7 @@ pub(crate) fn control() -> Vec<ControlMessage> {
             epoch: epoch(1, OWN),
             mandate,
             replica: replica(0),
-            reason: "full".to_owned(),
+            reason: Refusal::NameTaken("by another".to_owned()),
         },
         M::Recall { epoch: epoch(1, OTHER), mandate, replica: replica(0) },
         M::Returned { term: peer_term, epoch: epoch(1, OWN), mandate, replica: replica(0) },
@@ -149,6 +149,8 @@ pub(crate) fn control() -> Vec<ControlMessage> {
         },
         M::BackupReply { app: APP, answer: BackupAnswer::Deleted(epoch(1, OWN)) },
         M::TakeOver { app: APP, epoch: epoch(2, OTHER) },
+        M::Extension(unknown_extension()),
+        M::RequestBackup { app: APP }.with_fields(unknown_extensions()),
     ];
     messages.extend(election().into_iter().map(M::Election));
     messages
@@ -187,7 +189,7 @@ fn bid_lines() -> Vec<BidLine> {
         },
         BidLine {
             replica: replica(1),
-            answer: Err("no node".to_owned()),
+            answer: Err("no node".into()),
             filter_reasons: reasons.map(|reason| (node_name("n2"), reason)).to_vec(),
             power: None,
             cost: None,

@@ -112,7 +112,7 @@ impl Workloads {
                 self.forget(&replica, token);
                 self.wanted.remove(&replica, token);
                 let checkpoint = self.checkpoint(&replica, token).await;
-                checkpoint.map_or(RuntimeFact::Rejected(message), RuntimeFact::Checkpointed)
+                checkpoint.map_or(RuntimeFact::Rejected(message.into()), RuntimeFact::Checkpointed)
             }
             // The task that requested the stop reports it, together with the checkpoint.
             RuntimeEventKind::Stopped if self.is_stopping(&replica, token) => return,

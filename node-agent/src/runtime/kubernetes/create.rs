@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use codeco_fabric::clock::boot_now;
+use codeco_protocol::messages::Rejection;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::Workload;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
@@ -29,14 +30,18 @@ pub(super) type NamespaceUids = tokio::sync::Mutex<BTreeMap<String, (String, Boo
 #[derive(Debug)]
 pub(super) enum NotCreated {
     /// The pod cannot run on this node.
-    Rejected(String),
+    Rejected(Rejection),
     /// A later attempt may succeed.
     Later(String),
 }
 
 impl From<CallError> for NotCreated {
     fn from(error: CallError) -> Self {
-        if error.is_refusal() { Self::Rejected(error.to_string()) } else { Self::Later(error.to_string()) }
+        if error.is_refusal() {
+            Self::Rejected(error.to_string().into())
+        } else {
+            Self::Later(error.to_string())
+        }
     }
 }
 
@@ -44,7 +49,7 @@ impl Shared {
     /// Makes one attempt to create the pod of a run that is in the state.
     pub(super) async fn create_pod(&self, workload: &Workload) -> Result<(), StartError> {
         let prepared = match self.taint_against(workload) {
-            Some(taint) => Err(NotCreated::Rejected(format!("its node has the taint {taint}"))),
+            Some(taint) => Err(NotCreated::Rejected(format!("its node has the taint {taint}").into())),
             None => self.prepare_volumes(workload).await,
         };
         if let Err(reason) = prepared {

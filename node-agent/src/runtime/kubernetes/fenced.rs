@@ -145,7 +145,7 @@ impl Shared {
             Ok(guard) => guard,
             Err(reason) => {
                 let reason = format!("it may run once only (partitionPolicy: fence), and {reason}");
-                return Err(StartError::Rejected { replica: replica.clone(), reason });
+                return Err(StartError::Rejected { replica: replica.clone(), reason: reason.into() });
             }
         };
         // Stop first: any earlier pod of this run is gone, but the guard may not know that yet.

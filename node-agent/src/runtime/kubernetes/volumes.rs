@@ -3,7 +3,7 @@
 //! elsewhere (kubernetes.io/docs/concepts/storage/storage-classes, «Volume binding mode»).
 
 use codeco_fabric::clock::boot_now;
-use codeco_protocol::messages::NO_VOLUME;
+use codeco_protocol::messages::Rejection;
 use codeco_protocol::units::Micros;
 use codeco_protocol::workload::Workload;
 
@@ -17,7 +17,7 @@ use crate::kubernetes::claims::{VolumeError, volume_constraints};
 const WAIT_MAX: Micros = Micros::from_secs(600);
 
 fn elsewhere(reason: &dyn std::fmt::Display) -> NotCreated {
-    NotCreated::Rejected(format!("{NO_VOLUME}{reason}"))
+    NotCreated::Rejected(Rejection::NoVolume(reason.to_string()))
 }
 
 impl Shared {

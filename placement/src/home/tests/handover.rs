@@ -51,7 +51,7 @@ fn checkpoint_is_passed_on_and_is_fresh_only_for_the_next_mandate() {
     let fresh = fresh_checkpoint();
     let (term, epoch) = (term(1, EAST), Epoch { number: 1, owner: HOME });
     let (mandate, replica, checkpoint) = (MandateId(1), replica(0), fresh.clone());
-    let declined = Some("full".to_owned());
+    let declined = Some("full".into());
     let asked = fixture.receive(EAST, M::HandedBack { term, epoch, mandate, replica, declined, checkpoint });
     assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, WEST)), Some(fresh.clone()));
     let mut fixture = Fixture::from_journal(fixture.home.snapshot());

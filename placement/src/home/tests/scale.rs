@@ -78,7 +78,7 @@ impl Fleet {
         let (cluster, term, node) = (site(from), term(1, from), NodeName::new("n").unwrap());
         let message = match message.clone() {
             M::BidRequest { request, demands, .. } => {
-                let answer = if self.has_room { Ok((1.0, node)) } else { Err("full".to_owned()) };
+                let answer = if self.has_room { Ok((1.0, node)) } else { Err("full".into()) };
                 let lines =
                     demands.iter().map(|demand| BidLine { answer: answer.clone(), ..no_room(demand) });
                 M::Bid { request, term, cluster: cluster.clone(), lines: lines.collect() }

@@ -30,7 +30,7 @@ fn lead_declines_an_offer_that_breaks_a_rule() {
         let offer = offer_with(&harness, 1, namespace, pod);
         let sent = harness.receive(HOME, offer);
         assert!(
-            matches!(&sent[..], [(HOME, M::Declined { reason, .. })] if reason.contains(expected)),
+            matches!(&sent[..], [(HOME, M::Declined { reason, .. })] if reason.to_string().contains(expected)),
             "{sent:?}"
         );
     }

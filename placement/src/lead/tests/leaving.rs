@@ -136,7 +136,7 @@ fn search_for_the_node_of_a_volume_does_not_pause() {
     let mut asked = std::collections::BTreeSet::from([node]);
     while asked.len() < 8 {
         let reason =
-            ClosedReason::Rejected(format!("{}it is elsewhere", codeco_protocol::messages::NO_VOLUME));
+            ClosedReason::Rejected(codeco_protocol::messages::Rejection::NoVolume("it is elsewhere".into()));
         let mut sent = harness.send_closed(node, token, reason);
         sent.extend(harness.feed(LeadInput::Tick));
         (node, token) = find_reserve(&sent).unwrap_or_else(|| panic!("it pauses after {asked:?}"));
