@@ -28,6 +28,7 @@ mod real_node;
 #[cfg(test)]
 mod released;
 mod released_build;
+mod released_json;
 pub mod story;
 mod watch;
 
@@ -39,15 +40,16 @@ pub use kubernetes::{cluster, kubernetes};
 pub use lease_length::Lease;
 pub use manifest::{FENCED, app};
 pub use needs::{
-    CHANNELS, CONTAINERS, FAKETIME, KEPLER, KUBERNETES, KUBERNETES_AND_RELEASED_AGENT,
-    KUBERNETES_IN_NETWORKS, NETWORKS, OCM, OCM_DEFINITIONS, POD_NETWORKS, PROMETHEUS,
-    PROMETHEUS_AND_FAKETIME, RELEASED_AGENT, ROOT, THANOS,
+    CHANNELS, CONTAINERS, FAKETIME, KEPLER, KUBERNETES, KUBERNETES_AND_RELEASE_0_2_0, KUBERNETES_IN_NETWORKS,
+    NETWORKS, OCM, OCM_DEFINITIONS, POD_NETWORKS, PROMETHEUS, PROMETHEUS_AND_FAKETIME, RELEASE_0_1_0,
+    RELEASE_0_2_0, ROOT, THANOS,
 };
 pub use outside::{Daemon, kepler, ocm_definitions, ocm_program, thanos};
 pub use pods::{PodEvent, PodLog};
 pub use polling::{WAIT_TIMEOUT, until};
 pub use process_table::{WorkloadProcess, children, is_alive, is_stopped, processes_mentioning, workloads};
 pub use real_node::{Containers, IMAGE, RealNode};
-pub use released_build::released_agent;
+pub use released_build::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, ReleasedProgram};
+pub use released_json::lost_fields;
 pub use story::{Story, host, never};
 pub use watch::{Watch, WatchReport};

@@ -7,7 +7,7 @@ use codeco_console::kubernetes::Tools;
 use crate::netlab::{faketime, missing};
 use crate::real_node::{missing_for_containers, missing_for_pod_networks};
 use crate::story::Need;
-use crate::{outside, released_build};
+use crate::{AGENT_OF_0_1_0, CODECO_OF_0_2_0, outside};
 
 /// Network namespaces with packet filters, queues and TUN devices.
 pub static NETWORKS: Need = Need::without_preparation(missing);
@@ -21,9 +21,7 @@ fn missing_faketime() -> Option<String> {
 
 /// Network namespaces, python3 for workloads that use channels, and curl.
 pub static CHANNELS: Need = Need::without_preparation(|| {
-    let is_missing = |program: &&str| Command::new(program).arg("--version").output().is_err();
-    let program = ["python3", "curl"].into_iter().find(is_missing);
-    missing().or(program.map(|program| format!("{program}: apt-get install {program}")))
+    missing().or_else(|| ["python3", "curl"].into_iter().find_map(missing_program))
 });
 
 /// The right to run processes as other users.
@@ -47,10 +45,10 @@ pub static POD_NETWORKS: Need = Need {
     prepare: build,
 };
 
-/// The Kubernetes binaries and the agent of the last release.
-pub static KUBERNETES_AND_RELEASED_AGENT: Need = Need {
-    missing: || Tools::missing().or_else(released_build::missing),
-    prepare: || build().and_then(|()| released_build::build()),
+/// The Kubernetes binaries and the program of 0.2.0.
+pub static KUBERNETES_AND_RELEASE_0_2_0: Need = Need {
+    missing: || Tools::missing().or_else(|| CODECO_OF_0_2_0.missing()),
+    prepare: || build().and_then(|()| CODECO_OF_0_2_0.build()),
 };
 
 /// Prometheus and promtool.
@@ -86,8 +84,20 @@ pub static OCM: Need =
 pub static KEPLER: Need =
     Need { missing: || outside::missing_kepler().or_else(CONTAINERS.missing), prepare: build };
 
-/// The agent built from the commit of the last release, for stories with two versions.
-pub static RELEASED_AGENT: Need = Need { missing: released_build::missing, prepare: released_build::build };
+/// The agent of 0.1.0, built from its commit.
+pub static RELEASE_0_1_0: Need =
+    Need { missing: || AGENT_OF_0_1_0.missing(), prepare: || AGENT_OF_0_1_0.build() };
+
+/// The program of 0.2.0, built from its commit, and python3 for workloads that use channels.
+pub static RELEASE_0_2_0: Need = Need {
+    missing: || CODECO_OF_0_2_0.missing().or_else(|| missing_program("python3")),
+    prepare: || CODECO_OF_0_2_0.build(),
+};
+
+fn missing_program(program: &str) -> Option<String> {
+    let is_missing = Command::new(program).arg("--version").output().is_err();
+    is_missing.then(|| format!("{program}: apt-get install {program}"))
+}
 
 /// Builds the Kubernetes binaries, unless they exist.
 fn build() -> Result<(), String> {

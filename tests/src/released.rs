@@ -2,14 +2,15 @@
 //! release is named by its commit, such as `9b392f5`. See `tests/released/README.md`.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use codeco_protocol::api::{self, List};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::FleetJournals;
+use crate::{FleetJournals, Promise, lost_fields};
 
 /// The output of `codeco get replicas` for the fleet that wrote the stored journals: service and index, node,
 /// token.
@@ -27,8 +28,7 @@ const REPLICAS_OF_9B392F5: [(&str, &str, &str); 9] = [
 
 #[test]
 fn journals_of_release_9b392f5_recover_all_replicas() {
-    let journals =
-        FleetJournals::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("released/9b392f5")).unwrap();
+    let journals = FleetJournals::read(&released("9b392f5")).unwrap();
     let mut held = BTreeSet::new();
     for (node, ledger) in &journals.ledgers {
         for (replica, (token, _)) in &ledger.held {
@@ -44,32 +44,54 @@ fn journals_of_release_9b392f5_recover_all_replicas() {
     assert_eq!((journals.home.replicas.len(), journals.home.recalling), (held.len(), 0));
 }
 
-/// Paths of the values in `released` that `today` lacks or has changed. Further fields are allowed.
-fn lost_fields(released: &Value, today: &Value, path: &str) -> Vec<String> {
-    match released {
-        Value::Object(fields) if today.is_object() => fields
-            .iter()
-            .flat_map(|(key, value)| lost_fields(value, &today[key], &format!("{path}.{key}")))
-            .collect(),
-        Value::Array(items) if today.is_array() => {
-            let items = items.iter().enumerate();
-            items
-                .flat_map(|(index, item)| lost_fields(item, &today[index], &format!("{path}[{index}]")))
-                .collect()
+#[test]
+fn journals_of_release_35b26b3_recover_all_replicas() {
+    let unpacked = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xzf"]).arg(released("35b26b3").join("state.tgz"));
+    assert!(tar.current_dir(&unpacked).status().unwrap().success());
+    let journals = FleetJournals::read(&unpacked.path().join("s")).unwrap();
+
+    let apps: List<api::AppView> = serde_json::from_str(&output("35b26b3", "get-apps")).unwrap();
+    let replicas: List<api::ReplicaView> = serde_json::from_str(&output("35b26b3", "get-replicas")).unwrap();
+    assert_eq!(journals.home.replicas.len(), replicas.items.len());
+    for replica in replicas.items {
+        let app = apps.items.iter().find(|app| app.name == replica.app).unwrap();
+        let name = format!("{}/{}-{}", app.uid, replica.service, replica.index);
+        let cluster = replica.cluster.unwrap().to_string();
+        let (epoch, mandate) = journals.leads[&cluster][&name];
+        assert_eq!(Some(mandate.0), replica.mandate, "{name} at its lead");
+        assert_eq!(
+            journals.home.replicas[&name],
+            (epoch, Some((mandate, cluster.clone()))),
+            "{name} at its home"
+        );
+        if let Some(node) = replica.node {
+            let committed = journals.ledgers[&format!("{cluster}-{node}")].committed();
+            let is_its_copy =
+                |it: &Promise| it.replica == name && Some(it.token.to_string()) == replica.token;
+            assert!(committed.iter().any(is_its_copy), "{name} at its node");
         }
-        _ if released == today => Vec::new(),
-        _ => vec![format!("{path}: {released} became {today}")],
     }
 }
 
-/// Reads the released output of `codeco get KIND -o json` as today's type, serialises it again, and returns
-/// the fields that were lost.
-fn fields_lost_by<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<String> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/9b392f5/json/get-{kind}.json"));
-    let text = std::fs::read_to_string(file).unwrap();
-    let list: List<T> = serde_json::from_str(&text).unwrap();
-    assert!(!list.items.is_empty(), "{kind}");
-    lost_fields(&serde_json::from_str(&text).unwrap(), &serde_json::to_value(list).unwrap(), kind)
+fn released(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(release)
+}
+
+/// The stored output of a command with `-o json`.
+fn output(release: &str, command: &str) -> String {
+    std::fs::read_to_string(released(release).join(format!("json/{command}.json"))).unwrap()
+}
+
+/// Reads the released output of a command as today's type, serialises it again, and returns the fields that
+/// were lost.
+fn fields_lost_by<T: Serialize + DeserializeOwned>(release: &str, command: &str) -> Vec<String> {
+    let text = output(release, command);
+    let stored: Value = serde_json::from_str(&text).unwrap();
+    assert_ne!(stored["items"], Value::Array(Vec::new()), "{command}");
+    let today: T = serde_json::from_str(&text).unwrap();
+    lost_fields(&stored, &serde_json::to_value(today).unwrap(), &format!("{release} {command}"))
 }
 
 // A type that drops nearly every field, to test the check itself.
@@ -79,19 +101,31 @@ struct OnlyName {
 }
 
 #[test]
-fn json_fields_of_9b392f5_keep_their_names_and_values() {
-    let lost = [
-        fields_lost_by::<api::ActorView>("actors"),
-        fields_lost_by::<api::AppView>("apps"),
-        fields_lost_by::<api::CertView>("certs"),
-        fields_lost_by::<api::ClusterView>("clusters"),
-        fields_lost_by::<api::DecisionView>("decisions"),
-        fields_lost_by::<api::EventView>("events"),
-        fields_lost_by::<api::LinkView>("links"),
-        fields_lost_by::<api::ModelView>("models"),
-        fields_lost_by::<api::NodeView>("nodes"),
-        fields_lost_by::<api::ReplicaView>("replicas"),
+fn json_fields_of_every_release_keep_their_names_and_values() {
+    let of_both = ["9b392f5", "35b26b3"].map(|release| {
+        [
+            fields_lost_by::<List<api::ActorView>>(release, "get-actors"),
+            fields_lost_by::<List<api::AppView>>(release, "get-apps"),
+            fields_lost_by::<List<api::CertView>>(release, "get-certs"),
+            fields_lost_by::<List<api::ClusterView>>(release, "get-clusters"),
+            fields_lost_by::<List<api::DecisionView>>(release, "get-decisions"),
+            fields_lost_by::<List<api::EventView>>(release, "get-events"),
+            fields_lost_by::<List<api::LinkView>>(release, "get-links"),
+            fields_lost_by::<List<api::ModelView>>(release, "get-models"),
+            fields_lost_by::<List<api::NodeView>>(release, "get-nodes"),
+            fields_lost_by::<List<api::ReplicaView>>(release, "get-replicas"),
+        ]
+        .concat()
+    });
+    assert_eq!(of_both.concat(), [""; 0]);
+    // The story of the stored fleet compares the output of `token list`, `rules show` and `audit`.
+    let since_0_2_0 = [
+        fields_lost_by::<api::DoctorView>("35b26b3", "doctor"),
+        fields_lost_by::<List<api::TrafficView>>("35b26b3", "get-channels"),
+        fields_lost_by::<List<api::RevisionView>>("35b26b3", "history"),
+        fields_lost_by::<List<api::RolloutView>>("35b26b3", "rollout-status"),
     ];
-    assert_eq!(lost.concat(), [""; 0]);
-    assert!(!fields_lost_by::<OnlyName>("apps").is_empty(), "the check notices a lost field");
+    assert_eq!(since_0_2_0.concat(), [""; 0]);
+    let lost = fields_lost_by::<List<OnlyName>>("9b392f5", "get-apps");
+    assert!(!lost.is_empty(), "the check notices a lost field");
 }

@@ -1,19 +1,87 @@
-//! Builds the agent of the released commit from this repository's history, for stories with two versions.
+//! Builds the programs of released commits from this repository's history, for stories with two versions.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const COMMIT: &str = "9b392f5e146c62cac4bc9611dc2c1d3b02fa24e1";
-/// Names the folder that keeps the program between runs.
+/// Names the folder that keeps the programs between runs.
 const FOLDER_VARIABLE: &str = "CODECO_RELEASED_PROGRAMS";
 
-/// Path of the released agent. It exists once the story's need [`RELEASED_AGENT`](crate::RELEASED_AGENT) is
-/// met.
-#[must_use]
-pub fn released_agent() -> PathBuf {
-    let in_target = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/released");
-    let folder = std::env::var_os(FOLDER_VARIABLE).map_or_else(in_target, PathBuf::from);
-    folder.join(COMMIT).join("codeco-agent")
+/// A program of a released version.
+#[derive(Debug)]
+pub struct ReleasedProgram {
+    commit: &'static str,
+    name: &'static str,
+    /// The crates that cargo selects, which decides the features of their dependencies.
+    selection: &'static str,
+}
+
+/// `codeco-agent` of 0.1.0.
+pub const AGENT_OF_0_1_0: ReleasedProgram = ReleasedProgram {
+    commit: "9b392f5e146c62cac4bc9611dc2c1d3b02fa24e1",
+    name: "codeco-agent",
+    selection: "--package=codeco-node-agent",
+};
+
+/// `codeco` of 0.2.0, which is hub, agent and guard. It has the selection of today's tests, so that it needs
+/// the dependencies that they have compiled.
+pub const CODECO_OF_0_2_0: ReleasedProgram = ReleasedProgram {
+    commit: "35b26b36613e67a63093eeb9a2f8fd738ce1b911",
+    name: "codeco",
+    selection: "--workspace",
+};
+
+impl ReleasedProgram {
+    /// Path of the program. It exists once the story's need for it is met.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        let in_target = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/released");
+        let folder = std::env::var_os(FOLDER_VARIABLE).map_or_else(in_target, PathBuf::from);
+        folder.join(self.commit).join(self.name)
+    }
+
+    pub(crate) fn missing(&self) -> Option<String> {
+        let has_commit = || run(git().args(["cat-file", "-e", self.commit]).stderr(Stdio::null())).is_ok();
+        let is_available = self.path().exists() || has_commit();
+        (!is_available).then(|| format!("commit {} in the clone: git fetch --unshallow", self.commit))
+    }
+
+    /// Builds the program, unoptimised, unless it exists.
+    pub(crate) fn build(&self) -> Result<(), String> {
+        let program = self.path();
+        let Some(folder) = program.parent().filter(|_| !program.exists()) else { return Ok(()) };
+        println!("building {} of {}: once, in some minutes", self.name, self.commit);
+        let in_folder = |error: std::io::Error| format!("{}: {error}", folder.display());
+        std::fs::create_dir_all(folder).map_err(in_folder)?;
+        let source = tempfile::tempdir_in(folder).map_err(in_folder)?;
+        let archive = source.path().join("source.tar");
+        run(git().args(["archive", self.commit, "--output"]).arg(&archive))?;
+        // The files get the present time. Cargo would take old ones for the sources of another release's build.
+        run(Command::new("tar").args(["--touch", "-xf"]).arg(&archive).current_dir(&source))?;
+        let manifest = std::fs::read_to_string(source.path().join("Cargo.toml")).map_err(in_folder)?;
+        // The programs go to a folder of their own, or they would replace today's.
+        let target = source.path().join("target");
+        let intermediates = shared_build_folder(&manifest).unwrap_or_else(|| target.clone());
+        // The `cargo` on the path is rustup's, which pins one compiler for all dependencies.
+        run(Command::new("cargo")
+            .args(["build", "--quiet", "--locked", self.selection, "--bin", self.name])
+            .env("CARGO_TARGET_DIR", &target)
+            .env("CARGO_BUILD_BUILD_DIR", intermediates)
+            .envs([("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")])
+            .current_dir(&source))?;
+        std::fs::rename(target.join("debug").join(self.name), &program).map_err(in_folder)
+    }
+}
+
+/// Returns the folder in which the running test was built, whose compiled dependencies a release can use.
+/// Cargo tells the release's own crates from today's by their version alone, so that must differ.
+fn shared_build_folder(released_manifest: &str) -> Option<PathBuf> {
+    let version_line = concat!("version = \"", env!("CARGO_PKG_VERSION"), "\"");
+    if released_manifest.lines().any(|line| line == version_line) {
+        return None;
+    }
+    let test = std::env::current_exe().ok()?;
+    let deps = test.parent().filter(|deps| deps.ends_with("debug/deps"))?;
+    Some(deps.parent()?.parent()?.to_owned())
 }
 
 fn git() -> Command {
@@ -28,32 +96,4 @@ fn run(command: &mut Command) -> Result<(), String> {
         Ok(status) => Err(format!("{command:?}: {status}")),
         Err(error) => Err(format!("{command:?}: {error}")),
     }
-}
-
-pub(crate) fn missing() -> Option<String> {
-    let has_commit = || run(git().args(["cat-file", "-e", COMMIT]).stderr(Stdio::null())).is_ok();
-    let is_available = released_agent().exists() || has_commit();
-    (!is_available).then(|| format!("commit {COMMIT} in the clone: git fetch --unshallow"))
-}
-
-pub(crate) fn build() -> Result<(), String> {
-    let program = released_agent();
-    // Nothing is to be done if the program exists already.
-    let Some(folder) = program.parent().filter(|_| !program.exists()) else { return Ok(()) };
-    println!("building the agent of {COMMIT}: once, in some six minutes on two cores");
-    let in_folder = |error: std::io::Error| format!("{}: {error}", folder.display());
-    std::fs::create_dir_all(folder).map_err(in_folder)?;
-    // Build in a separate folder: cargo would otherwise mistake the build products of today's crates for
-    // those of the old ones.
-    let source = tempfile::tempdir_in(folder).map_err(in_folder)?;
-    let (archive, target) = (source.path().join("source.tar"), source.path().join("target"));
-    run(git().args(["archive", COMMIT, "--output"]).arg(&archive))?;
-    run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&source))?;
-    // The `cargo` on the path is rustup's, which pins one compiler for all dependencies.
-    run(Command::new("cargo")
-        .args(["build", "--quiet", "--locked", "--package", "codeco-node-agent", "--bin", "codeco-agent"])
-        .env("CARGO_TARGET_DIR", &target)
-        .envs([("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")])
-        .current_dir(&source))?;
-    std::fs::rename(target.join("debug/codeco-agent"), &program).map_err(in_folder)
 }

@@ -53,6 +53,7 @@ mod stage;
 mod supervision;
 mod thanos;
 mod traffic;
+mod upgrade;
 mod walls;
 mod waves;
 
@@ -102,6 +103,7 @@ fn main() -> ExitCode {
             handover::STORIES,
             examples::STORIES,
             released::STORIES,
+            upgrade::STORIES,
             brake::STORIES,
             restart::STORIES,
             adoption::STORIES,

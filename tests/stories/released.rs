@@ -1,6 +1,6 @@
-//! Promises to users of a released version: its stored state opens, its routes and metrics answer, and its
-//! agents form one cluster with today's. A release is named by its commit, such as `9b392f5`.
-//! `tests/released/README.md` describes the files.
+//! Promises to users of the released versions: their stored state opens, their routes and metrics answer, and
+//! agents of the first still form one cluster with today's. A release is named by its commit, such as
+//! `9b392f5`. `tests/released/README.md` describes the files.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use codeco_console::local::{self, LocalFleet};
 use codeco_tests::{
-    Fleet, FleetShape, Lease, RELEASED_AGENT, Story, WAIT_TIMEOUT, Watch, app, host, never, released_agent,
-    story,
+    AGENT_OF_0_1_0, Fleet, FleetJournals, FleetShape, Lease, LedgerJournal, Promise, RELEASE_0_1_0, Story,
+    WAIT_TIMEOUT, Watch, app, host, lost_fields, never, story,
 };
 use codeco_transport::identity::{ExpectedPeer, KeyHash, TrustClock, pinned_client_config};
 use rustls::pki_types::CertificateDer;
@@ -22,16 +22,19 @@ use serde_json::Value;
 use crate::stage::workspace;
 
 pub(crate) const STORIES: &[Story] = &[
-    story!(agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one, members: 7)
-        .needs(&RELEASED_AGENT),
+    story!(long_agents_of_9b392f5_form_one_cluster_with_ours_and_upgrade_one_by_one, members: 7)
+        .needs(&RELEASE_0_1_0),
     story!(fleet_stored_by_9b392f5_opens_whole, members: 7).in_first_tier(),
-    story!(routes_and_metrics_of_9b392f5_answer, members: 2).in_first_tier(),
+    story!(fleet_stored_by_35b26b3_opens_whole, members: 7).in_first_tier(),
+    story!(routes_and_metrics_of_every_release_answer, members: 2).in_first_tier(),
 ];
 
 const SHAPE: FleetShape = FleetShape { clusters: 2, nodes: 3, lease: Lease::Long };
 
-fn released(file: &str) -> String {
-    std::fs::read_to_string(workspace("tests/released/9b392f5").join(file)).unwrap()
+const RELEASES: [&str; 2] = ["9b392f5", "35b26b3"];
+
+fn released(release: &str, file: &str) -> String {
+    std::fs::read_to_string(workspace("tests/released").join(release).join(file)).unwrap()
 }
 
 /// The given fields of each item in the output of `codeco get KIND -o json`.
@@ -42,19 +45,23 @@ fn fields(list: &str, names: &[&str]) -> BTreeSet<String> {
     list["items"].as_array().unwrap().iter().map(of_item).collect()
 }
 
-fn unpack_stored_fleet(local: &mut LocalFleet) {
+fn unpack_stored_fleet(release: &str, local: &LocalFleet) {
     // Unpack only the state of hub and agents. The story keeps its own ports, because other fleets run beside
     // it.
     let mut tar = Command::new("tar");
     tar.args(["--strip-components=1", "--no-same-owner", "-xzf"]);
-    tar.arg(workspace("tests/released/9b392f5/state.tgz")).args(["s/hub", "s/agents"]);
+    tar.arg(workspace("tests/released").join(release).join("state.tgz")).args(["s/hub", "s/agents"]);
     assert!(tar.current_dir(local.hub_state().parent().unwrap()).status().unwrap().success());
 }
 
-fn fleet_stored_by_9b392f5_opens_whole() {
+/// Starts the fleet that `release` has stored, and waits until it shows what it showed then. Returns it with
+/// the promises that its nodes had made before.
+fn open_stored_fleet(release: &str, cordoned_node: &str) -> (Fleet, BTreeSet<Promise>) {
     let mut stored_tokens = String::new();
-    let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
-        unpack_stored_fleet(local);
+    let mut stored_promises = BTreeSet::new();
+    let fleet = Fleet::start_placed(SHAPE, false, |local| {
+        unpack_stored_fleet(release, local);
+        stored_promises = promises(local);
         stored_tokens = std::fs::read_to_string(local.hub_state().join("api-tokens.json")).unwrap();
     })
     .unwrap();
@@ -66,7 +73,7 @@ fn fleet_stored_by_9b392f5_opens_whole() {
         ("nodes", &["cluster", "name", "id", "incarnation"]),
         ("clusters", &["name", "status"]),
     ] {
-        let stored = fields(&released(&format!("json/get-{kind}.json")), names);
+        let stored = fields(&released(release, &format!("json/get-{kind}.json")), names);
         let same = fleet.until(&format!("the stored {kind}"), |_| {
             let today = fields(&get(kind), names);
             if today == stored { Ok(()) } else { Err(format!("{today:#?}, stored: {stored:#?}")) }
@@ -77,12 +84,12 @@ fn fleet_stored_by_9b392f5_opens_whole() {
         .filter(|node| node.conditions.iter().any(|condition| condition.kind == "Cordoned"))
         .map(|node| format!("{}/{}", node.cluster, node.name))
         .collect();
-    assert_eq!(cordoned, ["edge-1/node-3"]);
+    assert_eq!(cordoned, [cordoned_node]);
     for (kind, names) in [("events", &["firstAt", "reason", "message"][..]), ("decisions", &["id"])] {
         let today =
             fleet.codeco(&["get", kind, "--all-namespaces", "--limit", "1000", "-o", "json"]).unwrap();
         let (stored, today) =
-            (fields(&released(&format!("json/get-{kind}.json")), names), fields(&today, names));
+            (fields(&released(release, &format!("json/get-{kind}.json")), names), fields(&today, names));
         assert_eq!(stored.difference(&today).count(), 0, "stored {kind} {stored:#?}, today {today:#?}");
     }
     // The commands above have used the stored administrator's token, or this file would have a new one.
@@ -90,9 +97,53 @@ fn fleet_stored_by_9b392f5_opens_whole() {
         std::fs::read_to_string(fleet.local.hub_state().join("api-tokens.json")).unwrap(),
         stored_tokens
     );
+    (fleet, stored_promises)
+}
 
+/// Every copy that a node of the fleet has ever committed.
+fn promises(local: &LocalFleet) -> BTreeSet<Promise> {
+    let journals = FleetJournals::read(local.hub_state().parent().unwrap()).unwrap();
+    journals.ledgers.values().flat_map(LedgerJournal::committed).collect()
+}
+
+fn delete_keeper_and_stop(mut fleet: Fleet) {
     fleet.codeco(&["delete", "app", "keeper", "--namespace", "shop", "--wait"]).unwrap();
     assert_eq!(fleet.stop().unwrap(), Vec::<String>::new());
+}
+
+fn fleet_stored_by_9b392f5_opens_whole() {
+    let (fleet, _) = open_stored_fleet("9b392f5", "edge-1/node-3");
+    delete_keeper_and_stop(fleet);
+}
+
+fn fleet_stored_by_35b26b3_opens_whole() {
+    let (fleet, stored_promises) = open_stored_fleet("35b26b3", "edge-2/node-3");
+    let stored = |name: &str| released("35b26b3", &format!("json/{name}.json"));
+    for (name, command) in [
+        ("token-list", &["token", "list"][..]),
+        ("rules-show", &["rules", "show"]),
+        ("history", &["history", "keeper", "--namespace", "shop"]),
+        ("rollout-status", &["rollout", "status", "sensor"]),
+    ] {
+        let stored: Value = serde_json::from_str(&stored(name)).unwrap();
+        let same = fleet.until(&format!("the stored {name}"), |fleet| {
+            let today = fleet.codeco(&[command, &["-o", "json"]].concat()).map_err(|e| e.to_string())?;
+            let lost = lost_fields(&stored, &serde_json::from_str(&today).unwrap(), name);
+            if lost.is_empty() { Ok(()) } else { Err(lost.join("\n")) }
+        });
+        same.unwrap();
+    }
+    let audit = fleet.codeco(&["audit", "--limit", "1000", "-o", "json"]).unwrap();
+    let names = ["at", "member", "name", "role", "from", "request", "objects", "allowed", "status"];
+    assert!(fields(&stored("audit"), &names).is_subset(&fields(&audit, &names)), "{audit}");
+
+    let apps = fleet.apps().unwrap();
+    let finished_job = apps.iter().find(|app| app.name.as_str() == "once").unwrap().uid.to_string();
+    let runs_of_job = |promises: BTreeSet<Promise>| -> Vec<Promise> {
+        promises.into_iter().filter(|promise| promise.replica.starts_with(&finished_job)).collect()
+    };
+    assert_eq!(runs_of_job(promises(&fleet.local)), runs_of_job(stored_promises));
+    delete_keeper_and_stop(fleet);
 }
 
 /// Sends a request without a body to the hub's API, and returns the whole response.
@@ -114,7 +165,7 @@ fn request(local: &LocalFleet, method: &str, path: &str) -> String {
     String::from_utf8(response).unwrap()
 }
 
-fn routes_and_metrics_of_9b392f5_answer() {
+fn routes_and_metrics_of_every_release_answer() {
     let mut fleet = Fleet::start(FleetShape { clusters: 1, nodes: 1, ..SHAPE }).unwrap();
     let mut exported = String::new();
     for member in [fleet.local.hub_http(), fleet.local.agents()[0].http()] {
@@ -124,7 +175,11 @@ fn routes_and_metrics_of_9b392f5_answer() {
             exported += &text;
         }
     }
-    for metric in released("metrics.txt").lines() {
+    for metric in RELEASES.map(|release| released(release, "metrics.txt")).concat().lines() {
+        // Only an agent with `--remote-write` exports these. The test of the catalog holds them.
+        if metric.starts_with("codeco_remote_write_") {
+            continue;
+        }
         let name_and_type = metric.split(' ').take(2).collect::<Vec<_>>().join(" ");
         assert!(exported.contains(&format!("# TYPE {name_and_type}\n")), "{metric} is not in\n{exported}");
     }
@@ -137,7 +192,7 @@ fn routes_and_metrics_of_9b392f5_answer() {
         !is_refused
     };
     assert!(!exists("GET", "/api/v1/nothing") && !exists("DELETE", "/api/v1/nodes"));
-    for route in released("routes.txt").lines() {
+    for route in RELEASES.map(|release| released(release, "routes.txt")).concat().lines() {
         let (method, path) = route.split_once(' ').unwrap();
         assert!(exists(method, &path.replace("{index}", "0").replace(['{', '}'], "")), "{route}");
     }
@@ -161,18 +216,18 @@ fn restart(fleet: &mut Fleet, agent: usize) {
     fleet.local.wait_agent(agent).unwrap();
 }
 
-fn agents_of_both_versions_form_one_cluster_and_upgrade_one_by_one() {
+fn long_agents_of_9b392f5_form_one_cluster_with_ours_and_upgrade_one_by_one() {
     // Agents 0 to 2 are in edge-1, 3 to 5 in edge-2. The first of each cluster leads it: an old agent in
     // edge-1, and one of today in edge-2.
     let (old_agents, first_leads) = ([0, 2, 4], [0, 3]);
     let runs_old_program = |fleet: &Fleet, agent: usize| {
         let program = std::fs::read_link(format!("/proc/{}/exe", fleet.local.agents()[agent].pid().unwrap()));
-        program.unwrap() == released_agent().canonicalize().unwrap()
+        program.unwrap() == AGENT_OF_0_1_0.path().canonicalize().unwrap()
     };
     let mut fleet = Fleet::start_placed(SHAPE, false, |local| {
         // The launcher drops `codeco agent` from the command line, and passes the options to the old program.
         let launcher: [OsString; 4] =
-            ["sh".into(), "-c".into(), r#"shift 2; exec "$0" "$@""#.into(), released_agent().into()];
+            ["sh".into(), "-c".into(), r#"shift 2; exec "$0" "$@""#.into(), AGENT_OF_0_1_0.path().into()];
         for agent in old_agents {
             local.set_agent_launcher(agent, launcher.to_vec(), host());
         }

@@ -179,6 +179,8 @@ pub struct LocalFleet {
     options: LocalOptions,
     hub_ports: HubPorts,
     hub_host: IpAddr,
+    // A command that the hub is started through. Empty for none.
+    hub_launcher: Vec<OsString>,
     hub: Option<Process>,
     agents: Vec<LocalAgent>,
     // Locked while the fleet exists, so that no second fleet uses the folder.
@@ -225,7 +227,7 @@ impl LocalFleet {
         let text = serde_json::to_vec_pretty(&ports).unwrap_or_default();
         std::fs::write(&ports_path, text).map_err(file(&ports_path, "write"))?;
         let hub_host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        Ok(Self { options, hub_ports, hub_host, hub: None, agents, _lock: lock })
+        Ok(Self { options, hub_ports, hub_host, hub_launcher: Vec::new(), hub: None, agents, _lock: lock })
     }
 
     /// Makes all members listen on another local address instead of loopback. Call before starting any
@@ -252,6 +254,11 @@ impl LocalFleet {
     /// Adds an argument for the hub. Call before starting the hub.
     pub fn add_hub_arg(&mut self, argument: OsString) {
         self.options.hub_args.push(argument);
+    }
+
+    /// Sets a launcher for the hub. It must exec the hub, not fork it.
+    pub fn set_hub_launcher(&mut self, launcher: Vec<OsString>) {
+        self.hub_launcher = launcher;
     }
 
     /// Sets a launcher for one agent, such as `ip netns exec NAME`, and the agent's address `host` in that
@@ -294,7 +301,7 @@ impl LocalFleet {
             arguments.push("--faults".into());
         }
         arguments.extend(self.options.hub_args.iter().cloned());
-        self.hub = Some(self.spawn("hub", &[], &arguments, None)?);
+        self.hub = Some(self.spawn("hub", &self.hub_launcher, &arguments, None)?);
         Ok(())
     }
 

@@ -1,5 +1,4 @@
-//! Tests that every command, option and environment variable of a released version (commit 9b392f5) still
-//! exists.
+//! Tests that every command, option and environment variable of a released version still exists.
 
 use std::collections::BTreeSet;
 
@@ -24,13 +23,17 @@ fn collect(command: &Command, path: &str, surface: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn commands_options_and_variables_of_9b392f5_still_exist() {
+fn commands_options_and_variables_of_every_release_still_exist() {
     let mut command = Cli::command();
     // Building copies the global options, `--help` among them, into the subcommands.
     command.build();
     let mut today = BTreeSet::new();
     collect(&command, "codeco", &mut today);
-    let released = include_str!("../../../tests/released/9b392f5/surface.txt");
-    let missing: Vec<&str> = released.lines().filter(|line| !today.contains(*line)).collect();
+    let releases = [
+        include_str!("../../../tests/released/9b392f5/surface.txt"),
+        include_str!("../../../tests/released/35b26b3/surface.txt"),
+    ];
+    let missing: Vec<&str> =
+        releases.into_iter().flat_map(str::lines).filter(|line| !today.contains(*line)).collect();
     assert_eq!(missing, [""; 0]);
 }

@@ -162,8 +162,12 @@ mod tests {
     }
 
     #[test]
-    fn metrics_of_9b392f5_keep_their_types_and_labels() {
-        for line in include_str!("../../../tests/released/9b392f5/metrics.txt").lines() {
+    fn metrics_of_every_release_keep_their_types_and_labels() {
+        let releases = [
+            include_str!("../../../tests/released/9b392f5/metrics.txt"),
+            include_str!("../../../tests/released/35b26b3/metrics.txt"),
+        ];
+        for line in releases.into_iter().flat_map(str::lines) {
             // A line is a name, a type, then the labels, as the release with that commit id exported them.
             let words: Vec<&str> = line.split(' ').collect();
             let metric = ALL.iter().find(|metric| exported(metric) == (words[0].to_owned(), words[1]));

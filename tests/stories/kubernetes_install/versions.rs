@@ -2,25 +2,24 @@
 
 use std::process::Command;
 
-use codeco_tests::{KUBERNETES_AND_RELEASED_AGENT, Story, released_agent, story, until};
+use codeco_tests::{CODECO_OF_0_2_0, KUBERNETES_AND_RELEASE_0_2_0, Story, story, until};
 
 use super::life::{NODES, WEB, agent_programs, install_both, pods};
 use super::pods::Program;
 use super::stage::Stage;
 
 pub(crate) const STORIES: &[Story] =
-    &[story!(upgrade_from_9b392f5_and_back_replaces_no_pod, members: 8)
-        .needs(&KUBERNETES_AND_RELEASED_AGENT)];
+    &[story!(upgrade_from_35b26b3_and_back_replaces_no_pod, members: 8).needs(&KUBERNETES_AND_RELEASE_0_2_0)];
 
 fn start_released(agent: &mut Program) {
-    agent.start_with(Command::new(released_agent()));
+    let mut command = Command::new(CODECO_OF_0_2_0.path());
+    command.arg("agent");
+    agent.start_with(command);
 }
 
 /// Scales the application, which shows that the agents act, and returns its pods.
 fn scale(stage: &Stage, replicas: usize) -> Vec<String> {
-    // The released lead leaves a replica waiting while no node knows its power.
-    let manifest =
-        WEB.replace("  appEnergyLimit: '20'\n", "").replace("replicas: 3", &format!("replicas: {replicas}"));
+    let manifest = WEB.replace("replicas: 3", &format!("replicas: {replicas}"));
     stage.cluster.kubectl(&["apply", "-f", "-"], &manifest).unwrap();
     let ready = until("all replicas are ready", || {
         let listed = stage.codeco(&["get", "apps"])?;
@@ -32,7 +31,7 @@ fn scale(stage: &Stage, replicas: usize) -> Vec<String> {
     running
 }
 
-fn upgrade_from_9b392f5_and_back_replaces_no_pod() {
+fn upgrade_from_35b26b3_and_back_replaces_no_pod() {
     let stage = Stage::start(NODES);
     let _hub = install_both(&stage, "");
     let mut agents = agent_programs(&stage, "codeco");
