@@ -1,5 +1,6 @@
 //! Tests of the real client against the real server over TLS. Only the fleet behind the server is fake.
 
+mod access;
 mod commands;
 mod configuration_page;
 mod diagnostics;

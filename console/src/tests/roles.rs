@@ -34,7 +34,7 @@ const ROUTES: &[(&str, &str, &str, ApiRole)] = &[
 ];
 
 /// Builds a raw HTTP request.
-fn request(method: &str, path: &str, body: &str, token: Option<&str>) -> String {
+pub(super) fn request(method: &str, path: &str, body: &str, token: Option<&str>) -> String {
     let auth_header = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let length = body.len();
     format!(
@@ -42,7 +42,7 @@ fn request(method: &str, path: &str, body: &str, token: Option<&str>) -> String 
     )
 }
 
-fn status(answer: &str) -> u16 {
+pub(super) fn status(answer: &str) -> u16 {
     answer.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or_else(|| panic!("{answer:?}"))
 }
 
