@@ -1,10 +1,12 @@
 //! Names and identifiers. Every id is a type of its own, so that a node can never be passed for a cluster.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
@@ -37,6 +39,25 @@ fn is_dotted(text: &str) -> bool {
 fn check_name(text: &str, is_valid: fn(&str) -> bool) -> Result<(), NameError> {
     let ok = text.len() <= NAME_LEN_MAX && is_valid(text);
     if ok { Ok(()) } else { Err(NameError { found: text.chars().take(80).collect() }) }
+}
+
+// Describes a type that serde writes as a string.
+macro_rules! string_schema {
+    ($name:ident) => {
+        impl JsonSchema for $name {
+            fn inline_schema() -> bool {
+                true
+            }
+
+            fn schema_name() -> Cow<'static, str> {
+                String::schema_name()
+            }
+
+            fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+                String::json_schema(generator)
+            }
+        }
+    };
 }
 
 // Defines a validated name type. The optional second argument is its check; the default is `is_label`.
@@ -85,6 +106,8 @@ macro_rules! name_type {
                 Self::new(text)
             }
         }
+
+        string_schema!($name);
 
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
@@ -176,6 +199,8 @@ macro_rules! uuid_type {
             }
         }
 
+        string_schema!($name);
+
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
                 s.serialize_str(&self.to_string())
@@ -211,7 +236,9 @@ uuid_type! {
 pub type NodeId = MemberId;
 
 /// A member's role. Always taken from its certificate, never from a message.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// A hub.

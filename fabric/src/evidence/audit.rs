@@ -14,6 +14,7 @@ use codeco_protocol::api::ApiRole;
 use codeco_protocol::ids::Identity;
 use codeco_protocol::units::WallTime;
 use parking_lot::Mutex;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Size at which a file is closed and the next begun.
@@ -29,7 +30,7 @@ const REPEAT_MS: u64 = 60_000;
 const REFUSALS_MAX: usize = 1_024;
 
 /// One request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AuditEntry {
     /// Time of its end.
@@ -82,7 +83,7 @@ impl AuditEntry {
 }
 
 /// Selects entries of the trail.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct AuditQuery {
     /// Only of the token with this name.

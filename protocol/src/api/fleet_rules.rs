@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::read::Report;
@@ -22,7 +23,7 @@ const FIELDS_NAMED_MAX: usize = 8;
 const HOURS_MAX: u32 = 24 * 30;
 
 /// The rules. In each list the first entry whose `names` match counts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FleetRules {
     api_version: String,
@@ -38,7 +39,7 @@ pub struct FleetRules {
 }
 
 /// Names, each of which may end in `*`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 struct Patterns(Vec<String>);
 
 impl Patterns {
@@ -68,7 +69,7 @@ impl Patterns {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum SecurityStandard {
     #[default]
@@ -78,7 +79,7 @@ enum SecurityStandard {
     Privileged,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct NamespaceRule {
     names: Patterns,
@@ -88,7 +89,7 @@ struct NamespaceRule {
     pod_security: SecurityStandard,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ClusterRule {
     names: Patterns,
@@ -104,7 +105,7 @@ struct ClusterRule {
 }
 
 /// Sign-in by OpenID Connect.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SignInRule {
     /// URL of the provider, as its ID tokens name it.
@@ -147,7 +148,7 @@ fn default_hours() -> u32 {
 }
 
 /// The rights of one person or group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Grant {
     /// The person's name.

@@ -54,6 +54,7 @@ pub struct Metadata {
     /// Name of the application, unique in its namespace (RFC 1123 label).
     pub name: String,
     /// Namespace; [`NAMESPACE_DEFAULT`] if none is given.
+    #[schemars(default, extend("default" = NAMESPACE_DEFAULT))]
     pub namespace: String,
     /// Labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -60,13 +60,10 @@ pub struct Condition {
 #[serde(rename_all = "camelCase")]
 pub struct AppView {
     /// Namespace.
-    #[schemars(with = "String")]
     pub namespace: Namespace,
     /// Name.
-    #[schemars(with = "String")]
     pub name: AppName,
     /// Unique id; changes if the application is deleted and created again.
-    #[schemars(with = "String")]
     pub uid: AppUid,
     /// Generation of the latest specification.
     pub generation: u64,
@@ -85,7 +82,6 @@ pub struct AppView {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub replicas_finished: u32,
     /// Clusters that hold a mandate.
-    #[schemars(with = "Vec<String>")]
     pub clusters: Vec<ClusterName>,
     /// Time at which the application was first applied.
     pub created_at: WallTime,
@@ -186,7 +182,6 @@ pub struct IntentView {
 #[serde(rename_all = "camelCase")]
 pub struct ServiceView {
     /// Name.
-    #[schemars(with = "String")]
     pub name: ServiceName,
     /// Replicas wanted.
     pub replicas_wanted: u32,
@@ -205,14 +200,11 @@ pub struct ChannelView {
     /// Name.
     pub name: String,
     /// Sending service.
-    #[schemars(with = "String")]
     pub from: ServiceName,
     /// Receiving application, if it is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub to_app: Option<AppName>,
     /// Receiving service.
-    #[schemars(with = "String")]
     pub to: ServiceName,
     /// True if bandwidth is reserved.
     pub assured: bool,
@@ -252,23 +244,18 @@ pub enum ReplicaPhase {
 #[serde(rename_all = "camelCase")]
 pub struct ReplicaView {
     /// Application.
-    #[schemars(with = "String")]
     pub app: AppName,
     /// Namespace.
-    #[schemars(with = "String")]
     pub namespace: Namespace,
     /// Service.
-    #[schemars(with = "String")]
     pub service: ServiceName,
     /// Replica index, from 0.
     pub index: u32,
     /// Cluster that holds the mandate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub cluster: Option<ClusterName>,
     /// Node that runs the replica or has been asked to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub node: Option<NodeName>,
     /// Current phase.
     pub phase: ReplicaPhase,
@@ -279,7 +266,6 @@ pub struct ReplicaView {
     pub token: Option<String>,
     /// Id of the decision that placed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub decision: Option<DecisionId>,
     /// Time at which it entered this phase.
     pub since: WallTime,

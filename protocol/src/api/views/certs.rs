@@ -28,7 +28,6 @@ pub struct CertView {
     /// Display name of the member: `CLUSTER/NODE`, or the name of a hub.
     pub member: String,
     /// Identity of the member.
-    #[schemars(with = "String")]
     pub id: MemberId,
     /// Serial number, 32 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -140,20 +140,16 @@ pub struct Candidate {
 #[serde(rename_all = "camelCase")]
 pub struct DecisionView {
     /// Id of the decision and of its trace.
-    #[schemars(with = "String")]
     pub id: DecisionId,
     /// Time of the decision.
     pub at: WallTime,
     /// Level of the decision: cluster or node.
     pub level: DecisionLevel,
     /// Application.
-    #[schemars(with = "String")]
     pub app: AppName,
     /// Namespace.
-    #[schemars(with = "String")]
     pub namespace: Namespace,
     /// Service.
-    #[schemars(with = "String")]
     pub service: ServiceName,
     /// Replica index.
     pub index: u32,

@@ -30,13 +30,10 @@ pub enum NodeStatus {
 #[serde(rename_all = "camelCase")]
 pub struct NodeView {
     /// Name.
-    #[schemars(with = "String")]
     pub name: NodeName,
     /// Cluster.
-    #[schemars(with = "String")]
     pub cluster: ClusterName,
     /// Identity.
-    #[schemars(with = "String")]
     pub id: MemberId,
     /// True if the node accepts work.
     pub ready: bool,
@@ -56,7 +53,6 @@ pub struct NodeView {
     pub version: String,
     /// Id of the node's journal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub incarnation: Option<Incarnation>,
     /// Expiry time of the node's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -120,7 +116,6 @@ pub struct VoterView {
     /// Name of the node; its id where the name is not known.
     pub node: String,
     /// Id of the journal with which the node votes.
-    #[schemars(with = "String")]
     pub incarnation: Incarnation,
     /// True if the voter only votes and never leads.
     pub witness: bool,
@@ -143,11 +138,9 @@ pub struct ElectorateView {
 #[serde(rename_all = "camelCase")]
 pub struct ClusterView {
     /// Name.
-    #[schemars(with = "String")]
     pub name: ClusterName,
     /// Node that is the cluster's lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub lead: Option<NodeName>,
     /// Term of the lead.
     pub term: u64,

@@ -8,6 +8,7 @@ use crate::api::ManifestError;
 /// A list returned by the API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(rename = "{T}List")]
 pub struct List<T> {
     /// Kind of the elements, followed by `List`.
     pub kind: String,

@@ -39,7 +39,6 @@ pub struct ModelView {
     pub place: String,
     /// The cluster, if the row is about a gate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub cluster: Option<ClusterName>,
     /// The quantity that the model forecasts.
     pub model: String,

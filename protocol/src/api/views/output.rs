@@ -6,6 +6,7 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bincode::{Decode, Encode};
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Number of trailing log bytes that are hashed to find a position again.
@@ -75,7 +76,7 @@ impl FromStr for LogMark {
 }
 
 /// One step of a command in a replica.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Encode, Decode)]
 #[serde(rename_all = "camelCase")]
 pub enum ExecStep {
     /// Start this program with its arguments.
@@ -92,16 +93,18 @@ impl fmt::Debug for ExecStep {
 }
 
 /// The answer to an [`ExecStep`].
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ExecView {
     /// Session id for fetching more output.
     pub session: u32,
     /// New standard output, in Base64.
     #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    #[schemars(with = "String", extend("contentEncoding" = "base64"))]
     pub stdout: Vec<u8>,
     /// New standard error, in Base64.
     #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    #[schemars(with = "String", extend("contentEncoding" = "base64"))]
     pub stderr: Vec<u8>,
     /// Exit code; set in the last response.
     pub exit_code: Option<u8>,

@@ -26,7 +26,6 @@ pub enum PlannedAction {
 #[serde(rename_all = "camelCase")]
 pub struct PlannedReplica {
     /// Service.
-    #[schemars(with = "String")]
     pub service: ServiceName,
     /// Replica index.
     pub index: u32,
@@ -34,19 +33,15 @@ pub struct PlannedReplica {
     pub action: PlannedAction,
     /// Planned cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub cluster: Option<ClusterName>,
     /// Planned node, according to that cluster's current bid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub node: Option<NodeName>,
     /// Current cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub from_cluster: Option<ClusterName>,
     /// Current node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
     pub from_node: Option<NodeName>,
     /// Reason for the action. For a replica that would wait: the filter reasons, and changes that would make
     /// it fit.
@@ -66,10 +61,8 @@ pub struct PlannedReplica {
 #[serde(rename_all = "camelCase")]
 pub struct PlanView {
     /// Namespace of the application.
-    #[schemars(with = "String")]
     pub namespace: Namespace,
     /// Name of the application.
-    #[schemars(with = "String")]
     pub app: AppName,
     /// Generation that applying would make.
     pub generation: u64,

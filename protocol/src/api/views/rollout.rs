@@ -50,7 +50,6 @@ pub enum SiteState {
 #[serde(rename_all = "camelCase")]
 pub struct SiteView {
     /// Name.
-    #[schemars(with = "String")]
     pub cluster: ClusterName,
     /// State.
     pub state: SiteState,
@@ -67,7 +66,6 @@ pub struct SiteView {
 #[serde(rename_all = "camelCase")]
 pub struct RolloutView {
     /// The service.
-    #[schemars(with = "String")]
     pub service: ServiceName,
     /// Generation that is being rolled out.
     pub generation: u64,

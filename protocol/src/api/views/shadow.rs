@@ -50,7 +50,6 @@ pub struct Dissent {
 #[serde(rename_all = "camelCase")]
 pub struct ShadowView {
     /// The cluster.
-    #[schemars(with = "String")]
     pub cluster: ClusterName,
     /// The fleet's authority in the cluster.
     pub authority: Authority,

@@ -1,12 +1,13 @@
 //! The traffic of channels, and the measured bandwidth between nodes.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{AppName, Namespace, ServiceName};
 use crate::units::{BitsPerSecond, Bytes};
 
 /// The state of the way to a channel's receivers, the best first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum TrafficStatus {
     /// A receiver's node answers.
     Up,
@@ -19,7 +20,7 @@ pub enum TrafficStatus {
 }
 
 /// A node with copies of a channel's receiver.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ReceiverView {
     /// The node, as `CLUSTER/NODE`.
@@ -35,7 +36,7 @@ pub struct ReceiverView {
 }
 
 /// A channel, as the agent of one of its senders carries it. Counts begin when the agent starts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TrafficView {
     /// Namespace of the application.
@@ -71,7 +72,7 @@ pub struct TrafficView {
 }
 
 /// A measurement of the path that channels take between two nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BandwidthView {
     /// The node that measured, as `CLUSTER/NODE`.
