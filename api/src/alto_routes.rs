@@ -1,93 +1,123 @@
-//! The routes of ALTO ([`crate::alto`]).
+//! The handlers of the routes of ALTO ([`crate::alto`]).
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::extract::{Path, Request, State};
-use axum::http::{Method, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use futures::{StreamExt as _, stream};
+use axum::body::Bytes;
+use axum::http::{StatusCode, header};
+use axum::response::sse::{Event, KeepAlive};
+use axum::response::{IntoResponse, Response, Sse};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::guard::peer_of;
-use super::routes::{no_method, no_route, read_body};
-use super::server::Shared;
-use crate::alto::{AltoError, Resource, UpdateStream, directory, parse};
+use crate::alto::{AltoError, Resource, Update, UpdateStream, directory, parse};
+use crate::call::{Call, RequestBody};
+use crate::reply::{Answer, Reply};
 
 /// Interval between the updates of a stream.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of open streams. Each keeps its latest answers.
 const STREAMS_MAX: usize = 16;
+pub(crate) const DIRECTORY_TYPE: &str = "application/alto-directory+json";
+pub(crate) const ERROR_TYPE: &str = "application/alto-error+json";
 
 /// The places of update streams.
 pub(super) fn stream_permits() -> Arc<tokio::sync::Semaphore> {
     Arc::new(tokio::sync::Semaphore::new(STREAMS_MAX))
 }
 
-fn document(media_type: String, value: &Value) -> Response {
-    ([(header::CONTENT_TYPE, media_type)], value.to_string()).into_response()
-}
+/// The body of a request. Its handler parses it, because ALTO has errors of its own.
+pub(crate) struct AltoRequest(Bytes);
 
-impl IntoResponse for AltoError {
-    fn into_response(self) -> Response {
-        (StatusCode::BAD_REQUEST, document("application/alto-error+json".to_owned(), &self.0)).into_response()
+impl RequestBody for AltoRequest {
+    async fn parse(_: &Call, bytes: Bytes) -> Reply<Self> {
+        Ok(Self(bytes))
     }
 }
 
-async fn read_input(shared: &Shared, request: Request) -> Result<Value, Response> {
-    parse(&read_body(shared, request).await.map_err(IntoResponse::into_response)?)
-        .map_err(IntoResponse::into_response)
+/// A JSON document with one of ALTO's media types.
+#[derive(Debug)]
+pub struct AltoDocument {
+    media_type: String,
+    value: Value,
 }
 
-pub(super) async fn show_directory() -> Response {
-    document("application/alto-directory+json".to_owned(), &directory())
-}
-
-pub(super) async fn answer(
-    State(shared): State<Arc<Shared>>,
-    Path(id): Path<String>,
-    request: Request,
-) -> Result<Response, Response> {
-    let Some(resource) = Resource::named(&id) else { return Err(no_route(request).await.into_response()) };
-    if resource.takes_input() != (request.method() == Method::POST) {
-        return Err(no_method(request).await.into_response());
+impl Answer for AltoDocument {
+    fn body(self) -> Response {
+        ([(header::CONTENT_TYPE, self.media_type)], self.value.to_string()).into_response()
     }
-    let client = peer_of(&request);
-    let input = if resource.takes_input() { read_input(&shared, request).await? } else { Value::Null };
-    let answer = resource
-        .answer(&*shared.fleet.network().await, &input, client)
-        .map_err(IntoResponse::into_response)?;
-    Ok(document(resource.media_type(), &answer))
+}
+
+/// Server-sent events with ALTO's updates.
+pub struct AltoUpdates(BoxStream<'static, Update>);
+
+impl Answer for AltoUpdates {
+    fn body(self) -> Response {
+        // A document takes many lines, because clients may limit their length.
+        let event = |update: Update| Event::default().event(update.kind).data(format!("{:#}", update.data));
+        // The comments that keep the connection alive also reveal a client that has gone.
+        let events = Sse::new(self.0.map(event).map(Ok::<_, Infallible>))
+            .keep_alive(KeepAlive::new().interval(UPDATE_INTERVAL));
+        ([(header::CONNECTION, "close")], events).into_response()
+    }
+}
+
+impl From<AltoError> for Response {
+    fn from(error: AltoError) -> Self {
+        let document = AltoDocument { media_type: ERROR_TYPE.to_owned(), value: error.0 };
+        (StatusCode::BAD_REQUEST, document.body()).into_response()
+    }
+}
+
+pub(crate) async fn show_directory(_: &Call) -> Reply<AltoDocument> {
+    Ok(AltoDocument { media_type: DIRECTORY_TYPE.to_owned(), value: directory() })
+}
+
+pub(crate) async fn show(call: &Call, id: String) -> Result<AltoDocument, Response> {
+    let resource = Resource::named(&id).ok_or_else(|| call.no_route().into_response())?;
+    if resource.takes_input() {
+        return Err(call.no_method().into_response());
+    }
+    answer(call, resource, &Value::Null).await
+}
+
+pub(crate) async fn ask(call: &Call, id: String, request: AltoRequest) -> Result<AltoDocument, Response> {
+    let resource = Resource::named(&id).ok_or_else(|| call.no_route().into_response())?;
+    if !resource.takes_input() {
+        return Err(call.no_method().into_response());
+    }
+    let input = parse(&request.0)?;
+    answer(call, resource, &input).await
+}
+
+async fn answer(call: &Call, resource: Resource, input: &Value) -> Result<AltoDocument, Response> {
+    let value = resource.answer(&*call.fleet().network().await, input, call.peer)?;
+    Ok(AltoDocument { media_type: resource.media_type(), value })
 }
 
 /// Streams updates. A stream ends before its connection must, so the client's token is checked again.
-pub(super) async fn updates(
-    State(shared): State<Arc<Shared>>,
-    request: Request,
-) -> Result<Response, Response> {
+pub(crate) async fn updates(call: &Call, request: AltoRequest) -> Result<AltoUpdates, Response> {
+    let shared = Arc::clone(&call.shared);
     let Ok(permit) = Arc::clone(&shared.alto_streams).try_acquire_owned() else {
         let why = format!("{STREAMS_MAX} update streams are open already\n");
         return Err((StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "30")], why).into_response());
     };
-    let (client, end) = (peer_of(&request), Instant::now() + shared.limits.connection * 4 / 5);
-    let input = read_input(&shared, request).await?;
-    let opened = UpdateStream::open(&*shared.fleet.network().await, &input, client);
-    let (updates, first) = opened.map_err(IntoResponse::into_response)?;
+    let end = Instant::now() + shared.limits.connection * 4 / 5;
+    let input = parse(&request.0)?;
+    let (updates, first) = UpdateStream::open(&*shared.fleet.network().await, &input, call.peer)?;
     let rest = stream::unfold(Some((shared, updates, permit)), move |state| async move {
         let (shared, mut updates, permit) = state?;
         tokio::time::sleep(UPDATE_INTERVAL).await;
         Some(match updates.changes(&*shared.fleet.network().await) {
-            // The comment keeps the connection alive, and reveals a client that has gone.
-            Ok(events) if Instant::now() < end => (events + ":\n", Some((shared, updates, permit))),
-            Ok(events) => {
-                (events + &updates.stop("the stream has reached its time limit: open another"), None)
+            Ok(changes) if Instant::now() < end => (changes, Some((shared, updates, permit))),
+            Ok(mut changes) => {
+                changes.push(updates.stop("the stream has reached its time limit: open another"));
+                (changes, None)
             }
-            Err(error) => (updates.stop(&error.0.to_string()), None),
+            Err(error) => (vec![updates.stop(&error.0.to_string())], None),
         })
     });
-    let body = Body::from_stream(stream::iter([first]).chain(rest).map(Ok::<_, Infallible>));
-    Ok(([(header::CONTENT_TYPE, "text/event-stream"), (header::CONNECTION, "close")], body).into_response())
+    Ok(AltoUpdates(stream::iter(first).chain(rest.flat_map(stream::iter)).boxed()))
 }

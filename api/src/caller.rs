@@ -9,6 +9,7 @@ use codeco_protocol::api::codes;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::refusals::{RefusalReason, RefusalReport};
+use super::route::Effect;
 use super::server::Shared;
 use super::tokens::Bearer;
 use crate::fleet::ApiError;
@@ -16,19 +17,9 @@ use crate::fleet::ApiError;
 /// Maximum number of characters of an object's name in the trail.
 const OBJECT_LEN_MAX: usize = 200;
 
-/// The place of a request in the audit trail.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Audited {
-    /// It is left out: an ordinary read, or a poll that continues an earlier request.
-    No,
-    /// It reads something that may hold secrets, or it was refused.
-    Access,
-    Change,
-}
-
 #[derive(Debug)]
 struct Notes {
-    audited: Audited,
+    effect: Effect,
     objects: Vec<String>,
     status: Option<StatusCode>,
 }
@@ -48,14 +39,14 @@ impl Caller {
         bearer: Bearer,
         peer: IpAddr,
         route: String,
-        audited: Audited,
+        effect: Effect,
     ) -> Self {
         Self {
             shared,
             bearer,
             peer,
             route,
-            notes: Mutex::new(Notes { audited, objects: Vec::new(), status: None }),
+            notes: Mutex::new(Notes { effect, objects: Vec::new(), status: None }),
         }
     }
 
@@ -68,8 +59,8 @@ impl Caller {
         self.notes().objects.push(object.chars().take(OBJECT_LEN_MAX).collect());
     }
 
-    pub(super) fn set_audited(&self, audited: Audited) {
-        self.notes().audited = audited;
+    pub(super) fn set_effect(&self, effect: Effect) {
+        self.notes().effect = effect;
     }
 
     pub(super) fn set_status(&self, status: StatusCode) {
@@ -78,7 +69,8 @@ impl Caller {
 
     /// Records the refusal of this request, and returns its error. `problem` continues «token NAME».
     pub(super) fn refuse(&self, reason: RefusalReason, problem: &str, next: &str) -> ApiError {
-        self.set_audited(Audited::Access);
+        // A refusal is recorded, and has changed nothing.
+        self.set_effect(Effect::Reveals);
         self.shared.refusals.record(RefusalReport {
             peer: self.peer,
             reason,
@@ -107,7 +99,7 @@ impl Caller {
 impl Drop for Caller {
     fn drop(&mut self) {
         let notes = self.notes.get_mut();
-        if notes.audited == Audited::No {
+        if notes.effect == Effect::Reads {
             return;
         }
         let entry = AuditEntry {
@@ -122,6 +114,6 @@ impl Drop for Caller {
             allowed: !matches!(notes.status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)),
             status: notes.status.map(|status| status.as_u16()),
         };
-        self.shared.access.audit.record(&entry, notes.audited == Audited::Change);
+        self.shared.access.audit.record(&entry, notes.effect == Effect::Changes);
     }
 }

@@ -26,6 +26,7 @@ pub struct ApiError {
 
 /// Result of applying one document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Applied {
     /// Namespace of the application.
@@ -45,6 +46,7 @@ pub struct Applied {
 
 /// A new join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NewToken {
     /// The token, to be given to `codeco agent --join`.
@@ -57,6 +59,7 @@ pub struct NewToken {
 
 /// Selects the objects that a query returns. Absent fields do not filter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct Filter {
     /// Only of this namespace.

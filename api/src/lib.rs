@@ -1,8 +1,7 @@
 //! The HTTP API: JSON over HTTP/1.1 over TLS, for people and programs.
 //!
 //! Every request but a sign-in needs a bearer token with a role, even for an unknown path, so a client without a token
-//! learns nothing. [`needed_role`] lists the role for each route. Any other route needs an admin, so a new
-//! route is closed by default.
+//! learns nothing. The table in [`routes`] has the role of each route; a row without one does not compile.
 //!
 //! Handshakes, headers, bodies, requests and connections all have limits ([`Limits`]), and each connection
 //! runs in its own task. An unauthenticated client gets only a refusal, which is counted ([`Refusals`]).
@@ -10,15 +9,16 @@
 //! | file | concept |
 //! |---|---|
 //! | `server` | connections: TLS, limits, graceful stop |
-//! | `routes` | routes and their calls to the [`Fleet`](crate::fleet::Fleet) |
-//! | `guard` | roles and authorisation |
-//! | `token_routes` | routes for tokens and the audit trail |
-//! | `rules_routes`, `sign_in` | routes for the fleet's rules, and for signing in |
+//! | `routes`, `route` | the table of routes, and its columns |
+//! | `router`, `guard` | the way of a request to its handler: token, role and scope |
+//! | `call` | a request's path, query and body |
+//! | `*_routes`, `sign_in` | the handlers, most of which call the [`Fleet`](crate::fleet::Fleet) |
+//! | `reference` | tests that write `docs/api.md` and `docs/openapi.json` from the table |
 //! | `scope` | the end, namespaces and pod security level of a token |
 //! | `tokens`, `token_files` | API tokens, of which the hub stores only hashes |
 //! | `caller`, `credential` | the client of a request |
 //! | `refusals` | refusal counters and rate-limited reports |
-//! | `reply` | error responses with stable codes |
+//! | `reply` | answers, and errors with stable codes |
 
 // An `ApiError` is large because it holds the full message for the user; it is built at most once per
 // request.
@@ -27,14 +27,23 @@
 
 pub mod alto;
 mod alto_routes;
+mod app_routes;
+mod call;
 mod caller;
+mod cert_routes;
+mod cluster_routes;
 mod credential;
+mod diagnostic_routes;
 pub mod fleet;
 mod guard;
+#[cfg(test)]
+mod reference;
 mod refusals;
 mod reply;
 mod requests;
-mod routes;
+mod route;
+mod router;
+pub mod routes;
 mod rules_routes;
 mod scope;
 mod server;
@@ -43,12 +52,15 @@ mod token_files;
 mod token_routes;
 mod tokens;
 
+pub use alto_routes::{AltoDocument, AltoUpdates};
+pub use app_routes::LogBytes;
 pub use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 pub use codeco_fabric::http::Limits;
 pub use codeco_protocol::api::ApiRole;
 pub use credential::with_credential;
-pub use guard::needed_role;
+pub use diagnostic_routes::OpenApi;
 pub use refusals::{REFUSED_QUEUE_MAX, RefusalReason, RefusalReport, Refusals};
+pub use reply::{Accepted, Done};
 pub use requests::{
     ApiTokenRequest, BrakeView, ElectorateRequest, EndpointView, FILE_NAME_HEADER, FaultPeers, FaultRequest,
     FaultSpec, ForgetRequest, ForgetResponse, LostView, MEMBER_HEADER, MOVES_DEFAULT, MOVES_MAX,
@@ -56,6 +68,7 @@ pub use requests::{
     RebalanceQuery, RebalanceView, RestartRequest, RevokeRequest, TIMES_MAX, TTL_SECONDS_MAX,
     TTL_SECONDS_MIN, TailQuery, TermView, TokenRequest, TokenView, VersionView,
 };
+pub use route::{PATH_PREFIX, Route};
 pub use rules_routes::{RulesRequest, RulesView};
 pub use scope::{NAMESPACES_MAX, TokenScope};
 pub use server::{Access, ApiServer, tls_config};

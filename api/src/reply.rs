@@ -1,11 +1,54 @@
-//! Error responses: an HTTP status, a stable code, a message, the affected object and a suggested next step.
+//! Answers and errors. An error has an HTTP status, a stable code, a message, the affected object and a suggested
+//! next step.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use codeco_protocol::api::{ErrorBody, ErrorCode, ManifestError, codes};
+use serde::{Deserialize, Serialize};
 
 use crate::fleet::ApiError;
+
+/// The outcome of a handler.
+pub(crate) type Reply<T> = Result<T, ApiError>;
+
+/// The answer of a route. Any type that serde writes is sent as JSON.
+pub(crate) trait Answer {
+    const STATUS: StatusCode = StatusCode::OK;
+
+    /// Returns the body and its headers.
+    fn body(self) -> Response;
+}
+
+impl<T: Serialize> Answer for T {
+    fn body(self) -> Response {
+        Json(self).into_response()
+    }
+}
+
+/// An empty object: the request has had its effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Done {}
+
+/// An empty object with status 202: the work continues after the answer.
+#[derive(Debug)]
+pub struct Accepted;
+
+impl Answer for Accepted {
+    const STATUS: StatusCode = StatusCode::ACCEPTED;
+
+    fn body(self) -> Response {
+        Done {}.body()
+    }
+}
+
+pub(crate) fn respond<A: Answer>(outcome: Result<A, impl IntoResponse>) -> Response {
+    match outcome {
+        Ok(answer) => (A::STATUS, answer.body()).into_response(),
+        Err(failure) => failure.into_response(),
+    }
+}
 
 impl ApiError {
     /// An error of the API server itself.
@@ -36,6 +79,11 @@ impl ApiError {
     /// Returns the answer to a request that cannot be understood.
     pub fn invalid(message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, codes::INVALID_REQUEST, message)
+    }
+
+    /// Returns the answer to a failure of this member.
+    pub(super) fn internal(message: String) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, message).next("nothing was changed")
     }
 
     /// An error that lists all mistakes in the manifest `file`.

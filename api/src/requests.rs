@@ -22,6 +22,7 @@ pub const MOVES_MAX: u32 = 1_000;
 
 /// Request for a join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct TokenRequest {
     /// Role of the members that join with the token.
@@ -38,6 +39,7 @@ pub struct TokenRequest {
 
 /// Request for an API token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ApiTokenRequest {
     /// Name of the token; must be unique.
@@ -57,6 +59,7 @@ pub struct ApiTokenRequest {
 
 /// A level of Kubernetes' pod security standards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum PodSecurity {
     /// Nothing that gives access to the node.
@@ -67,6 +70,7 @@ pub enum PodSecurity {
 
 /// An API token or an open join token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct TokenView {
     /// Name of an API token, or id of a join token.
@@ -81,6 +85,7 @@ pub struct TokenView {
 
 /// An agent whose API can be reached from other machines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct EndpointView {
     /// Its cluster.
@@ -93,6 +98,7 @@ pub struct EndpointView {
 
 /// A new API token. The hub stores only a hash, so the token is shown only this once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NewApiToken {
     /// Name of the token.
@@ -108,6 +114,7 @@ pub struct NewApiToken {
 
 /// Request to make an actor panic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PanicRequest {
     /// Member that runs the actor.
@@ -120,6 +127,7 @@ pub struct PanicRequest {
 
 /// Query parameters for reading a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct TailQuery {
     /// Name of the container. Defaults to the first.
@@ -133,6 +141,7 @@ pub struct TailQuery {
 
 /// The part of an application to restart.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct RestartRequest {
     /// The service to restart. Defaults to all services.
@@ -141,14 +150,16 @@ pub struct RestartRequest {
 
 /// Query parameters for rebalancing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct RebalanceQuery {
-    /// Maximum number of moves. Defaults to [`MOVES_DEFAULT`].
+    /// Maximum number of moves. Defaults to 20.
     pub moves: Option<u32>,
 }
 
 /// Result of declaring a cluster lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct LostView {
     /// The cluster.
@@ -159,6 +170,7 @@ pub struct LostView {
 
 /// Result of releasing the brakes of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct BrakeView {
     /// The cluster.
@@ -174,6 +186,7 @@ pub struct BrakeView {
 /// A rebalancing plan for a cluster, scored by the same score components ("terms") as the placement of each
 /// replica.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RebalanceView {
     /// The cluster.
@@ -194,6 +207,7 @@ pub struct RebalanceView {
 
 /// A replica that goes to another node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MoveView {
     /// Namespace of its application.
@@ -214,6 +228,7 @@ pub struct MoveView {
 
 /// One term of the placement score, summed over a cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct TermView {
     /// Name of the term, as in `codeco explain`.
@@ -226,6 +241,7 @@ pub struct TermView {
 
 /// Versions of the hub.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct VersionView {
     /// Version of the program.
@@ -237,6 +253,7 @@ pub struct VersionView {
 /// Request to make one node the only voter of its cluster, after a majority of the voters is permanently
 /// lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ElectorateRequest {
     /// The node.
@@ -245,6 +262,7 @@ pub struct ElectorateRequest {
 
 /// The requested maintenance mode of a node or cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum MaintenanceMode {
     /// Accepts new work again.
@@ -257,6 +275,7 @@ pub enum MaintenanceMode {
 
 /// Request to change the maintenance mode of a node or cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct MaintenanceRequest {
     /// The new mode.
@@ -265,6 +284,7 @@ pub struct MaintenanceRequest {
 
 /// The peers whose traffic with the member a network fault affects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum FaultPeers {
     /// All peers.
@@ -277,6 +297,7 @@ pub enum FaultPeers {
 
 /// A fault to inject. Network faults expire by themselves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase", deny_unknown_fields)]
 pub enum FaultSpec {
     /// Drops or delays packets.
@@ -314,6 +335,7 @@ pub enum FaultSpec {
 
 /// Request to inject a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct FaultRequest {
     /// The target: `CLUSTER/NODE`, or the name of a hub.
@@ -324,6 +346,7 @@ pub struct FaultRequest {
 
 /// Request to remove a node permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ForgetRequest {
     /// If true, the operator asserts that none of the node's copies still runs.
@@ -332,6 +355,7 @@ pub struct ForgetRequest {
 
 /// Result of removing a node or cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ForgetResponse {
     /// A warning for each member that could not be notified.
@@ -339,16 +363,18 @@ pub struct ForgetResponse {
     pub warnings: Vec<String>,
 }
 
-/// Request to revoke a member or a certificate.
+/// Request to revoke a member, a certificate or a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RevokeRequest {
-    /// A node as `CLUSTER/NODE`, a member's id, or a certificate's serial number.
+    /// A node as `CLUSTER/NODE`, a member's id, or a certificate's serial number. For a token, its name or id.
     pub target: String,
 }
 
-/// Body of `POST /api/v1/measure`.
+/// Request to measure the bandwidth between two nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MeasureRequest {
     /// The node that measures.

@@ -1,19 +1,17 @@
 //! The handlers of the route for the fleet's rules.
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
-use axum::{Extension, Json};
 use codeco_protocol::api::FleetRules;
 use serde::{Deserialize, Serialize};
 
-use super::routes::{Client, Reply, read_json};
-use super::server::Shared;
+use crate::call::Call;
 use crate::fleet::ApiError;
+use crate::reply::Reply;
 
 /// A request to replace the rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[cfg_attr(test, schemars(extend("required" = ["text"])))]
 pub struct RulesRequest {
     /// The rules as YAML or JSON; `null` removes them.
     #[serde(deserialize_with = "Option::deserialize")]
@@ -25,6 +23,7 @@ pub struct RulesRequest {
 
 /// The rules of a fleet, and how far they have spread.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RulesView {
     /// Their version: the time of the change, in milliseconds since 1970. Zero if there never were any.
@@ -38,19 +37,15 @@ pub struct RulesView {
     pub warnings: Vec<String>,
 }
 
-pub(super) async fn show(State(shared): State<Arc<Shared>>) -> Json<RulesView> {
-    Json(shared.fleet.rules())
+pub(crate) async fn show(call: &Call) -> Reply<RulesView> {
+    Ok(call.fleet().rules())
 }
 
-pub(super) async fn replace(
-    State(shared): State<Arc<Shared>>,
-    Extension(caller): Client,
-    request: Request,
-) -> Reply<RulesView> {
-    let RulesRequest { text, dry_run } = read_json(&shared, request).await?;
+pub(crate) async fn replace(call: &Call, request: RulesRequest) -> Reply<RulesView> {
+    let RulesRequest { text, dry_run } = request;
     let rules = text.as_deref().map(FleetRules::parse).transpose();
     let rules = rules.map_err(|why| ApiError::invalid(why).next("correct the rules; nothing was changed"))?;
-    let view = shared.fleet.replace_rules(rules, dry_run).await?;
-    caller.concerns(&if dry_run { "dry run".to_owned() } else { format!("version {}", view.version) });
-    Ok(Json(view))
+    let view = call.fleet().replace_rules(rules, dry_run).await?;
+    call.concerns(&if dry_run { "dry run".to_owned() } else { format!("version {}", view.version) });
+    Ok(view)
 }

@@ -13,6 +13,7 @@ const FIELDS_NAMED_MAX: usize = 8;
 
 /// The limits of a token. The default has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct TokenScope {
     /// The time at which the token stops working.
@@ -45,7 +46,8 @@ impl TokenScope {
         (namespaces.len() <= NAMESPACES_MAX).then_some(Self { expires_at, namespaces, baseline })
     }
 
-    fn check_namespace(&self, namespace: Option<&str>) -> Result<(), String> {
+    /// Checks the namespace that a request concerns; `None` is the whole fleet.
+    pub(super) fn check_namespace(&self, namespace: Option<&str>) -> Result<(), String> {
         if self.namespaces.is_empty() || self.namespaces.iter().any(|own| Some(own.as_str()) == namespace) {
             return Ok(());
         }
@@ -53,21 +55,6 @@ impl TokenScope {
         let asked =
             namespace.map_or_else(|| "the whole fleet".to_owned(), |name| format!("namespace {name:.63}"));
         Err(format!("is confined to namespace {}, and this concerns {asked}", own.join(", ")))
-    }
-
-    /// Checks the path of a request below `/api/v1/`, and the namespace of its query. A route that is not
-    /// listed here concerns the whole fleet.
-    pub(super) fn check_route(&self, is_read: bool, path: &str, queried: Option<&str>) -> Result<(), String> {
-        match (is_read, path.split('/').collect::<Vec<_>>().as_slice()) {
-            // The handlers of `events`, `apps` and `plan` look at each object.
-            (true, ["version" | "endpoints" | "nodes" | "clusters" | "events" | "rules"])
-            | (false, ["apps" | "plan"]) => Ok(()),
-            (true, ["apps" | "manifests" | "replicas" | "decisions" | "channels"]) => {
-                self.check_namespace(queried)
-            }
-            (_, ["apps" | "history" | "logs", namespace, _, ..]) => self.check_namespace(Some(namespace)),
-            _ => self.check_namespace(None),
-        }
     }
 
     /// Checks an application that is to be applied or planned.

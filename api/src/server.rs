@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::guard::Peer;
 use super::refusals::{RefusalReason, RefusalReport, Refusals};
-use super::routes::router;
+use super::router::router;
 use super::tokens::ApiTokens;
 use crate::fleet::Fleet;
 

@@ -1,27 +1,23 @@
 //! Sign-in by OpenID Connect: a hub exchanges a person's ID token for an API token that ends after hours. Agents
 //! then admit that token like any other, so they need neither the provider nor the hub.
 
-use std::sync::Arc;
-
-use axum::Json;
-use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use codeco_fabric::evidence::AuditEntry;
 use codeco_protocol::api::{SignInRule, codes};
 use codeco_protocol::units::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::guard::{bearer_token, peer_of};
-use super::refusals::{RefusalReason, RefusalReport};
+use super::call::Call;
+use super::guard::bearer_token;
+use super::refusals::RefusalReason;
+use super::reply::Reply;
 use super::requests::NewApiToken;
-use super::routes::Reply;
 use super::scope::TokenScope;
-use super::server::{Access, Shared};
+use super::server::Access;
 use super::token_routes::blocking;
 use super::tokens::Bearer;
 use crate::fleet::ApiError;
 
-pub(super) const SIGN_IN_PATH: &str = "/api/v1/sign-in";
 /// Prefix of the names of people's tokens, which keeps them apart from those that an admin names.
 const NAME_PREFIX: &str = "oidc:";
 
@@ -47,6 +43,7 @@ pub trait IdentityProvider: Send + Sync + 'static {
 
 /// The settings with which a client gets an ID token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SignInView {
     /// URL of the provider.
@@ -68,9 +65,9 @@ fn provider_of(access: &Access) -> Result<(&dyn IdentityProvider, SignInRule), A
     })
 }
 
-pub(super) async fn settings(State(shared): State<Arc<Shared>>) -> Reply<SignInView> {
-    let SignInRule { issuer, client_id, scopes, ca, .. } = provider_of(&shared.access)?.1;
-    Ok(Json(SignInView { issuer, client_id, scopes, ca }))
+pub(super) async fn settings(call: &Call) -> Reply<SignInView> {
+    let SignInRule { issuer, client_id, scopes, ca, .. } = provider_of(&call.shared.access)?.1;
+    Ok(SignInView { issuer, client_id, scopes, ca })
 }
 
 fn refusal(status: StatusCode, message: String) -> ApiError {
@@ -96,10 +93,10 @@ fn issue(access: &Access, rule: &SignInRule, person: &Person) -> Result<NewApiTo
 }
 
 /// Exchanges the ID token in the header `authorization`.
-pub(super) async fn exchange(State(shared): State<Arc<Shared>>, request: Request) -> Reply<NewApiToken> {
-    let (id_token, peer) =
-        (bearer_token(request.headers()).unwrap_or_default().to_owned(), peer_of(&request));
-    let (person, answer) = blocking(&shared, move |access| {
+pub(super) async fn exchange(call: &Call) -> Reply<NewApiToken> {
+    let shared = &call.shared;
+    let id_token = bearer_token(&call.head.headers).unwrap_or_default().to_owned();
+    let (person, answer) = blocking(shared, move |access| {
         let (provider, rule) = provider_of(access)?;
         Ok::<_, ApiError>(match provider.verify(&rule, &id_token) {
             Ok(person) => (Some(person.name.clone()), issue(access, &rule, &person)),
@@ -109,33 +106,23 @@ pub(super) async fn exchange(State(shared): State<Arc<Shared>>, request: Request
         })
     })
     .await??;
-    let (name, route) =
-        (person.map(|name| format!("{NAME_PREFIX}{name:.200}")), format!("POST {SIGN_IN_PATH}"));
-    let (reason, role) = (RefusalReason::BadToken, answer.as_ref().ok().map(|token| token.role));
+    let name = person.map(|name| format!("{NAME_PREFIX}{name:.200}"));
+    let role = answer.as_ref().ok().map(|token| token.role);
     // Strangers reach the trail only as often as they are reported, so that they cannot fill it.
-    if name.is_some()
-        || shared.refusals.record(RefusalReport {
-            peer,
-            reason,
-            role,
-            name: None,
-            route: route.clone(),
-            unreported: 0,
-        })
-    {
+    if name.is_some() || call.record_refusal(RefusalReason::BadToken) {
         let entry = AuditEntry {
             at: shared.access.clock.now(),
             member: shared.member.clone(),
             name,
             role,
             via: None,
-            from: Some(peer),
-            request: route,
+            from: Some(call.peer),
+            request: call.line.clone(),
             objects: Vec::new(),
             allowed: answer.is_ok(),
             status: Some(answer.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK.as_u16())),
         };
         shared.access.audit.record(&entry, answer.is_ok());
     }
-    answer.map(Json)
+    answer
 }

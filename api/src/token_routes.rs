@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, Request, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::{Extension, Json};
+use axum::http::StatusCode;
 use codeco_fabric::evidence::{AuditEntry, AuditQuery};
 use codeco_protocol::api::ApiRole;
 use codeco_protocol::api::{List, codes};
@@ -13,12 +10,13 @@ use codeco_protocol::ids::Role;
 use codeco_protocol::units::WallTime;
 use codeco_transport::identity::{Invitation, MEMBERS_PER_TOKEN_MAX};
 
+use super::call::Call;
 use super::guard::bearer_token;
+use super::reply::{Done, Reply};
 use super::requests::{
     ApiTokenRequest, EndpointView, NewApiToken, PodSecurity, RevokeRequest, TTL_SECONDS_MAX, TTL_SECONDS_MIN,
     TokenRequest, TokenView,
 };
-use super::routes::{Client, Reply, read_json};
 use super::scope::{NAMESPACES_MAX, TokenScope};
 use super::server::{Access, Shared};
 use super::tokens::{ApiTokensError, Bearer};
@@ -34,10 +32,6 @@ fn admits(role: &Role) -> String {
     }
 }
 
-pub(super) fn internal(message: String) -> ApiError {
-    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, message).next("nothing was changed")
-}
-
 /// Runs `work`, which uses the disk, off the asynchronous threads.
 pub(super) async fn blocking<T: Send + 'static>(
     shared: &Arc<Shared>,
@@ -46,16 +40,11 @@ pub(super) async fn blocking<T: Send + 'static>(
     let shared = Arc::clone(shared);
     tokio::task::spawn_blocking(move || work(&shared.access))
         .await
-        .map_err(|error| internal(error.to_string()))
+        .map_err(|error| ApiError::internal(error.to_string()))
 }
 
-pub(super) async fn join_token(
-    State(shared): State<Arc<Shared>>,
-    Extension(caller): Client,
-    request: Request,
-) -> Reply<NewToken> {
-    let body: TokenRequest = read_json(&shared, request).await?;
-    caller.concerns(&format!("join token for {}", admits(&body.scope)));
+pub(super) async fn join_token(call: &Call, body: TokenRequest) -> Reply<NewToken> {
+    call.concerns(&format!("join token for {}", admits(&body.scope)));
     if !(TTL_SECONDS_MIN..=TTL_SECONDS_MAX).contains(&body.ttl_seconds) {
         let message = format!(
             "ttlSeconds is {}, expected {TTL_SECONDS_MIN} to {TTL_SECONDS_MAX} (30 days)",
@@ -69,7 +58,7 @@ pub(super) async fn join_token(
         return Err(ApiError::invalid(message));
     }
     let invitation = Invitation { members, founds: body.founds };
-    Ok(Json(shared.fleet.create_token(body.scope, body.ttl_seconds, invitation).await?))
+    call.fleet().create_token(body.scope, body.ttl_seconds, invitation).await
 }
 
 fn scope_of(request: &ApiTokenRequest, now: WallTime) -> Result<TokenScope, String> {
@@ -96,58 +85,49 @@ fn scope_of(request: &ApiTokenRequest, now: WallTime) -> Result<TokenScope, Stri
 }
 
 /// Creates an API token. The API server manages these itself, without the fleet.
-pub(super) async fn api_token(
-    State(shared): State<Arc<Shared>>,
-    Extension(caller): Client,
-    request: Request,
-) -> Reply<NewApiToken> {
-    let (request, now): (ApiTokenRequest, _) =
-        (read_json(&shared, request).await?, shared.access.clock.now());
-    caller.concerns(&format!("token/{} as {}", request.name, request.role));
+pub(super) async fn api_token(call: &Call, request: ApiTokenRequest) -> Reply<NewApiToken> {
+    let now = call.shared.access.clock.now();
+    call.concerns(&format!("token/{} as {}", request.name, request.role));
     let scope = scope_of(&request, now).map_err(|why| ApiError::invalid(why).next("no token was made"))?;
     let bearer = Bearer { name: request.name.clone(), role: request.role, scope: scope.clone() };
-    let created = blocking(&shared, move |access| access.tokens.create_for(bearer, now)).await?;
+    let created = blocking(&call.shared, move |access| access.tokens.create_for(bearer, now)).await?;
     let token = created.map_err(|error| match error {
         ApiTokensError::Exists { .. } | ApiTokensError::TooMany | ApiTokensError::NotHere => {
             ApiError::new(StatusCode::CONFLICT, codes::API_TOKEN_NOT_MADE, error.to_string())
                 .next("no token was made")
         }
         ApiTokensError::BadName { .. } => ApiError::invalid(error.to_string()).next("no token was made"),
-        other => internal(other.to_string()),
+        other => ApiError::internal(other.to_string()),
     })?;
-    Ok(Json(NewApiToken { name: request.name, role: request.role, scope, token }))
+    Ok(NewApiToken { name: request.name, role: request.role, scope, token })
 }
 
-pub(super) async fn list(State(shared): State<Arc<Shared>>) -> Json<List<TokenView>> {
-    let api = shared.access.tokens.list().into_iter().map(|Bearer { name, role, scope }| TokenView {
+pub(super) async fn list(call: &Call) -> Reply<List<TokenView>> {
+    let api = call.shared.access.tokens.list().into_iter().map(|Bearer { name, role, scope }| TokenView {
         name,
         kind: "api".to_owned(),
         role: role.to_string(),
         scope,
     });
-    let join = shared.fleet.join_tokens().await.into_iter().map(|(id, role, end)| TokenView {
+    let join = call.fleet().join_tokens().await.into_iter().map(|(id, role, end)| TokenView {
         name: id.to_string(),
         kind: "join".to_owned(),
         role: admits(&role),
         scope: TokenScope { expires_at: Some(end), ..TokenScope::default() },
     });
-    Json(List::new("Token", api.chain(join).collect()))
+    Ok(List::new("Token", api.chain(join).collect()))
 }
 
 /// Revokes the API token of a name, or else the join token of that id.
-pub(super) async fn revoke(
-    State(shared): State<Arc<Shared>>,
-    Extension(caller): Client,
-    request: Request,
-) -> Reply<serde_json::Value> {
-    let RevokeRequest { target } = read_json(&shared, request).await?;
-    caller.concerns(&format!("token/{target}"));
+pub(super) async fn revoke(call: &Call, request: RevokeRequest) -> Reply<Done> {
+    let RevokeRequest { target } = request;
+    call.concerns(&format!("token/{target}"));
     let id = target.parse().ok();
-    match blocking(&shared, move |access| access.tokens.revoke(&target)).await? {
+    match blocking(&call.shared, move |access| access.tokens.revoke(&target)).await? {
         Ok(()) => {}
         Err(ApiTokensError::Unknown { name }) => {
             let is_revoked = match id {
-                Some(id) => shared.fleet.revoke_join_token(id).await.map_err(internal)?,
+                Some(id) => call.fleet().revoke_join_token(id).await.map_err(ApiError::internal)?,
                 None => false,
             };
             if !is_revoked {
@@ -164,35 +144,25 @@ pub(super) async fn revoke(
                 ApiError::invalid(error.to_string()).next("ask the hub that made it; nothing was revoked")
             );
         }
-        Err(error) => return Err(internal(error.to_string())),
+        Err(error) => return Err(ApiError::internal(error.to_string())),
     }
-    Ok(Json(serde_json::json!({})))
+    Ok(Done {})
 }
 
 /// Lists the agents that a client can ask while the hub is away, and has them accept proofs of its token.
-pub(super) async fn endpoints(
-    State(shared): State<Arc<Shared>>,
-    headers: HeaderMap,
-) -> Reply<List<EndpointView>> {
-    let endpoints = shared.fleet.endpoints();
-    if let Some(token) = bearer_token(&headers).map(str::to_owned) {
-        let published = blocking(&shared, move |access| access.tokens.publish_key(&token)).await?;
-        published.map_err(|error| internal(error.to_string()))?;
+pub(super) async fn endpoints(call: &Call) -> Reply<List<EndpointView>> {
+    let endpoints = call.fleet().endpoints();
+    if let Some(token) = bearer_token(&call.head.headers).map(str::to_owned) {
+        let published = blocking(&call.shared, move |access| access.tokens.publish_key(&token)).await?;
+        published.map_err(|error| ApiError::internal(error.to_string()))?;
     }
-    Ok(Json(List::new("Endpoint", endpoints)))
+    Ok(List::new("Endpoint", endpoints))
 }
 
-pub(super) async fn audit(
-    State(shared): State<Arc<Shared>>,
-    query: Result<Query<AuditQuery>, QueryRejection>,
-) -> Reply<List<AuditEntry>> {
-    let Query(query) = query.map_err(|e| {
-        ApiError::invalid(format!("the query is wrong: {e}"))
-            .next("name, since, limit and node are understood")
-    })?;
+pub(super) async fn audit(call: &Call, query: AuditQuery) -> Reply<List<AuditEntry>> {
     let entries = match query.node.clone() {
-        Some(node) => shared.fleet.audit_of(node, query).await?,
-        None => blocking(&shared, move |access| access.audit.read(&query)).await?,
+        Some(node) => call.fleet().audit_of(node, query).await?,
+        None => blocking(&call.shared, move |access| access.audit.read(&query)).await?,
     };
-    Ok(Json(List::new("AuditEntry", entries)))
+    Ok(List::new("AuditEntry", entries))
 }

@@ -18,4 +18,4 @@ mod updates;
 pub use network::{History, Network, Node};
 pub use request::{AltoError, parse};
 pub use resources::{Resource, directory};
-pub use updates::UpdateStream;
+pub use updates::{Update, UpdateStream};

@@ -127,24 +127,17 @@ fn errors_name_their_field() {
 
 #[test]
 fn stream_sends_the_map_first_and_then_only_changes() {
-    let events = |text: String| -> Vec<(String, Value)> {
-        let read = |event: &str| {
-            let (name, data) = event.strip_prefix("event: ").unwrap().split_once('\n').unwrap();
-            (name.to_owned(), serde_json::from_str(&data.replace("data: ", "")).unwrap())
-        };
-        text.split_terminator("\n\n").map(read).collect()
-    };
     let request =
         json!({ "add": { "costs": { "resource-id": "cost-map" }, "map": { "resource-id": "network-map" } } });
     let (mut stream, first) = UpdateStream::open(&network_with(Some(12)), &request, CLIENT).unwrap();
     let names: Vec<_> =
-        events(first).into_iter().map(|(name, _)| name.replace("application/alto-", "")).collect();
+        first.into_iter().map(|update| update.kind.replace("application/alto-", "")).collect();
     assert_eq!(names, ["updatestreamcontrol+json", "networkmap+json,map", "costmap+json,costs"]);
-    assert_eq!(stream.changes(&network_with(Some(12))).unwrap(), "");
+    assert_eq!(stream.changes(&network_with(Some(12))).unwrap(), []);
     let down = json!({ "cost-map": { "a": { "b": null }, "b": { "a": null } } });
     assert_eq!(
-        events(stream.changes(&network_with(None)).unwrap()),
-        [("application/merge-patch+json,costs".into(), down)]
+        stream.changes(&network_with(None)).unwrap(),
+        [Update { kind: "application/merge-patch+json,costs".into(), data: down }]
     );
     let injected = json!({ "add": { "a\ndata: b": { "resource-id": "cost-map" } } });
     assert!(UpdateStream::open(&network_with(None), &injected, CLIENT).is_err());

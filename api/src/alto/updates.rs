@@ -30,9 +30,17 @@ pub struct UpdateStream {
     client: IpAddr,
 }
 
-/// Formats an event. A document takes many lines, because clients may limit their length.
-fn event(kind: &str, data: &Value) -> String {
-    format!("event: {kind}\ndata: {}\n\n", format!("{data:#}").replace('\n', "\ndata: "))
+/// One event of a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Update {
+    /// The media type of `data` and, after a comma, the id that the client gave the resource.
+    pub kind: String,
+    /// A resource, a merge patch, or news about the stream itself.
+    pub data: Value,
+}
+
+fn control(data: Value) -> Update {
+    Update { kind: CONTROL.to_owned(), data }
 }
 
 /// Returns the merge patch (RFC 7386) from one document without nulls to another.
@@ -50,7 +58,11 @@ impl UpdateStream {
     ///
     /// # Errors
     /// The request, or the input for one of its resources, is wrong.
-    pub fn open(network: &Network, request: &Value, client: IpAddr) -> Result<(Self, String), AltoError> {
+    pub fn open(
+        network: &Network,
+        request: &Value,
+        client: IpAddr,
+    ) -> Result<(Self, Vec<Update>), AltoError> {
         let (add, mut substreams) = (Field::root(request).get("add")?, Vec::new());
         let ids = add.typed(Value::as_object)?;
         // An id becomes part of an event's name.
@@ -75,7 +87,8 @@ impl UpdateStream {
         // A network map goes before the costs that depend on it.
         substreams.sort_by_key(|substream| substream.resource);
         let mut stream = Self { substreams, client };
-        let first = event(CONTROL, &json!({ "control-uri": null })) + &stream.changes(network)?;
+        let mut first = vec![control(json!({ "control-uri": null }))];
+        first.extend(stream.changes(network)?);
         Ok((stream, first))
     }
 
@@ -83,18 +96,19 @@ impl UpdateStream {
     ///
     /// # Errors
     /// An answer has grown too large.
-    pub fn changes(&mut self, network: &Network) -> Result<String, AltoError> {
-        let mut events = String::new();
+    pub fn changes(&mut self, network: &Network) -> Result<Vec<Update>, AltoError> {
+        let mut events = Vec::new();
         for Substream { id, resource, input, is_incremental, tag, sent } in &mut self.substreams {
             let answer = resource.answer(network, input, self.client)?;
             match sent {
                 Some(sent) if *sent == answer => {}
                 None if tag.is_string() && *tag == answer["meta"]["vtag"]["tag"] => {}
                 Some(sent) if *is_incremental => {
-                    events +=
-                        &event(&format!("application/merge-patch+json,{id}"), &difference(sent, &answer));
+                    let kind = format!("application/merge-patch+json,{id}");
+                    events.push(Update { kind, data: difference(sent, &answer) });
                 }
-                _ => events += &event(&format!("{},{id}", resource.media_type()), &answer),
+                _ => events
+                    .push(Update { kind: format!("{},{id}", resource.media_type()), data: answer.clone() }),
             }
             *sent = Some(answer);
         }
@@ -103,8 +117,8 @@ impl UpdateStream {
 
     /// Returns the last event.
     #[must_use]
-    pub fn stop(self, why: &str) -> String {
+    pub fn stop(self, why: &str) -> Update {
         let ids: Vec<_> = self.substreams.into_iter().map(|substream| substream.id).collect();
-        event(CONTROL, &json!({ "stopped": ids, "description": why }))
+        control(json!({ "stopped": ids, "description": why }))
     }
 }

@@ -1,8 +1,9 @@
-//! The API client: one typed method per route. Every response is bounded in size and time.
+//! The API client: it finds a member that answers. Every response is bounded in size and time.
 //!
 //! A context is a saved set of a hub's address, its credentials, and the addresses of other members.
 
 mod learned;
+mod requests;
 pub(crate) mod tls;
 
 use std::io;
@@ -10,17 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use codeco_api::fleet::Filter;
+use codeco_api::{FILE_NAME_HEADER, PATH_PREFIX, routes};
 use codeco_fabric::http::client::{self, Proxy};
-use codeco_hub::api::{
-    ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest, FILE_NAME_HEADER, FaultRequest,
-    ForgetRequest, ForgetResponse, LostView, MaintenanceRequest, NewApiToken, PanicRequest, RebalanceView,
-    RestartRequest, RevokeRequest, RulesRequest, RulesView, SignInView, TailQuery, TokenRequest, VersionView,
-};
-use codeco_hub::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
-use codeco_protocol::api::{
-    CaView, DoctorView, ErrorBody, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView, codes,
-};
-use codeco_protocol::ids::{AppName, ClusterName, Identity, Namespace, NodeName, Role};
+use codeco_protocol::api::{ErrorBody, List, codes};
+use codeco_protocol::ids::{Identity, Role};
 use codeco_transport::identity::{ExpectedPeer, TokenKey};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -186,68 +181,6 @@ impl Client {
         Ok(list)
     }
 
-    /// Applies the manifests in `text`.
-    pub(crate) fn apply(&self, file_name: &str, text: &str) -> Result<Vec<Applied>, Failure> {
-        let (body, file) = (text.as_bytes(), Some(file_name));
-        // Only a single application follows its home: further ones would get that member as their home too.
-        let is_single =
-            || codeco_protocol::api::load_manifests(file_name, text).is_ok_and(|apps| apps.len() == 1);
-        let answer = match self.call(&Method::POST, "apps", body, file) {
-            Err(refusal) if is_single() => self.ask_home(refusal, &Method::POST, "apps", body, file),
-            answer => answer,
-        };
-        self.parse("apps", &answer?)
-    }
-
-    /// Returns the changes that applying `text` would make.
-    pub(crate) fn plan(&self, file_name: &str, text: &str) -> Result<Vec<PlanView>, Failure> {
-        self.call_json(&Method::POST, "plan", text.as_bytes(), Some(file_name))
-    }
-
-    /// Declares a cluster lost: nothing runs there any more.
-    pub(crate) fn cluster_lost(&self, cluster: &ClusterName) -> Result<LostView, Failure> {
-        self.call_json(&Method::POST, &format!("clusters/{cluster}/lost"), &[], None)
-    }
-
-    /// Releases a brake: declares that the nodes missing from the cluster are gone, or the whole cluster if
-    /// the queried home has lost contact with it.
-    pub(crate) fn release_brake(&self, cluster: &ClusterName) -> Result<BrakeView, Failure> {
-        self.call_json(&Method::POST, &format!("clusters/{cluster}/brake/release"), &[], None)
-    }
-
-    /// Proposes better placements for the replicas of a cluster. Starts the moves if `apply` is set.
-    pub(crate) fn rebalance(
-        &self,
-        cluster: &ClusterName,
-        moves: u32,
-        apply: bool,
-    ) -> Result<RebalanceView, Failure> {
-        let method = if apply { Method::POST } else { Method::GET };
-        self.call_json(&method, &format!("clusters/{cluster}/rebalance?moves={moves}"), &[], None)
-    }
-
-    /// Cordons, drains or uncordons the node or cluster at `path`.
-    pub(crate) fn set_maintenance(&self, path: &str, request: MaintenanceRequest) -> Result<(), Failure> {
-        self.call(&Method::POST, path, &to_json(&request), None).map(drop)
-    }
-
-    /// Makes a node the only voter of its cluster.
-    pub(crate) fn replace_electorate(
-        &self,
-        cluster: &ClusterName,
-        request: &ElectorateRequest,
-    ) -> Result<(), Failure> {
-        let path = format!("clusters/{cluster}/electorate");
-        self.call(&Method::POST, &path, &to_json(request), None).map(drop)
-    }
-
-    /// Requests the deletion of an application.
-    pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
-        let path = format!("apps/{namespace}/{name}");
-        let answer = self.call(&Method::DELETE, &path, &[], None);
-        answer.or_else(|refusal| self.ask_home(refusal, &Method::DELETE, &path, &[], None)).map(drop)
-    }
-
     /// Repeats a request at the application's home, if `refusal` names its API and the client knows it too. No
     /// credential goes to an unknown server.
     fn ask_home(
@@ -272,172 +205,14 @@ impl Client {
         })
     }
 
-    /// Makes the hub the home of an application.
-    pub(crate) fn take_over(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
-        self.call(&Method::POST, &format!("homes/{namespace}/{name}"), &[], None).map(drop)
-    }
-
-    /// Fetches the log of a replica.
-    pub(crate) fn logs(&self, q: &LogQuery, after: Option<String>) -> Result<Vec<u8>, Failure> {
-        let tail =
-            query(&TailQuery { container: q.container.clone(), tail_bytes: Some(q.tail_bytes), after });
-        let path = format!("logs/{}/{}/{}/{}{tail}", q.namespace, q.app, q.service, q.index);
-        self.call(&Method::GET, &path, &[], None)
-    }
-
-    /// Starts a command in a replica, or fetches the next part of its output.
-    pub(crate) fn exec(
-        &self,
-        (namespace, app, service, index): &ReplicaName,
-        step: &ExecStep,
-    ) -> Result<ExecView, Failure> {
-        self.call_json(
-            &Method::POST,
-            &format!("exec/{namespace}/{app}/{service}/{index}"),
-            &to_json(step),
-            None,
-        )
-    }
-
-    /// Returns the recent revisions of an application, oldest first.
-    pub(crate) fn history(
-        &self,
-        namespace: &Namespace,
-        name: &AppName,
-    ) -> Result<List<RevisionView>, Failure> {
-        self.call_json(&Method::GET, &format!("history/{namespace}/{name}"), &[], None)
-    }
-
-    /// Restarts an application by replacing its copies.
-    pub(crate) fn restart(
-        &self,
-        namespace: &Namespace,
-        name: &AppName,
-        request: &RestartRequest,
-    ) -> Result<Applied, Failure> {
-        let (path, body) = (format!("apps/{namespace}/{name}/restart"), to_json(request));
-        let answer = self.call(&Method::POST, &path, &body, None);
-        self.parse(
-            &path,
-            &answer.or_else(|refusal| self.ask_home(refusal, &Method::POST, &path, &body, None))?,
-        )
-    }
-
-    /// Removes a cluster permanently.
-    pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<ForgetResponse, Failure> {
-        self.call_json(&Method::POST, &format!("clusters/{cluster}/forget"), &[], None)
-    }
-
-    /// Creates a join token.
-    pub(crate) fn create_token(&self, request: &TokenRequest) -> Result<NewToken, Failure> {
-        self.call_json(&Method::POST, "tokens", &to_json(request), None)
-    }
-
-    /// Creates an API token.
-    pub(crate) fn create_api_token(&self, request: &ApiTokenRequest) -> Result<NewApiToken, Failure> {
-        self.call_json(&Method::POST, "api-tokens", &to_json(request), None)
-    }
-
-    /// Revokes an API token by its name, or a join token by its id.
-    pub(crate) fn revoke_token(&self, target: &str) -> Result<(), Failure> {
-        self.call(
-            &Method::POST,
-            "tokens/revoke",
-            &to_json(&RevokeRequest { target: target.to_owned() }),
-            None,
-        )
-        .map(drop)
-    }
-
-    /// Reads the audit trail of the member that answers.
-    pub(crate) fn audit(&self, filter: &AuditQuery) -> Result<List<AuditEntry>, Failure> {
-        self.call_json(&Method::GET, &format!("audit{}", query(filter)), &[], None)
-    }
-
-    pub(crate) fn rules(&self) -> Result<RulesView, Failure> {
-        self.call_json(&Method::GET, "rules", &[], None)
-    }
-
-    pub(crate) fn replace_rules(&self, request: &RulesRequest) -> Result<RulesView, Failure> {
-        self.call_json(&Method::POST, "rules", &to_json(request), None)
-    }
-
-    pub(crate) fn sign_in_settings(&self) -> Result<SignInView, Failure> {
-        self.call_json(&Method::GET, "sign-in", &[], None)
-    }
-
-    /// Exchanges the context's token, an ID token, for an API token.
-    pub(crate) fn sign_in(&self) -> Result<NewApiToken, Failure> {
-        self.call_json(&Method::POST, "sign-in", &[], None)
-    }
-
     /// Returns `true` if the hub gave the last answer.
     pub(crate) fn is_at_hub(&self) -> bool {
         self.last_endpoint.load(Ordering::Relaxed) == 0
     }
 
-    /// Runs the members' self-checks.
-    pub(crate) fn doctor(&self, filter: &Filter) -> Result<DoctorView, Failure> {
-        self.call_json(&Method::GET, &format!("doctor{}", query(filter)), &[], None)
-    }
-
-    /// Measures the bandwidth between two nodes.
-    pub(crate) fn measure(
-        &self,
-        request: &codeco_hub::api::MeasureRequest,
-    ) -> Result<codeco_protocol::api::BandwidthView, Failure> {
-        self.call_json(&Method::POST, "measure", &to_json(request), None)
-    }
-
-    /// Injects a fault.
-    pub(crate) fn fault(&self, request: &FaultRequest) -> Result<(), Failure> {
-        self.call(&Method::POST, "faults", &to_json(request), None).map(drop)
-    }
-
-    /// Stops a node permanently.
-    pub(crate) fn leave(&self, cluster: &ClusterName, node: &NodeName) -> Result<(), Failure> {
-        self.call(&Method::POST, &format!("nodes/{cluster}/{node}/leave"), &[], None).map(drop)
-    }
-
-    /// Removes a node permanently.
-    pub(crate) fn forget(
-        &self,
-        cluster: &ClusterName,
-        node: &NodeName,
-        force: bool,
-    ) -> Result<ForgetResponse, Failure> {
-        let body = to_json(&ForgetRequest { force });
-        self.call_json(&Method::POST, &format!("nodes/{cluster}/{node}/forget"), &body, None)
-    }
-
     /// Returns the URL of the current endpoint.
     pub(crate) fn server(&self) -> &str {
         &self.current_endpoint().server
-    }
-
-    /// Makes an actor panic.
-    pub(crate) fn panic_actor(&self, request: &PanicRequest) -> Result<(), Failure> {
-        self.call(&Method::POST, "faults/panic", &to_json(request), None).map(drop)
-    }
-
-    /// Revokes a member or a certificate.
-    pub(crate) fn revoke(&self, request: &RevokeRequest) -> Result<RevokedView, Failure> {
-        self.call_json(&Method::POST, "certs/revoke", &to_json(request), None)
-    }
-
-    /// Returns the status of the certificate authority.
-    pub(crate) fn ca(&self) -> Result<CaView, Failure> {
-        self.call_json(&Method::GET, "ca", &[], None)
-    }
-
-    /// Starts replacing the certificate authority with a new one.
-    pub(crate) fn rotate_ca(&self) -> Result<CaView, Failure> {
-        self.call_json(&Method::POST, "ca/rotate", b"{}", None)
-    }
-
-    /// Returns the hub's version information.
-    pub(crate) fn version(&self) -> Result<VersionView, Failure> {
-        self.call_json(&Method::GET, "version", &[], None)
     }
 
     /// Sends a request and parses the JSON response.
@@ -515,8 +290,9 @@ impl Client {
         if let Some(learned) =
             self.learned.as_ref().filter(|_| self.should_learn.swap(false, Ordering::Relaxed))
         {
-            let answer = self.call_at(&self.endpoints[0], &Method::GET, "endpoints", &[], None);
-            let list = answer.and_then(|answer| self.parse::<List<_>>("endpoints", &answer));
+            let path = routes::LIST_ENDPOINTS.path(&[]);
+            let answer = self.call_at(&self.endpoints[0], &routes::LIST_ENDPOINTS.method, &path, &[], None);
+            let list = answer.and_then(|answer| self.parse::<List<_>>(&path, &answer));
             learned.store(list.map(|list| list.items).unwrap_or_default());
         }
     }
@@ -530,7 +306,7 @@ impl Client {
         body: &[u8],
         file: Option<&str>,
     ) -> Result<Vec<u8>, Failure> {
-        let uri = format!("{}/api/v1/{path}", endpoint.server);
+        let uri = format!("{}{PATH_PREFIX}/{path}", endpoint.server);
         let mut request = Request::builder().method(method).uri(uri);
         request = request.header("authorization", endpoint.authorization.clone());
         if let Some(file) = file.and_then(|name| HeaderValue::from_bytes(name.as_bytes()).ok()) {
@@ -631,11 +407,6 @@ fn tls_error(error: &ureq::Error) -> Option<String> {
     }
 }
 
-fn to_json(request: &impl Serialize) -> Vec<u8> {
-    // Plain structs of strings and numbers: this cannot fail, and an empty body would be refused.
-    serde_json::to_vec(request).unwrap_or_default()
-}
-
 /// Builds a query string such as `?a=b&c=d` from the fields that are set.
 fn query(fields: &impl Serialize) -> String {
     let Ok(serde_json::Value::Object(fields)) = serde_json::to_value(fields) else { return String::new() };
@@ -660,6 +431,8 @@ fn escaped(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use codeco_api::TailQuery;
+
     use super::*;
 
     #[test]

@@ -158,12 +158,8 @@ fn request_maintenance(
 ) -> Result<(), Failure> {
     let request = MaintenanceRequest { upkeep: mode };
     match target {
-        MaintenanceTarget::Node(cluster, node) => {
-            client.set_maintenance(&format!("nodes/{cluster}/{node}/upkeep"), request)
-        }
-        MaintenanceTarget::Cluster(cluster) => {
-            client.set_maintenance(&format!("clusters/{cluster}/upkeep"), request)
-        }
+        MaintenanceTarget::Node(cluster, node) => client.maintain_node(cluster, node, request),
+        MaintenanceTarget::Cluster(cluster) => client.maintain_cluster(cluster, request),
     }
 }
 

@@ -8,6 +8,7 @@ mod failures;
 mod fixture;
 pub(crate) mod fleet;
 mod hostile;
+mod openapi;
 mod released;
 mod roles;
 mod tables;

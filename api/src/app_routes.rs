@@ -1,0 +1,163 @@
+//! The handlers of the routes for applications and their replicas.
+
+use axum::body::Bytes;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use codeco_protocol::api::{
+    AppView, CodecoApp, DecisionView, ExecStep, ExecView, List, PlanView, ReplicaView, RevisionView, codes,
+    load_manifests,
+};
+use codeco_protocol::ids::{AppName, Namespace};
+use codeco_protocol::text;
+
+use crate::call::{Call, RequestBody};
+use crate::fleet::{ApiError, Applied, Filter, LogQuery, ReplicaName};
+use crate::reply::{Accepted, Answer, Done, Reply};
+use crate::requests::{FILE_NAME_HEADER, RestartRequest, TailQuery};
+
+/// Default number of log bytes in a response.
+const TAIL_BYTES_DEFAULT: u32 = 64 << 10;
+/// Maximum number of log bytes in a response.
+const TAIL_BYTES_MAX: u32 = 4 << 20;
+/// Maximum number of applications in one request: each needs a round of bids, and a request has a deadline.
+const APPS_PER_REQUEST_MAX: usize = 64;
+/// Maximum size of a command for a replica: it must fit into one request to its node.
+const COMMAND_BYTES_MAX: usize = 12 << 10;
+/// Maximum number of characters of a file name that messages repeat.
+const FILE_NAME_MAX: usize = 200;
+
+/// The applications of a body in YAML or JSON. Errors name the file given in the request's header.
+pub(crate) struct Manifests(Vec<CodecoApp>);
+
+impl RequestBody for Manifests {
+    async fn parse(call: &Call, bytes: Bytes) -> Reply<Self> {
+        let file_name = call.head.headers.get(FILE_NAME_HEADER).map_or_else(
+            || "-".to_owned(),
+            |file_name| String::from_utf8_lossy(file_name.as_bytes()).chars().take(FILE_NAME_MAX).collect(),
+        );
+        // Parsing a large manifest is slow enough to block other tasks.
+        let parsed = tokio::task::spawn_blocking(move || Self::load(&file_name, &bytes));
+        parsed.await.map_err(|e| {
+            let message = format!("parsing the manifests failed: {e}");
+            ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::INTERNAL, message)
+        })?
+    }
+}
+
+impl Manifests {
+    fn load(file_name: &str, bytes: &[u8]) -> Reply<Self> {
+        let text = text::decode(bytes)
+            .map_err(|e| ApiError::invalid(format!("{file_name}: {e}")).about(file_name))?;
+        let apps =
+            load_manifests(file_name, &text).map_err(|errors| ApiError::manifest(file_name, errors))?;
+        if apps.len() > APPS_PER_REQUEST_MAX {
+            let message = format!(
+                "{file_name} has {} applications, one request takes at most {APPS_PER_REQUEST_MAX}",
+                apps.len()
+            );
+            return Err(ApiError::invalid(message).next("send them in parts, as `codeco apply` does"));
+        }
+        Ok(Self(apps))
+    }
+
+    /// Returns the applications, or refuses all if one exceeds the caller's scope.
+    fn admit(self, call: &Call) -> Reply<Vec<CodecoApp>> {
+        let caller = call.caller()?;
+        for app in &self.0 {
+            caller.concerns(&format!("app/{}/{}", app.metadata.namespace, app.metadata.name));
+        }
+        for app in &self.0 {
+            caller.bearer.scope.check_app(app).map_err(|problem| caller.refuse_scope(&problem))?;
+        }
+        Ok(self.0)
+    }
+}
+
+/// A part of a log, as raw bytes.
+#[derive(Debug)]
+pub struct LogBytes(Vec<u8>);
+
+impl Answer for LogBytes {
+    fn body(self) -> Response {
+        ([(header::CONTENT_TYPE, "application/octet-stream")], self.0).into_response()
+    }
+}
+
+pub(crate) async fn list(call: &Call, filter: Filter) -> Reply<List<AppView>> {
+    call.fleet().apps(filter).await
+}
+
+pub(crate) async fn apply(call: &Call, manifests: Manifests) -> Reply<Vec<Applied>> {
+    call.fleet().apply(manifests.admit(call)?).await
+}
+
+pub(crate) async fn plan(call: &Call, manifests: Manifests) -> Reply<Vec<PlanView>> {
+    call.fleet().plan(manifests.admit(call)?).await
+}
+
+pub(crate) async fn delete(call: &Call, (namespace, name): (Namespace, AppName)) -> Reply<Accepted> {
+    call.fleet().delete(namespace, name).await?;
+    Ok(Accepted)
+}
+
+pub(crate) async fn restart(
+    call: &Call,
+    (namespace, name): (Namespace, AppName),
+    request: RestartRequest,
+) -> Reply<Applied> {
+    call.fleet().restart(namespace, name, request.service).await
+}
+
+pub(crate) async fn manifests(call: &Call, filter: Filter) -> Reply<List<serde_json::Value>> {
+    call.fleet().manifests(filter).await
+}
+
+pub(crate) async fn history(
+    call: &Call,
+    (namespace, name): (Namespace, AppName),
+) -> Reply<List<RevisionView>> {
+    call.fleet().history(namespace, name).await
+}
+
+pub(crate) async fn take_over(call: &Call, (namespace, name): (Namespace, AppName)) -> Reply<Done> {
+    call.fleet().take_over(namespace, name).await?;
+    Ok(Done {})
+}
+
+pub(crate) async fn replicas(call: &Call, filter: Filter) -> Reply<List<ReplicaView>> {
+    call.fleet().replicas(filter).await
+}
+
+pub(crate) async fn decisions(call: &Call, filter: Filter) -> Reply<List<DecisionView>> {
+    call.fleet().decisions(filter).await
+}
+
+pub(crate) async fn logs(call: &Call, replica: ReplicaName, tail: TailQuery) -> Reply<LogBytes> {
+    let (namespace, app, service, index) = replica;
+    let tail_bytes = tail.tail_bytes.unwrap_or(TAIL_BYTES_DEFAULT).min(TAIL_BYTES_MAX);
+    let query = LogQuery { namespace, app, service, index, container: tail.container, tail_bytes };
+    let Some(mark) = tail.after else { return call.fleet().logs(query).await.map(LogBytes) };
+    // A mark is a position in the log, taken from the previous response. An empty one begins following.
+    let after = (!mark.is_empty()).then(|| mark.parse()).transpose();
+    let after = after.map_err(|_| ApiError::invalid("after is not a mark from an earlier response"))?;
+    if after.is_some() {
+        call.continues_earlier_request();
+    }
+    call.fleet().follow_logs(query, after).await.map(LogBytes)
+}
+
+pub(crate) async fn exec(call: &Call, replica: ReplicaName, step: ExecStep) -> Reply<ExecView> {
+    if let ExecStep::Command(words) = &step {
+        // Three bytes per word allow for the overhead of encoding it.
+        let len: usize = words.iter().map(|word| word.len() + 3).sum();
+        if !(1..=COMMAND_BYTES_MAX).contains(&len) {
+            let message = format!("the command has {len} bytes, expected 1 to {COMMAND_BYTES_MAX}");
+            return Err(ApiError::invalid(message));
+        }
+        // The arguments are left out, because they may hold a password.
+        call.concerns(&format!("program {}", words.first().map_or("", String::as_str)));
+    } else {
+        call.continues_earlier_request();
+    }
+    call.fleet().exec(replica, step).await
+}

@@ -1,0 +1,243 @@
+//! One method for each request. Methods, paths and answers are those of the table of routes.
+
+use std::fmt::Display;
+
+use codeco_api::fleet::{Applied, Filter, LogQuery, NewToken, ReplicaName};
+use codeco_api::{
+    ApiTokenRequest, AuditEntry, AuditQuery, BrakeView, ElectorateRequest, FaultRequest, ForgetRequest,
+    ForgetResponse, LostView, MaintenanceRequest, MeasureRequest, NewApiToken, PanicRequest, RebalanceQuery,
+    RebalanceView, RestartRequest, RevokeRequest, Route, RulesRequest, RulesView, SignInView, TailQuery,
+    TokenRequest, VersionView, routes,
+};
+use codeco_protocol::api::{
+    BandwidthView, CaView, DoctorView, ExecStep, ExecView, List, PlanView, RevisionView, RevokedView,
+    load_manifests,
+};
+use codeco_protocol::ids::{AppName, ClusterName, Namespace, NodeName};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Client, query};
+use crate::failure::Failure;
+
+impl Client {
+    /// Applies the manifests in `text`.
+    pub(crate) fn apply(&self, file_name: &str, text: &str) -> Result<Vec<Applied>, Failure> {
+        let method = &routes::APPLY.method;
+        let path = routes::APPLY.path(&[]);
+        // Only a single application follows its home: further ones would get that member as their home too.
+        let is_single = || load_manifests(file_name, text).is_ok_and(|apps| apps.len() == 1);
+        let answer = match self.call(method, &path, text.as_bytes(), Some(file_name)) {
+            Err(refusal) if is_single() => {
+                self.ask_home(refusal, method, &path, text.as_bytes(), Some(file_name))
+            }
+            answer => answer,
+        };
+        self.parse(&path, &answer?)
+    }
+
+    /// Returns the changes that applying `text` would make.
+    pub(crate) fn plan(&self, file_name: &str, text: &str) -> Result<Vec<PlanView>, Failure> {
+        self.call_json(&routes::PLAN.method, &routes::PLAN.path(&[]), text.as_bytes(), Some(file_name))
+    }
+
+    /// Requests the deletion of an application.
+    pub(crate) fn delete(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
+        let method = &routes::DELETE_APP.method;
+        let path = routes::DELETE_APP.path(&[namespace, name]);
+        let answer = self.call(method, &path, &[], None);
+        answer.or_else(|refusal| self.ask_home(refusal, method, &path, &[], None)).map(drop)
+    }
+
+    pub(crate) fn restart(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+        request: &RestartRequest,
+    ) -> Result<Applied, Failure> {
+        let method = &routes::RESTART_APP.method;
+        let path = routes::RESTART_APP.path(&[namespace, name]);
+        let body = to_json(request);
+        let answer = self.call(method, &path, &body, None);
+        self.parse(&path, &answer.or_else(|refusal| self.ask_home(refusal, method, &path, &body, None))?)
+    }
+
+    pub(crate) fn history(
+        &self,
+        namespace: &Namespace,
+        name: &AppName,
+    ) -> Result<List<RevisionView>, Failure> {
+        self.ask(&routes::LIST_REVISIONS, &[namespace, name])
+    }
+
+    pub(crate) fn take_over(&self, namespace: &Namespace, name: &AppName) -> Result<(), Failure> {
+        self.ask(&routes::TAKE_OVER, &[namespace, name]).map(drop)
+    }
+
+    pub(crate) fn logs(&self, log: &LogQuery, after: Option<String>) -> Result<Vec<u8>, Failure> {
+        let tail = TailQuery { container: log.container.clone(), tail_bytes: Some(log.tail_bytes), after };
+        let path = routes::READ_LOG.path(&[&log.namespace, &log.app, &log.service, &log.index]);
+        self.call(&routes::READ_LOG.method, &(path + &query(&tail)), &[], None)
+    }
+
+    pub(crate) fn exec(&self, replica: &ReplicaName, step: &ExecStep) -> Result<ExecView, Failure> {
+        let (namespace, app, service, index) = replica;
+        self.send(&routes::EXEC, &[namespace, app, service, index], step)
+    }
+
+    pub(crate) fn maintain_node(
+        &self,
+        cluster: &ClusterName,
+        node: &NodeName,
+        request: MaintenanceRequest,
+    ) -> Result<(), Failure> {
+        self.send(&routes::MAINTAIN_NODE, &[cluster, node], &request).map(drop)
+    }
+
+    pub(crate) fn leave(&self, cluster: &ClusterName, node: &NodeName) -> Result<(), Failure> {
+        self.ask(&routes::LEAVE_NODE, &[cluster, node]).map(drop)
+    }
+
+    pub(crate) fn forget(
+        &self,
+        cluster: &ClusterName,
+        node: &NodeName,
+        force: bool,
+    ) -> Result<ForgetResponse, Failure> {
+        self.send(&routes::FORGET_NODE, &[cluster, node], &ForgetRequest { force })
+    }
+
+    pub(crate) fn maintain_cluster(
+        &self,
+        cluster: &ClusterName,
+        request: MaintenanceRequest,
+    ) -> Result<(), Failure> {
+        self.send(&routes::MAINTAIN_CLUSTER, &[cluster], &request).map(drop)
+    }
+
+    pub(crate) fn cluster_lost(&self, cluster: &ClusterName) -> Result<LostView, Failure> {
+        self.ask(&routes::DECLARE_CLUSTER_LOST, &[cluster])
+    }
+
+    pub(crate) fn forget_cluster(&self, cluster: &ClusterName) -> Result<ForgetResponse, Failure> {
+        self.ask(&routes::FORGET_CLUSTER, &[cluster])
+    }
+
+    pub(crate) fn release_brake(&self, cluster: &ClusterName) -> Result<BrakeView, Failure> {
+        self.ask(&routes::RELEASE_BRAKE, &[cluster])
+    }
+
+    pub(crate) fn replace_electorate(
+        &self,
+        cluster: &ClusterName,
+        request: &ElectorateRequest,
+    ) -> Result<(), Failure> {
+        self.send(&routes::REPLACE_ELECTORATE, &[cluster], request).map(drop)
+    }
+
+    /// Proposes better placements for the replicas of a cluster. Starts the moves if `apply` is set.
+    pub(crate) fn rebalance(
+        &self,
+        cluster: &ClusterName,
+        moves: u32,
+        apply: bool,
+    ) -> Result<RebalanceView, Failure> {
+        let route = if apply { routes::REBALANCE } else { routes::PLAN_REBALANCE };
+        self.ask_with(&route, &[cluster], &RebalanceQuery { moves: Some(moves) })
+    }
+
+    pub(crate) fn create_token(&self, request: &TokenRequest) -> Result<NewToken, Failure> {
+        self.send(&routes::CREATE_JOIN_TOKEN, &[], request)
+    }
+
+    pub(crate) fn create_api_token(&self, request: &ApiTokenRequest) -> Result<NewApiToken, Failure> {
+        self.send(&routes::CREATE_API_TOKEN, &[], request)
+    }
+
+    pub(crate) fn revoke_token(&self, target: &str) -> Result<(), Failure> {
+        self.send(&routes::REVOKE_TOKEN, &[], &RevokeRequest { target: target.to_owned() }).map(drop)
+    }
+
+    pub(crate) fn audit(&self, filter: &AuditQuery) -> Result<List<AuditEntry>, Failure> {
+        self.ask_with(&routes::READ_AUDIT, &[], filter)
+    }
+
+    pub(crate) fn rules(&self) -> Result<RulesView, Failure> {
+        self.ask(&routes::SHOW_RULES, &[])
+    }
+
+    pub(crate) fn replace_rules(&self, request: &RulesRequest) -> Result<RulesView, Failure> {
+        self.send(&routes::REPLACE_RULES, &[], request)
+    }
+
+    pub(crate) fn sign_in_settings(&self) -> Result<SignInView, Failure> {
+        self.ask(&routes::SHOW_SIGN_IN, &[])
+    }
+
+    /// Exchanges the context's token, an ID token, for an API token.
+    pub(crate) fn sign_in(&self) -> Result<NewApiToken, Failure> {
+        self.ask(&routes::SIGN_IN, &[])
+    }
+
+    pub(crate) fn revoke(&self, request: &RevokeRequest) -> Result<RevokedView, Failure> {
+        self.send(&routes::REVOKE_CERT, &[], request)
+    }
+
+    pub(crate) fn ca(&self) -> Result<CaView, Failure> {
+        self.ask(&routes::SHOW_CA, &[])
+    }
+
+    pub(crate) fn rotate_ca(&self) -> Result<CaView, Failure> {
+        self.ask(&routes::ROTATE_CA, &[])
+    }
+
+    pub(crate) fn version(&self) -> Result<VersionView, Failure> {
+        self.ask(&routes::SHOW_VERSION, &[])
+    }
+
+    pub(crate) fn measure(&self, request: &MeasureRequest) -> Result<BandwidthView, Failure> {
+        self.send(&routes::MEASURE, &[], request)
+    }
+
+    pub(crate) fn doctor(&self, filter: &Filter) -> Result<DoctorView, Failure> {
+        self.ask_with(&routes::DOCTOR, &[], filter)
+    }
+
+    pub(crate) fn fault(&self, request: &FaultRequest) -> Result<(), Failure> {
+        self.send(&routes::INJECT_FAULT, &[], request).map(drop)
+    }
+
+    pub(crate) fn panic_actor(&self, request: &PanicRequest) -> Result<(), Failure> {
+        self.send(&routes::PANIC_ACTOR, &[], request).map(drop)
+    }
+
+    /// Makes a request without query or body. `names` fill the parameters of the path.
+    fn ask<A: DeserializeOwned>(&self, route: &Route<A>, names: &[&dyn Display]) -> Result<A, Failure> {
+        self.call_json(&route.method, &route.path(names), &[], None)
+    }
+
+    /// Makes a request with a query.
+    fn ask_with<A: DeserializeOwned>(
+        &self,
+        route: &Route<A>,
+        names: &[&dyn Display],
+        fields: &impl Serialize,
+    ) -> Result<A, Failure> {
+        self.call_json(&route.method, &(route.path(names) + &query(fields)), &[], None)
+    }
+
+    /// Makes a request with a JSON body.
+    fn send<A: DeserializeOwned>(
+        &self,
+        route: &Route<A>,
+        names: &[&dyn Display],
+        request: &impl Serialize,
+    ) -> Result<A, Failure> {
+        self.call_json(&route.method, &route.path(names), &to_json(request), None)
+    }
+}
+
+fn to_json(request: &impl Serialize) -> Vec<u8> {
+    // Plain structs of strings and numbers: this cannot fail, and an empty body would be refused.
+    serde_json::to_vec(request).unwrap_or_default()
+}
