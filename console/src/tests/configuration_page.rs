@@ -6,15 +6,13 @@ use crate::Cli;
 
 /// The page is written by hand up to this line, and generated after it.
 const MARK: &str = "<!-- Generated from the options by a test; edit their doc comments. -->\n\n";
+/// The commands whose options this page has.
+pub(super) const DAEMONS: [&str; 3] = ["hub", "agent", "scheduler"];
 /// Options that the configuration file cannot set.
 const NOT_IN_FILE: [&str; 5] = ["config", "print_config", "print_access", "log", "log_format"];
 
-/// Formats the table row of one option. `has_file` is true if its command reads a configuration file.
-fn row(argument: &Arg, has_file: bool) -> Option<String> {
-    let long = argument.get_long()?;
-    let id = argument.get_id().as_str();
-    let key = (has_file && !NOT_IN_FILE.contains(&id)).then(|| format!("`{}`", id.replace('_', "-")));
-    let variable = argument.get_env().map(|name| format!("`{}`", name.display()));
+/// Returns the help of an argument with its values and defaults, for a cell of a table.
+pub(super) fn meaning(argument: &Arg) -> Option<String> {
     let help = argument.get_long_help().or(argument.get_help())?.to_string();
     let mut help = help.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
     if argument.get_action().takes_values() {
@@ -28,6 +26,16 @@ fn row(argument: &Arg, has_file: bool) -> Option<String> {
             help += &format!(" [default: {}]", defaults.join(", "));
         }
     }
+    Some(help)
+}
+
+/// Formats the table row of one option. `has_file` is true if its command reads a configuration file.
+fn row(argument: &Arg, has_file: bool) -> Option<String> {
+    let long = argument.get_long()?;
+    let id = argument.get_id().as_str();
+    let key = (has_file && !NOT_IN_FILE.contains(&id)).then(|| format!("`{}`", id.replace('_', "-")));
+    let variable = argument.get_env().map(|name| format!("`{}`", name.display()));
+    let help = meaning(argument)?;
     Some(format!(
         "| `--{long}` | {} | {} | {help} |\n",
         variable.unwrap_or_default(),
@@ -46,13 +54,18 @@ fn table(command: &Command) -> String {
 fn configuration_page_lists_the_options_of_today() {
     let root = Cli::command();
     let mut tables = String::new();
-    for name in ["hub", "agent", "scheduler"] {
+    for name in DAEMONS {
         tables += &format!("## `codeco {name}`\n\n{}\n", table(root.find_subcommand(name).unwrap()));
     }
     tables += &format!("## Every command\n\n{}", table(&root));
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
+    assert_page("configuration.md", MARK, &tables);
+}
+
+/// Asserts that a page of `docs/` has `generated` after `mark`. Writes it first if the environment asks for that.
+pub(super) fn assert_page(name: &str, mark: &str, generated: &str) {
+    let path = &format!("{}/../docs/{name}", env!("CARGO_MANIFEST_DIR"));
     let written = std::fs::read_to_string(path).unwrap();
-    let page = format!("{}{MARK}{tables}", written.split_once(MARK).unwrap().0);
+    let page = format!("{}{mark}{generated}", written.split_once(mark).unwrap().0);
     if std::env::var_os("CODECO_WRITE_DOCS").is_some() {
         std::fs::write(path, &page).unwrap();
     }

@@ -2,6 +2,7 @@
 
 mod access;
 mod commands;
+mod commands_page;
 mod configuration_page;
 mod diagnostics;
 mod failures;
