@@ -1,11 +1,13 @@
 //! The byte format of a journal: encoding, and recovery after a crash.
 //!
 //! A journal is a header followed by batches. A batch holds the records of one write, and is torn if a crash
-//! cut that write short.
+//! cut that write short. Only the last batch can be torn; any other fault is damage, and the journal is refused.
 //!
 //! This module does no I/O, so that simulated disks are read by the same code as real ones.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+mod tail;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,6 +25,33 @@ const WRITER_LEN: usize = 22;
 pub const HEADER_LEN: usize = 8 + 2 + WRITER_LEN;
 /// Longest batch, in bytes.
 const BATCH_LEN_MAX: usize = 16 << 20;
+/// Length of a batch's head, in bytes.
+const HEAD_LEN: usize = 8;
+
+/// An operator's next steps after a journal was refused.
+const WAY_ON: &str = "On a hub, restore the state folder from a backup, or move the journal away and let the \
+    keepers return the applications. On an agent, move the journal away and start again; never put an older copy \
+    in its place. See «A damaged journal» in docs/restore.md";
+
+/// A fault in a journal that no crash can cause.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Damage {
+    /// The length in a batch's head is impossible, or is not that of its payload.
+    #[error("a batch claims {0} bytes, which is not its length")]
+    Length(usize),
+    /// A batch was written whole, and has changed since.
+    #[error("the checksum of a whole batch does not match")]
+    Checksum,
+    /// An invalid batch is not the last write.
+    #[error("a batch is invalid, and further bytes follow")]
+    BytesFollow,
+    /// An incomplete batch does not begin as a batch does.
+    #[error("an incomplete batch holds bytes that are no records")]
+    Frames,
+    /// A batch with a matching checksum holds something else than records.
+    #[error("{0}")]
+    Record(WireError),
+}
 
 /// Failure to open, read or write a journal.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +70,7 @@ pub enum JournalError {
     /// Not a journal, or of a version this one cannot read. The file was left untouched.
     #[error(
         "journal {path}: found {found}, expected a CODECO journal of format {FORMAT_OLDEST_READ} to {FORMAT}; \
-         it was left untouched"
+         it was left untouched. If a later version wrote it, run that version. Otherwise it is corrupt. {WAY_ON}"
     )]
     Format {
         /// The file.
@@ -49,18 +78,15 @@ pub enum JournalError {
         /// Description of the header that was found.
         found: String,
     },
-    /// A record is corrupt. The file was left untouched.
-    #[error(
-        "journal {path}: corrupt at byte {at}: {detail}; it was left untouched. Restore the file, or move it away \
-         to start this member afresh without its promises"
-    )]
+    /// The file is damaged, and was left untouched.
+    #[error("journal {path}: corrupt at byte {at}: {damage}; it was left untouched. {WAY_ON}")]
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Byte offset of the corruption.
+        /// Byte offset of the damaged batch.
         at: u64,
-        /// Description of the corruption.
-        detail: String,
+        /// The fault.
+        damage: Damage,
     },
     /// A record is too long. Nothing was written.
     #[error("journal {path}: {source}; nothing was written")]
@@ -103,7 +129,7 @@ pub fn batch<R: WireMessage>(records: &[R]) -> Result<Vec<u8>, WireError> {
     let Some(len) = len else {
         return Err(WireError::TooLong { kind: R::KIND, len: payload.len(), max: BATCH_LEN_MAX });
     };
-    let mut batch = Vec::with_capacity(8 + payload.len());
+    let mut batch = Vec::with_capacity(HEAD_LEN + payload.len());
     batch.extend_from_slice(&len.to_le_bytes());
     batch.extend_from_slice(&crc32(&payload).to_le_bytes());
     batch.extend_from_slice(&payload);
@@ -156,11 +182,31 @@ pub fn read<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u64), 
 /// Returns the offset of the last batch in the valid part of a journal, or 0 if it has only its header.
 #[must_use]
 pub fn start_of_last_write(valid: &[u8]) -> usize {
-    let (mut start, mut next) = (0, HEADER_LEN);
-    while let Some(len) = valid.get(next..).and_then(<[u8]>::first_chunk) {
-        (start, next) = (next, next + 8 + u32::from_le_bytes(*len) as usize);
+    let mut start = 0;
+    let mut next = HEADER_LEN;
+    while let Some((head, _)) = valid.get(next..).and_then(Head::split) {
+        start = next;
+        next += HEAD_LEN + head.len;
     }
     start
+}
+
+/// The bytes before a batch's payload.
+#[derive(Debug, Clone, Copy)]
+struct Head {
+    /// Length of the payload, in bytes.
+    len: usize,
+    /// CRC-32 of the payload.
+    checksum: u32,
+}
+
+impl Head {
+    /// Returns the head at the start of `bytes`, and all that follows it.
+    fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (len, rest) = bytes.split_first_chunk()?;
+        let (checksum, rest) = rest.split_first_chunk()?;
+        Some((Self { len: u32::from_le_bytes(*len) as usize, checksum: u32::from_le_bytes(*checksum) }, rest))
+    }
 }
 
 /// Reads all batches. Returns the records and the length of the valid part.
@@ -168,48 +214,40 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
     let mut records = Vec::new();
     let mut offset = HEADER_LEN;
     while offset < bytes.len() {
-        let corrupt =
-            |detail: String| JournalError::Corrupt { path: path.to_owned(), at: offset as u64, detail };
+        let corrupt = |damage| JournalError::Corrupt { path: path.to_owned(), at: offset as u64, damage };
         let rest = &bytes[offset..];
-        // A batch's head has 8 bytes: the length of the payload, then its CRC-32.
-        let Some((head, body)) = rest.split_at_checked(8) else { break };
-        let u32_at =
-            |from: usize| u32::from_le_bytes([head[from], head[from + 1], head[from + 2], head[from + 3]]);
-        let len = u32_at(0) as usize;
-        if len == 0 && rest.iter().all(|byte| *byte == 0) {
-            // The file grew, but its content never reached the disk.
+        let Some(payload) = valid_payload(rest) else {
+            tail::check_torn::<R>(rest, offset).map_err(corrupt)?;
             break;
-        }
-        if len > BATCH_LEN_MAX || len == 0 {
-            return Err(corrupt(format!("a batch of {len} bytes")));
-        }
-        let Some(payload) = body.get(..len) else { break };
-        if crc32(payload) != u32_at(4) {
-            // A wrong checksum means a torn batch if nothing follows it, or only zeros. The zeros appear when
-            // the length itself is torn.
-            if body[len..].iter().all(|byte| *byte == 0) {
-                break;
-            }
-            return Err(corrupt("a checksum does not match, and further records follow".into()));
-        }
-        read_frames(payload, &mut records).map_err(|e| corrupt(e.to_string()))?;
-        offset += 8 + len;
+        };
+        read_frames(payload, &mut records).map_err(|error| corrupt(Damage::Record(error)))?;
+        offset += HEAD_LEN + payload.len();
     }
     Ok((records, offset as u64))
 }
 
+/// Returns the payload of the batch at the start of `bytes`, if it is whole and its checksum matches.
+fn valid_payload(bytes: &[u8]) -> Option<&[u8]> {
+    let (head, body) = Head::split(bytes).filter(|(head, _)| (1..=BATCH_LEN_MAX).contains(&head.len))?;
+    body.get(..head.len).filter(|payload| crc32(payload) == head.checksum)
+}
+
+/// Returns the length that the frame at the start of `bytes` claims, with its envelope.
+fn frame_len<R: WireMessage>(bytes: &[u8]) -> Result<usize, WireError> {
+    Ok(ENVELOPE_LEN + wire::check_envelope::<R>(bytes)?)
+}
+
 fn read_frames<R: WireMessage>(mut payload: &[u8], records: &mut Vec<R>) -> Result<(), WireError> {
     while !payload.is_empty() {
-        let truncated = WireError::Truncated { found: payload.len(), expected: ENVELOPE_LEN };
-        let Some(envelope) = payload.get(..ENVELOPE_LEN) else { return Err(truncated) };
-        // Bytes 4 to 7 of a frame's envelope are the length of its message.
-        let len = u32::from_le_bytes([envelope[4], envelope[5], envelope[6], envelope[7]]) as usize;
-        let end = ENVELOPE_LEN.saturating_add(len);
-        let Some(frame) = payload.get(..end) else {
-            return Err(WireError::Truncated { found: payload.len(), expected: end });
+        let len = frame_len::<R>(payload)?;
+        let Some((frame, rest)) = payload.split_at_checked(len) else {
+            return Err(WireError::Truncated { found: payload.len(), expected: len });
         };
         records.push(wire::decode(frame)?);
-        payload = &payload[end..];
+        payload = rest;
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;
