@@ -6,11 +6,13 @@
 //! call returns.
 //!
 //! A crash can tear (leave incomplete) only the last batch, which is cut off when the file is opened. Any
-//! other damage is corruption: opening fails and the file is left untouched, because continuing would break
-//! promises made to other members.
+//! other fault is damage: opening fails and the file is left untouched, because continuing would break
+//! promises made to other members. Both the torn end and the damaged file are copied aside.
 //!
 //! The payload of a batch is a sequence of frames ([`codeco_protocol::wire`]), so records are parsed with the
 //! same size limits and checks as untrusted messages.
+
+mod aside;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -63,11 +65,6 @@ impl<R: WireMessage> Journal<R> {
             let path = path.to_owned();
             move |source| JournalError::Io { path, action, source }
         };
-        let temporary = path.with_extension("new");
-        if temporary.exists() {
-            // A compaction that did not reach its rename: the old file still holds everything.
-            std::fs::remove_file(&temporary).map_err(io_error("remove an unfinished compaction"))?;
-        }
         let mut file = OpenOptions::new()
             .read(true)
             .write(true)
@@ -79,14 +76,23 @@ impl<R: WireMessage> Journal<R> {
         let len = file.metadata().map_err(io_error("read the length"))?.len();
         if len > JOURNAL_LEN_MAX {
             let found = format!("{len} bytes, more than {JOURNAL_LEN_MAX}");
-            return Err(JournalError::Format { path: path.to_owned(), found });
+            return Err(JournalError::Format { path: path.to_owned(), found, copy: None });
         }
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).map_err(io_error("read"))?;
-        let (records, valid_len) = format::read(path, &bytes)?;
+        let (records, valid_len) = format::read(path, &bytes).map_err(|error| with_copy(error, &bytes))?;
+        let temporary = path.with_extension("new");
+        if temporary.exists() {
+            // A compaction that did not reach its rename: the old file still holds everything.
+            std::fs::remove_file(&temporary).map_err(io_error("remove an unfinished compaction"))?;
+        }
         // Earlier versions made journals readable by all. A file system without modes may refuse this.
         let _ = file.set_permissions(std::fs::Permissions::from_mode(MODE));
-        let torn = len - valid_len;
+        let (valid, torn_end) = bytes.split_at(usize::try_from(valid_len).unwrap_or(bytes.len()));
+        let torn = torn_end.len() as u64;
+        if torn > 0 {
+            keep_torn_end(path, valid_len, torn_end);
+        }
         // The file is new, or even its header is torn: start it afresh.
         if valid_len == 0 {
             file.set_len(0).map_err(io_error("truncate"))?;
@@ -107,7 +113,6 @@ impl<R: WireMessage> Journal<R> {
         // cache, and other members are about to rely on them. After a failed sync Linux also marks such pages
         // clean, and the next sync skips them (Rebello et al., «Can Applications Recover from fsync Failures?»,
         // USENIX ATC 2020). Only the last write can be affected, so it is repeated.
-        let valid = &bytes[..usize::try_from(valid_len).unwrap_or(bytes.len())];
         let start = format::start_of_last_write(valid);
         file.write_all_at(&valid[start..], start as u64).map_err(io_error("write"))?;
         file.sync_all().map_err(io_error("sync"))?;
@@ -196,9 +201,41 @@ impl<R: WireMessage> Journal<R> {
     }
 }
 
+/// Keeps a copy of the refused file, whose content is `bytes`, and names it in `error`.
+fn with_copy(mut error: JournalError, bytes: &[u8]) -> JournalError {
+    if let JournalError::Corrupt { path, copy, .. } | JournalError::Format { path, copy, .. } = &mut error {
+        match aside::keep(path, aside::Kind::Damaged, bytes) {
+            Ok(kept) => *copy = Some(kept),
+            Err(error) => {
+                tracing::warn!(journal = %path.display(), %error, "no copy of a refused journal is kept")
+            }
+        }
+    }
+    error
+}
+
+/// Keeps and logs the bytes that are about to be cut off at `at`. A full disk tears writes and has no room for
+/// the copy, so a failure does not stop the start: no answer has depended on these bytes.
+fn keep_torn_end(path: &Path, at: u64, torn_end: &[u8]) {
+    let copy = match aside::keep(path, aside::Kind::Torn, torn_end) {
+        Ok(copy) => copy.display().to_string(),
+        Err(error) => format!("none: {error}"),
+    };
+    tracing::warn!(
+        journal = %path.display(),
+        at,
+        bytes = torn_end.len(),
+        %copy,
+        "the last write to a journal was torn by a crash, and is cut off"
+    );
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
 fn sync_folder(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder)?.sync_all()
+    File::open(folder_of(path))?.sync_all()
 }
 
 #[cfg(test)]

@@ -70,16 +70,19 @@ pub enum JournalError {
     /// Not a journal, or of a version this one cannot read. The file was left untouched.
     #[error(
         "journal {path}: found {found}, expected a CODECO journal of format {FORMAT_OLDEST_READ} to {FORMAT}; \
-         it was left untouched. If a later version wrote it, run that version. Otherwise it is corrupt. {WAY_ON}"
+         it was left untouched{}. If a later version wrote it, run that version. Otherwise it is corrupt. {WAY_ON}",
+        mention(copy.as_deref())
     )]
     Format {
         /// The file.
         path: PathBuf,
         /// Description of the header that was found.
         found: String,
+        /// A copy of the file, if one was kept aside.
+        copy: Option<PathBuf>,
     },
     /// The file is damaged, and was left untouched.
-    #[error("journal {path}: corrupt at byte {at}: {damage}; it was left untouched. {WAY_ON}")]
+    #[error("journal {path}: corrupt at byte {at}: {damage}; it was left untouched{}. {WAY_ON}", mention(copy.as_deref()))]
     Corrupt {
         /// The file.
         path: PathBuf,
@@ -87,6 +90,8 @@ pub enum JournalError {
         at: u64,
         /// The fault.
         damage: Damage,
+        /// A copy of the file, if one was kept aside.
+        copy: Option<PathBuf>,
     },
     /// A record is too long. Nothing was written.
     #[error("journal {path}: {source}; nothing was written")]
@@ -102,6 +107,10 @@ pub enum JournalError {
         /// The file.
         path: PathBuf,
     },
+}
+
+fn mention(copy: Option<&Path>) -> String {
+    copy.map(|copy| format!(", and a copy is kept as {}", copy.display())).unwrap_or_default()
 }
 
 /// Returns the file header, which records `writer`.
@@ -149,7 +158,7 @@ fn was_never_written(bytes: &[u8]) -> bool {
 }
 
 fn check_header(path: &Path, bytes: &[u8]) -> Result<(), JournalError> {
-    let format_error = |found| JournalError::Format { path: path.to_owned(), found };
+    let format_error = |found| JournalError::Format { path: path.to_owned(), found, copy: None };
     if bytes.len() < HEADER_LEN || &bytes[..8] != MAGIC {
         return Err(format_error("another kind of file".into()));
     }
@@ -214,7 +223,8 @@ fn read_batches<R: WireMessage>(path: &Path, bytes: &[u8]) -> Result<(Vec<R>, u6
     let mut records = Vec::new();
     let mut offset = HEADER_LEN;
     while offset < bytes.len() {
-        let corrupt = |damage| JournalError::Corrupt { path: path.to_owned(), at: offset as u64, damage };
+        let corrupt =
+            |damage| JournalError::Corrupt { path: path.to_owned(), at: offset as u64, damage, copy: None };
         let rest = &bytes[offset..];
         let Some(payload) = valid_payload(rest) else {
             tail::check_torn::<R>(rest, offset).map_err(corrupt)?;

@@ -65,20 +65,58 @@ fn opening_writes_the_last_batch_again_and_makes_the_file_private() {
     assert_eq!(metadata().permissions().mode() & 0o777, 0o600);
 }
 
+/// Returns the contents of the files in `folder` whose names start with `prefix`.
+fn copies(folder: &Path, prefix: &str) -> Vec<Vec<u8>> {
+    let entries = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
+    let kept = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+    kept.inspect(|entry| assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o777, 0o600))
+        .map(|entry| std::fs::read(entry.path()).unwrap())
+        .collect()
+}
+
 #[test]
-fn journal_with_a_flipped_bit_before_its_end_is_refused_and_left_untouched() {
+fn journal_with_a_flipped_bit_is_refused_left_untouched_and_copied_aside() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("j");
     let mut journal = open(&path).journal;
     journal.append(&[line("one")]).unwrap();
     journal.append(&[line("two")]).unwrap();
-    let mut bytes = std::fs::read(&path).unwrap();
-    // Past the batch's length and checksum: a byte of the first payload.
-    bytes[HEADER_LEN + 9] ^= 1;
-    std::fs::write(&path, &bytes).unwrap();
-    let error = Journal::<Line>::open(&path, "test").unwrap_err();
-    assert!(matches!(error, JournalError::Corrupt { .. }), "{error}");
-    assert_eq!(std::fs::read(&path).unwrap(), bytes);
+    let whole = std::fs::read(&path).unwrap();
+    // Bytes 10 to 31 name the writer, which nothing depends on.
+    for at in (0..10).chain(HEADER_LEN..whole.len()) {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 1;
+        std::fs::write(&path, &bytes).unwrap();
+        let error = Journal::<Line>::open(&path, "test").unwrap_err().to_string();
+        assert!(error.contains("corrupt") && error.contains("j.damaged-"), "byte {at}: {error}");
+        assert_eq!(std::fs::read(&path).unwrap(), bytes);
+        let kept = copies(folder.path(), "j.damaged-");
+        assert!(kept.contains(&bytes) && kept.len() <= aside::COPIES_MAX, "byte {at}: {} copies", kept.len());
+    }
+}
+
+#[test]
+fn repeated_refusal_keeps_one_copy() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("j");
+    std::fs::write(&path, "hello, this is not a journal at all, is it?").unwrap();
+    for _ in 0..2 {
+        assert!(Journal::<Line>::open(&path, "test").is_err());
+    }
+    assert_eq!(copies(folder.path(), "j.damaged-").len(), 1);
+}
+
+#[test]
+fn torn_end_is_kept_aside() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("j");
+    open(&path).journal.append(&[line("one")]).unwrap();
+    let whole = std::fs::read(&path).unwrap();
+    let torn_end = format::batch(&[line("two")]).unwrap()[..18].to_vec();
+    std::fs::write(&path, [&whole[..], &torn_end].concat()).unwrap();
+    assert_eq!(open(&path).records, [line("one")]);
+    assert_eq!(std::fs::read(&path).unwrap(), whole);
+    assert_eq!(copies(folder.path(), "j.torn-"), [torn_end]);
 }
 
 #[test]

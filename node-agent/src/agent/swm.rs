@@ -151,11 +151,7 @@ async fn open<R: codeco_protocol::wire::WireMessage + Send + 'static>(
 ) -> Result<codeco_fabric::journal::OpenedJournal<R>, String> {
     let opened = tokio::task::spawn_blocking(move || Journal::open(&path, WRITER)).await;
     let opened: Result<_, JournalError> = opened.map_err(|e| e.to_string())?;
-    let opened = opened.map_err(|e| e.to_string())?;
-    if opened.torn > 0 {
-        tracing::warn!(bytes = opened.torn, "the last record of a journal was torn by a crash and cut off");
-    }
-    Ok(opened)
+    opened.map_err(|e| e.to_string())
 }
 
 /// Returns the standard node labels, overridden and extended by the configured ones.

@@ -104,7 +104,10 @@ fn is_beginning_of_frames<R: WireMessage>(mut written: &[u8], payload_len: usize
         let Some(len) = frame_len::<R>(written).ok().filter(|len| *len <= room) else { return false };
         let Some((frame, rest)) = written.split_at_checked(len) else {
             // Part of a record never decodes. If these bytes do, the frame's length is damaged.
-            return !matches!(R::from_body(&written[ENVELOPE_LEN..]), Ok(_) | Err(WireError::Trailing { .. }));
+            return !matches!(
+                R::from_body(&written[ENVELOPE_LEN..]),
+                Ok(_) | Err(WireError::Trailing { .. })
+            );
         };
         if wire::decode::<R>(frame).is_err() {
             return false;
