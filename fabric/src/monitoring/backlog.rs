@@ -56,14 +56,22 @@ pub(super) struct Backlog {
     newest: Option<WallTime>,
 }
 
+/// Reads a segment up to its first line that cannot be read, which may have been a new list of series.
 fn read_rows(path: &Path) -> Vec<Row> {
-    let text = text::read_file(path, SEGMENT_BYTES_MAX).unwrap_or_default();
+    let text = text::read_file(path, SEGMENT_BYTES_MAX).unwrap_or_else(|error| {
+        tracing::warn!(path = %path.display(), %error, "samples for remote write are lost: their file cannot be read");
+        String::new()
+    });
     let (mut rows, mut current) = (Vec::new(), Arc::default());
-    for line in text.lines().map_while(|line| serde_json::from_str(line).ok()) {
+    let mut lines = text.lines();
+    for line in lines.by_ref().map_while(|line| serde_json::from_str(line).ok()) {
         match line {
             Line::Series { series } => current = Arc::new(series),
             Line::Values(at, values) => rows.push(Row { at, series: Arc::clone(&current), values }),
         }
+    }
+    if lines.next().is_some() {
+        tracing::warn!(path = %path.display(), "samples for remote write are lost: a line before them is damaged");
     }
     rows
 }
