@@ -251,7 +251,7 @@ async fn fence_copy_leaves_a_checkpoint_and_a_restart_makes_its_own_stale() {
     runtime.extend_lease(boot_now() + Micros::from_secs(600)).await.unwrap();
     let mut workload = script("heir", TEXT);
     let reference = |text: &str| Reference::read(text.as_bytes()).unwrap();
-    workload.spec.set_checkpoint(&Checkpoint { reference: reference("7"), fresh: true });
+    workload.spec.checkpoint = Some(Checkpoint { reference: reference("7"), fresh: true });
     workload.spec.partition = PartitionPolicy::Fence;
     workload.spec.restart = RestartPolicy::OnFailure;
     workload.spec.stop_grace = Micros::from_secs(60);

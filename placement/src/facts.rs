@@ -349,6 +349,9 @@ mod tests {
             partition: PartitionPolicy::Autonomous,
             pod_spec_json: String::new(),
             lost_after: None,
+            settings: Default::default(),
+            checkpoint: None,
+            extensions: Default::default(),
         };
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index };
         Workload { replica, token: Token::default(), spec }

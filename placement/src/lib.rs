@@ -11,6 +11,7 @@
 //! | [`rebalance`] | better places for all replicas of a cluster together |
 //! | [`pods`] | nodes for foreign pods |
 //! | [`spec`], [`facts`], [`clusters`] | conversions from manifests, and from and to gossip |
+//! | [`extensions`], `compat` | the growth of journals; the forms in which releases store them |
 //! | [`cores`], [`senders`] | the interface to the shell in `actors/src/swm` |
 //!
 //! Nothing here uses a socket, a disk or a clock: time and randomness are arguments.
@@ -18,8 +19,10 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod clusters;
+mod compat;
 pub mod cores;
 pub mod election;
+pub mod extensions;
 pub mod facts;
 pub mod home;
 pub mod lead;
@@ -31,3 +34,5 @@ pub mod rebalance;
 pub mod rules;
 pub mod senders;
 pub mod spec;
+#[cfg(test)]
+mod testing;

@@ -19,7 +19,7 @@ pub const SERVICES_WATCHED_MAX: usize = 4_096;
 pub const NODES_LISTED_MAX: usize = 4_096;
 
 /// A channel as its sender uses it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Outlet {
     /// The channel's name.
     pub name: String,
@@ -36,7 +36,7 @@ pub struct Outlet {
 }
 
 /// The channels that begin or end at a service. Those without a port carry nothing and are left out.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ChannelEnds {
     /// The channels that begin here.

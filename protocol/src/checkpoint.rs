@@ -2,15 +2,14 @@
 //! itself.
 //!
 //! Applies only to `fence` replicas, because «the previous copy» is undefined if two may run at once. The
-//! reference reaches the node as environment variables in the workload spec, so no component in between needs
-//! to know about it.
+//! reference reaches the node in the workload's specification, and the copy as environment variables.
 
 use std::fmt;
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 
-use crate::workload::{ContainerSpec, WorkloadSpec};
+use crate::workload::WorkloadSpec;
 
 /// Variable with the reference that an earlier copy has left.
 pub const ENV_CHECKPOINT: &str = "CODECO_CHECKPOINT";
@@ -108,43 +107,12 @@ pub struct Checkpoint {
     pub fresh: bool,
 }
 
-impl ContainerSpec {
-    pub(crate) fn set_env(&mut self, name: &str, value: &str) {
-        match self.env.iter_mut().find(|(key, _)| key == name) {
-            Some((_, existing)) => value.clone_into(existing),
-            None => self.env.push((name.to_owned(), value.to_owned())),
-        }
-    }
-
-    /// Marks the container's checkpoint as not fresh, because a copy has run since it was written.
-    pub fn mark_checkpoint_stale(&mut self) {
-        for (_, value) in self.env.iter_mut().filter(|(name, _)| name == ENV_CHECKPOINT_FRESH) {
-            "false".clone_into(value);
-        }
-    }
-}
-
 impl WorkloadSpec {
-    /// Sets the checkpoint variables in every container.
-    pub fn set_checkpoint(&mut self, checkpoint: &Checkpoint) {
-        for container in &mut self.containers {
-            container.set_env(ENV_CHECKPOINT, checkpoint.reference.as_str());
-            container.set_env(ENV_CHECKPOINT_FRESH, if checkpoint.fresh { "true" } else { "false" });
-        }
-    }
-
-    /// Marks the checkpoint of every container as not fresh, because a copy has run since it was written.
+    /// Marks the checkpoint as not fresh, because a copy has run since it was written.
     pub fn mark_checkpoint_stale(&mut self) {
-        self.containers.iter_mut().for_each(ContainerSpec::mark_checkpoint_stale);
-    }
-
-    /// Returns the checkpoint set in the containers' variables.
-    #[must_use]
-    pub fn checkpoint(&self) -> Option<Checkpoint> {
-        let env = &self.containers.first()?.env;
-        let value = |name| env.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
-        let reference = Reference::read(value(ENV_CHECKPOINT)?.as_bytes()).ok()?;
-        Some(Checkpoint { reference, fresh: value(ENV_CHECKPOINT_FRESH) == Some("true") })
+        if let Some(checkpoint) = &mut self.checkpoint {
+            checkpoint.fresh = false;
+        }
     }
 }
 

@@ -19,7 +19,7 @@ const MONTHS: [&str; 12] =
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// The parsed schedule of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Schedule {
     /// At every multiple of this many milliseconds since 1970.
     Every(u64),
@@ -28,7 +28,7 @@ pub enum Schedule {
 }
 
 /// The five cron fields, each as a bit set of its values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Calendar {
     minutes: u64,
     hours: u64,
@@ -37,6 +37,36 @@ pub struct Calendar {
     weekdays: u64,
     /// True if both day fields are restricted. A day then matches if either does, as in crontab(5).
     either_day: bool,
+}
+
+/// A schedule with the text that it was read from, which is the form in which it is stored and sent.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct WrittenSchedule {
+    text: String,
+    parsed: Schedule,
+}
+
+impl WrittenSchedule {
+    /// Returns the text, as the manifest has it.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the schedule that the text stands for.
+    #[must_use]
+    pub fn parsed(&self) -> Schedule {
+        self.parsed
+    }
+}
+
+impl FromStr for WrittenSchedule {
+    /// The form that was expected.
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Ok(Self { text: text.to_owned(), parsed: text.parse()? })
+    }
 }
 
 impl FromStr for Schedule {

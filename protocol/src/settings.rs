@@ -1,93 +1,162 @@
-//! Service settings, stored as environment variables of the first container so that members of every version
-//! preserve and forward them. This module also adds the variables for a replica's location and channels.
+//! The settings of a service that travel with its workload, and the variables for a replica's location and
+//! channels.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::api::{Each, items};
+use crate::api::{Choice as _, ColdStart, Each, items};
 use crate::channels::{ChannelEnds, Outlet};
+use crate::checkpoint::{ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH};
+use crate::compat;
 use crate::ids::ServiceName;
-use crate::schedule::Schedule;
+use crate::schedule::{Schedule, WrittenSchedule};
 use crate::units::Micros;
-use crate::workload::{ChannelSpec, WorkloadSpec};
+use crate::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, WorkloadSpec};
 
-const CHANNELS: &str = "CODECO_CHANNELS";
-pub(crate) const EACH: &str = "CODECO_EACH";
-pub(crate) const FOLLOW_CARBON: &str = "CODECO_FOLLOW_CARBON";
-const MAX_UNAVAILABLE: &str = "CODECO_MAX_UNAVAILABLE";
-pub(crate) const MIN_READY: &str = "CODECO_MIN_READY_US";
-pub(crate) const SCHEDULE: &str = "CODECO_SCHEDULE";
-pub(crate) const START_WITHIN: &str = "CODECO_START_WITHIN_US";
-pub(crate) const VALUES: &str = "CODECO_VALUES";
+/// Variable that is `alone` with `coldStart: alone`, and otherwise unset.
+pub const ENV_COLD_START: &str = "CODECO_COLD_START";
 /// Variable with the comma-separated services that this service has channels to.
 pub const ENV_PEERS: &str = "CODECO_PEERS";
 
 /// Variables per location, keyed by `CLUSTER` or `CLUSTER/NODE`.
 pub type Values = BTreeMap<String, BTreeMap<String, String>>;
 
+/// The rules of a service that leads and nodes act on. `Debug` leaves out the values, which may hold passwords.
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+pub struct Settings {
+    /// Behaviour of a `fence` service after its whole cluster was down.
+    pub cold_start: ColdStart,
+    /// Time for which a copy must be healthy to count as ready; see [`WorkloadSpec::min_ready`].
+    pub min_ready: Option<Micros>,
+    /// The unit that gets one replica each.
+    pub each: Option<Each>,
+    /// The times at which a job runs.
+    pub schedule: Option<WrittenSchedule>,
+    /// Time for which a job may wait for cleaner electricity.
+    pub start_within: Option<Micros>,
+    /// True if running copies may move to a cluster with cleaner electricity.
+    pub follows_carbon: bool,
+    /// The variables of all locations. Only the home has them: an offer holds those of its own location.
+    pub values: Option<Values>,
+    /// The disruption budget, if it is above one. The home adds this and the following fields to an offer.
+    pub max_unavailable: Option<u32>,
+    /// The services that this service has channels to.
+    pub peers: Vec<String>,
+    /// The channels that begin or end at this service.
+    pub channel_ends: ChannelEnds,
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings")
+            .field("cold_start", &self.cold_start)
+            .field("min_ready", &self.min_ready)
+            .field("each", &self.each)
+            .field("schedule", &self.schedule.as_ref().map(WrittenSchedule::as_str))
+            .field("start_within", &self.start_within)
+            .field("follows_carbon", &self.follows_carbon)
+            .field("max_unavailable", &self.max_unavailable)
+            .field("peers", &self.peers)
+            .field("channel_ends", &self.channel_ends)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The fate of a manifest's own variable when one of the same name is added.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum OwnVariables {
+    Keep,
+    Replace,
+}
+
 fn variable_prefix(service: &ServiceName) -> String {
     service.as_str().to_ascii_uppercase().replace('-', "_")
 }
 
+impl ContainerSpec {
+    fn set_env(&mut self, name: &str, value: &str) {
+        match self.env.iter_mut().find(|(key, _)| key == name) {
+            Some((_, existing)) => value.clone_into(existing),
+            None => self.env.push((name.to_owned(), value.to_owned())),
+        }
+    }
+}
+
 impl WorkloadSpec {
-    fn setting(&self, name: &str) -> Option<&str> {
-        let mut variables = self.containers.first()?.env.iter();
-        variables.find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    /// Returns the settings for a change, which other clones of the specification do not see.
+    pub fn settings_mut(&mut self) -> &mut Settings {
+        Arc::make_mut(&mut self.settings)
     }
 
-    pub(crate) fn set_setting(&mut self, name: &str, value: Option<impl ToString>) {
-        if let (Some(container), Some(value)) = (self.containers.first_mut(), value) {
-            container.set_env(name, &value.to_string());
+    /// Returns the variables by which a runtime tells every container its checkpoint and its cold start.
+    #[must_use]
+    pub fn told_variables(&self) -> Vec<(&'static str, String)> {
+        let mut variables = Vec::new();
+        if self.settings.cold_start == ColdStart::Alone {
+            variables.push((ENV_COLD_START, ColdStart::Alone.as_str().to_owned()));
         }
+        if let Some(checkpoint) = &self.checkpoint {
+            variables.push((ENV_CHECKPOINT, checkpoint.reference.as_str().to_owned()));
+            variables.push((ENV_CHECKPOINT_FRESH, checkpoint.fresh.to_string()));
+        }
+        variables
+    }
+
+    /// Returns `true` if the workload waits for its home after a cold start: the start of its cluster after
+    /// all of it was down.
+    #[must_use]
+    pub fn asks_after_cold_start(&self) -> bool {
+        self.partition == PartitionPolicy::Fence && self.settings.cold_start == ColdStart::AskHome
     }
 
     /// Returns the `each` setting: one replica per node or per cluster.
     #[must_use]
     pub fn each(&self) -> Option<Each> {
-        match self.setting(EACH)? {
-            "node" => Some(Each::Node),
-            "cluster" => Some(Each::Cluster),
-            _ => None,
-        }
+        self.settings.each
     }
 
     /// Records the service's disruption budget for the lead of a cluster.
     pub fn set_max_unavailable(&mut self, count: u32) {
-        self.set_setting(MAX_UNAVAILABLE, Some(count).filter(|count| *count > 1));
+        let budget = Some(count).filter(|count| *count > 1);
+        if budget != self.settings.max_unavailable {
+            self.settings_mut().max_unavailable = budget;
+        }
     }
 
     /// Returns the number of the service's pods in one cluster that Kubernetes may evict at a time. It is at
     /// least one, because an eviction cannot start the next copy first.
     #[must_use]
     pub fn evictable(&self) -> u32 {
-        self.setting(MAX_UNAVAILABLE).and_then(|text| text.parse().ok()).unwrap_or(1).max(1)
+        self.settings.max_unavailable.unwrap_or(1).max(1)
     }
 
     /// Returns the job's schedule, if it has one.
     #[must_use]
     pub fn schedule(&self) -> Option<Schedule> {
-        self.setting(SCHEDULE)?.parse().ok()
+        self.settings.schedule.as_ref().map(WrittenSchedule::parsed)
     }
 
     /// Returns the time for which the job may wait for cleaner electricity.
     #[must_use]
     pub fn start_within(&self) -> Option<Micros> {
-        self.setting(START_WITHIN)?.parse().ok().map(Micros)
+        self.settings.start_within
     }
 
     /// Returns `true` if running copies may move to a cluster with cleaner electricity.
     #[must_use]
     pub fn follows_carbon(&self) -> bool {
-        self.setting(FOLLOW_CARBON) == Some("true")
+        self.settings.follows_carbon
     }
 
     /// Returns the time for which a copy must be healthy to count as ready. If unset, it is `default`, or
     /// zero if every container has a readiness or startup probe.
     #[must_use]
     pub fn min_ready(&self, default: Micros) -> Micros {
-        if let Some(span) = self.setting(MIN_READY).and_then(|text| text.parse().ok()) {
-            return Micros(span);
+        if let Some(span) = self.settings.min_ready {
+            return span;
         }
         let pod: Value = serde_json::from_str(&self.pod_spec_json).unwrap_or_default();
         let is_probed = |(_, container): (usize, &Value)| {
@@ -114,51 +183,52 @@ impl WorkloadSpec {
         ports.filter_map(format_port).collect()
     }
 
-    /// Returns the services that this service has channels to; see [`ENV_PEERS`].
+    /// Returns the services that this service has channels to.
     pub fn peers(&self) -> impl Iterator<Item = &str> {
-        self.setting(ENV_PEERS).into_iter().flat_map(|names| names.split(','))
+        self.settings.peers.iter().map(String::as_str)
     }
 
     /// Applies `placement.values` for one location: sets the cluster's variables, overridden by the node's,
     /// and drops those of all other locations.
     pub fn choose_values(&mut self, cluster: &str, node: Option<&str>) {
-        let Some(text) = self.setting(VALUES) else { return };
-        let mut all: Values = serde_json::from_str(text).unwrap_or_default();
-        self.containers.iter_mut().for_each(|container| container.env.retain(|(name, _)| name != VALUES));
-        let mut chosen = all.remove(cluster).unwrap_or_default();
-        chosen.extend(node.and_then(|node| all.remove(&format!("{cluster}/{node}"))).unwrap_or_default());
-        // `true`: these replace the manifest's own variables.
-        self.put_variables(&chosen, true);
+        let Some(all) = &self.settings.values else { return };
+        let at_node = node.and_then(|node| all.get(&format!("{cluster}/{node}")));
+        let chosen = all.get(cluster).into_iter().chain(at_node).flatten();
+        let chosen = chosen.map(|(name, value)| (name.clone(), value.clone())).collect();
+        self.settings_mut().values = None;
+        self.put_variables(&chosen, OwnVariables::Replace);
     }
 
-    /// Adds host and port variables for the receivers of `service`'s channels, named as in Kubernetes
-    /// (kubernetes.io/docs/concepts/services-networking/service, «Environment variables»). The manifest's own
-    /// variables take precedence.
-    pub fn add_receiver_variables(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
-        let (mut variables, mut peers) = (BTreeMap::new(), BTreeSet::new());
+    /// Records the peers and the ends of `service`'s channels for its node. It also adds host and port
+    /// variables for the receivers, named as in Kubernetes
+    /// (kubernetes.io/docs/concepts/services-networking/service, «Environment variables»).
+    pub fn set_channels(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
+        let mut variables = BTreeMap::new();
+        let mut peers = BTreeSet::new();
         for channel in channels.iter().filter(|channel| channel.from == *service) {
             let name = variable_prefix(&channel.to);
             variables.insert(format!("{name}_SERVICE_HOST"), channel.to.to_string());
             variables.extend(channel.port.map(|port| (format!("{name}_SERVICE_PORT"), port.to_string())));
-            peers.extend((channel.to_app.is_none() || channel.port.is_some()).then_some(channel.to.as_str()));
+            peers
+                .extend((channel.to_app.is_none() || channel.port.is_some()).then(|| channel.to.to_string()));
         }
+        let peers = Vec::from_iter(peers);
         if !peers.is_empty() {
-            variables.insert(ENV_PEERS.to_owned(), Vec::from_iter(peers).join(","));
+            variables.insert(ENV_PEERS.to_owned(), peers.join(","));
         }
-        self.put_variables(&variables, false);
-    }
-
-    /// Records the ends of `service`'s channels for its node, in place of any that the manifest claims.
-    pub fn set_channel_ends(&mut self, service: &ServiceName, channels: &[ChannelSpec]) {
-        self.containers.iter_mut().for_each(|container| container.env.retain(|(name, _)| name != CHANNELS));
-        let ends = Some(ChannelEnds::of(service, channels)).filter(|ends| *ends != ChannelEnds::default());
-        self.set_setting(CHANNELS, ends.and_then(|ends| serde_json::to_string(&ends).ok()));
+        self.put_variables(&variables, OwnVariables::Keep);
+        let ends = ChannelEnds::of(service, channels);
+        if peers != self.settings.peers || ends != self.settings.channel_ends {
+            let settings = self.settings_mut();
+            settings.peers = peers;
+            settings.channel_ends = ends;
+        }
     }
 
     /// Returns the ends of the service's channels.
     #[must_use]
     pub fn channel_ends(&self) -> ChannelEnds {
-        self.setting(CHANNELS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+        self.settings.channel_ends.clone()
     }
 
     /// Returns the ports that the containers declare.
@@ -177,18 +247,18 @@ impl WorkloadSpec {
     pub fn add_channel_variables(&mut self, entrance: impl Fn(usize, &Outlet) -> (String, u16)) {
         let mut variables = BTreeMap::new();
         // The first channel to a receiver is written last, and so has the variable without a number.
-        for (index, outlet) in self.channel_ends().outlets.iter().enumerate().rev() {
+        for (index, outlet) in self.settings.channel_ends.outlets.iter().enumerate().rev() {
             let (name, (host, port)) = (variable_prefix(&outlet.to), entrance(index, outlet));
             variables.insert(format!("{name}_CHANNEL_HOST"), host);
             variables.insert(format!("{name}_CHANNEL_PORT"), port.to_string());
             variables.insert(format!("{name}_CHANNEL_PORT_{}", outlet.port), port.to_string());
         }
-        self.put_variables(&variables, false);
+        self.put_variables(&variables, OwnVariables::Keep);
     }
 
-    /// Sets the variables in every container and in the pod spec JSON; existing ones only if `replace` is
-    /// true. New variables go first, so that the manifest's variables can refer to them.
-    fn put_variables(&mut self, variables: &BTreeMap<String, String>, replace: bool) {
+    /// Sets the variables in every container and in the pod spec JSON. New variables go first, so that the
+    /// manifest's variables can refer to them.
+    fn put_variables(&mut self, variables: &BTreeMap<String, String>, own: OwnVariables) {
         if variables.is_empty() {
             return;
         }
@@ -203,11 +273,13 @@ impl WorkloadSpec {
                 let variable = json!({ "name": name, "value": value.replace("$(", "$$(") });
                 // The last definition of a name is the one that counts.
                 match env.iter().rposition(|existing| existing["name"] == *name) {
-                    Some(_) if !replace => continue,
+                    Some(_) if own == OwnVariables::Keep => continue,
                     Some(index) => env[index] = variable,
                     None => env.insert(0, variable),
                 }
-                container.set_env(name, value);
+                if !compat::workload::is_taken(name) {
+                    container.set_env(name, value);
+                }
             }
             json_container.insert("env".to_owned(), env.into());
         }

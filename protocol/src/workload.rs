@@ -1,12 +1,16 @@
 //! The workload of a replica, as members exchange it. [`crate::api`] derives it from the manifest. Placement
-//! reads only its resources and its partition policy.
+//! reads its resources, its partition policy and its settings.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 
+use crate::checkpoint::Checkpoint;
+use crate::extension::Extensions;
 use crate::ids::{AppName, Namespace, ReplicaId, ServiceName};
 use crate::resources::Resources;
+use crate::settings::Settings;
 use crate::token::Token;
 use crate::units::{BitsPerSecond, Micros};
 
@@ -32,7 +36,7 @@ pub enum RestartPolicy {
 
 /// One container of a replica. `Debug` omits the command, arguments and environment values, which may hold
 /// passwords.
-#[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq, Hash, Default, Encode, Decode)]
 pub struct ContainerSpec {
     /// Name, unique within the replica.
     pub name: String,
@@ -42,7 +46,8 @@ pub struct ContainerSpec {
     pub command: Vec<String>,
     /// Further arguments.
     pub args: Vec<String>,
-    /// Environment, name and value.
+    /// Environment, name and value. A variable whose name [`crate::compat::workload`] uses is in the pod spec
+    /// alone.
     pub env: Vec<(String, String)>,
     /// Working directory; `None` is the image's or the runtime's own.
     pub working_dir: Option<String>,
@@ -106,7 +111,8 @@ impl ChannelSpec {
 }
 
 /// Everything a node needs to run one replica. `Debug` leaves out the pod spec, which may hold a password.
-#[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
+/// [`crate::compat::workload`] has its encoding.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct WorkloadSpec {
     /// Namespace of the application.
     pub namespace: Namespace,
@@ -129,31 +135,19 @@ pub struct WorkloadSpec {
     pub pod_spec_json: String,
     /// Time for which a cluster may keep running a copy without reaching the home; `None` is no limit.
     pub lost_after: Option<Micros>,
+    /// The service's rules for leads and nodes. The clones for all its replicas share them.
+    pub settings: Arc<Settings>,
+    /// The checkpoint that an earlier copy has left.
+    pub checkpoint: Option<Checkpoint>,
+    /// Fields of later versions, which every member stores and passes on.
+    pub extensions: Extensions,
 }
 
-/// The variable that stands for `coldStart: alone`. A cold start is the start of a cluster after all of it
-/// was down. The setting is a container variable so that members of every version preserve and forward it.
-const STARTS_ALONE: (&str, &str) = ("CODECO_COLD_START", "alone");
-
 impl WorkloadSpec {
-    /// Allows the cluster to start this workload after a cold start without asking the home.
-    pub fn start_alone(&mut self) {
-        let (name, value) = STARTS_ALONE;
-        self.containers.iter_mut().for_each(|container| container.set_env(name, value));
-    }
-
     /// Returns `true` if the workload can run to completion.
     #[must_use]
     pub fn is_job(&self) -> bool {
         self.restart != RestartPolicy::Always
-    }
-
-    /// Returns `true` if the workload waits for its home after a cold start of its cluster.
-    #[must_use]
-    pub fn asks_after_cold_start(&self) -> bool {
-        let mut variables = self.containers.iter().flat_map(|container| &container.env);
-        self.partition == PartitionPolicy::Fence
-            && !variables.any(|(name, value)| (name.as_str(), value.as_str()) == STARTS_ALONE)
     }
 }
 
@@ -170,8 +164,12 @@ impl fmt::Debug for WorkloadSpec {
             partition,
             pod_spec_json: _,
             lost_after,
+            settings,
+            checkpoint,
+            extensions,
         } = self;
-        f.debug_struct("WorkloadSpec")
+        let mut fields = f.debug_struct("WorkloadSpec");
+        fields
             .field("namespace", namespace)
             .field("app", app)
             .field("generation", generation)
@@ -180,8 +178,18 @@ impl fmt::Debug for WorkloadSpec {
             .field("stop_grace", stop_grace)
             .field("resources", resources)
             .field("partition", partition)
-            .field("lost_after", lost_after)
-            .finish_non_exhaustive()
+            .field("lost_after", lost_after);
+        // Most workloads have none of these, and traces print a workload in every record.
+        if **settings != Settings::default() {
+            fields.field("settings", settings);
+        }
+        if let Some(checkpoint) = checkpoint {
+            fields.field("checkpoint", checkpoint);
+        }
+        if !extensions.is_empty() {
+            fields.field("extensions", extensions);
+        }
+        fields.finish_non_exhaustive()
     }
 }
 

@@ -448,6 +448,9 @@ mod tests {
             partition: PartitionPolicy::Autonomous,
             pod_spec_json: secret(),
             lost_after: None,
+            settings: Default::default(),
+            checkpoint: None,
+            extensions: Default::default(),
         };
         let replica = ReplicaId { app: AppUid(1), service: ServiceName::new("db").unwrap(), index: 0 };
         Workload { replica, token: Token::default(), spec }

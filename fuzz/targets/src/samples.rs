@@ -27,6 +27,7 @@ use codeco_protocol::ids::{
 };
 use codeco_protocol::messages::{AppContext, HeldPhase, NodeFacts, Profile, RunPhase};
 use codeco_protocol::resources::Resources;
+use codeco_protocol::settings::Settings;
 use codeco_protocol::taints::{Taint, TaintEffect, Toleration};
 use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BitsPerSecond, Bytes, Micros, MilliCpu, MilliWatts, WallTime};
@@ -105,7 +106,14 @@ pub(crate) fn resources(cpu: u64) -> Resources {
     resources
 }
 
+/// An extension that no version knows.
+pub(crate) fn unknown_extension() -> Extension {
+    Extension { number: numbers::UNASSIGNED, bytes: vec![1, 2, 3].into() }
+}
+
 pub(crate) fn workload_spec() -> WorkloadSpec {
+    let mut extensions = Extensions::NONE;
+    extensions.insert(unknown_extension()).expect("an empty list has room");
     WorkloadSpec {
         namespace: namespace("default"),
         app: app_name("shop"),
@@ -125,6 +133,14 @@ pub(crate) fn workload_spec() -> WorkloadSpec {
         partition: PartitionPolicy::Fence,
         pod_spec_json: "{}".to_owned(),
         lost_after: Some(Micros::from_secs(30)),
+        settings: Settings {
+            min_ready: Some(Micros(1)),
+            peers: vec!["back".to_owned()],
+            ..Settings::default()
+        }
+        .into(),
+        checkpoint: None,
+        extensions,
     }
 }
 

@@ -13,6 +13,7 @@ use std::process::Command;
 
 use codeco_protocol::checkpoint::ENV_CHECKPOINT_FRESH;
 use codeco_protocol::ids::{ReplicaId, ServiceName};
+use codeco_protocol::settings::ENV_PEERS;
 use codeco_protocol::units::BootTime;
 use codeco_protocol::workload::{ContainerSpec, PartitionPolicy, Workload};
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -211,6 +212,9 @@ fn environment(
 ) -> Vec<(String, String)> {
     let mut variables: BTreeMap<&str, String> = BTreeMap::from([("PATH", PATH.to_owned())]);
     variables.extend(container.env.iter().map(|(key, value)| (key.as_str(), value.clone())));
+    variables.extend(workload.spec.told_variables());
+    let peers = &workload.spec.settings.peers;
+    variables.extend((!peers.is_empty()).then(|| (ENV_PEERS, peers.join(","))));
     // Set the guard's variables last, so that a manifest cannot override them.
     variables.extend([
         ("CODECO_GUARD", mark.to_string()),

@@ -139,6 +139,9 @@ pub fn script(service: &str, text: &str) -> Workload {
             partition: PartitionPolicy::Autonomous,
             pod_spec_json: String::new(),
             lost_after: None,
+            settings: Default::default(),
+            checkpoint: None,
+            extensions: Default::default(),
         },
     }
 }

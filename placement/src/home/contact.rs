@@ -5,15 +5,14 @@
 //! an operator has declared the cluster lost. To *recall* a mandate is to ask its cluster to end the copy and
 //! return it.
 
+use codeco_protocol::api::OnReconnect;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId, ServiceName};
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::PartitionPolicy;
 
-use super::{
-    App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, OnReconnect, Scope,
-};
+use super::{App, AppSpec, Home, HomeMandate, HomeNote, HomeOutput, HomeRecord, HomeReplica, Scope};
 use crate::rules::contact::HomeContact;
 
 /// The allowance assumed until a cluster reports its own. An allowance is the time that the cluster's lead

@@ -175,15 +175,14 @@ impl Home {
             app.replica(&replica.service, replica.index).and_then(|entry| entry.pin.as_ref()?.target().1);
         spec.choose_values(cluster.as_str(), node.map(NodeName::as_str));
         spec.set_max_unavailable(service.max_unavailable);
-        spec.add_receiver_variables(&service.name, &app.spec.context.channels);
-        spec.set_channel_ends(&service.name, &app.spec.context.channels);
+        spec.set_channels(&service.name, &app.spec.context.channels);
         if let Some((returned_with, checkpoint)) =
             app.replica(&replica.service, replica.index).and_then(|r| r.checkpoint.clone())
         {
             // A checkpoint is fresh if the most recent copy left it. That is certain only for the very next
             // mandate.
             let fresh = checkpoint.fresh && mandate.0.checked_sub(1) == Some(returned_with.0);
-            spec.set_checkpoint(&Checkpoint { fresh, ..checkpoint });
+            spec.checkpoint = Some(Checkpoint { fresh, ..checkpoint });
         }
         let message = ControlMessage::Offer {
             term,

@@ -12,6 +12,7 @@
 
 mod adoption;
 mod agenda;
+mod app_spec;
 mod apply;
 mod backups;
 mod bidding;
@@ -50,28 +51,27 @@ mod write_off;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::coordinate::Coordinate;
-use codeco_protocol::demands::{ClusterTraits, SpreadLimits};
+use codeco_protocol::demands::ClusterTraits;
 use codeco_protocol::ids::{
     AppName, AppUid, ClusterName, MemberId, Namespace, NodeName, ReplicaId, ServiceName,
 };
-use codeco_protocol::messages::{AppContext, ControlMessage, DrainOutlook, Refusal, RunPhase};
+use codeco_protocol::messages::{ControlMessage, DrainOutlook, Refusal, RunPhase};
 use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
-use codeco_protocol::workload::WorkloadSpec;
 
+use crate::extensions::JournalledExtensions;
 use crate::ranking::decision::Decision;
 use crate::rules::brake::Missing;
 use crate::rules::contact::{ContactMargins, HomeContact};
 use crate::rules::mandate::MandateRule;
-use codeco_protocol::api::OnReconnect;
 use mandates::AcceptedReport;
 use unknown_mandates::ReportedMandate;
 
 pub use adoption::AdoptionPolicy;
+pub use app_spec::{AppSpec, ServiceSpec};
 pub use apply::{AppliedSpec, ApplyError, DeleteError};
 pub use backups::{AppBackup, AppRecords, KEEPERS, ReportedCopy};
 pub use constraints::UplinkShare;
@@ -128,51 +128,6 @@ impl HomeConfig {
             remembers_clusters: false,
             contact_margins: ContactMargins { drift_ppm: 10_000, margin: Micros::from_secs(1) },
         }
-    }
-}
-
-/// One service of an application, ready to be placed.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct ServiceSpec {
-    /// Name.
-    pub name: ServiceName,
-    /// Desired number of replicas.
-    pub replicas: u32,
-    /// The workload of each copy. The home sets its generation.
-    pub spec: WorkloadSpec,
-    /// Labels that a copy's node must have.
-    pub node_selector: Vec<(String, String)>,
-    /// Labels that a copy's cluster must have.
-    pub cluster_selector: Vec<(String, String)>,
-    /// Maximum number of copies unavailable during a rollout. With 0, a copy stops only after its replacement
-    /// is ready.
-    pub max_unavailable: u32,
-    /// The rule for choosing between two copies when a lost cluster reconnects.
-    pub on_reconnect: OnReconnect,
-    /// Limits on the number of copies in one location.
-    pub spread: SpreadLimits,
-    /// Allowed regions; empty allows all.
-    pub regions: Vec<String>,
-}
-
-/// An application, ready to be placed. `Debug` leaves out the manifest, which may hold a password.
-#[derive(Clone, PartialEq, Eq, Hash, Encode, Decode)]
-pub struct AppSpec {
-    /// Names, profile and channels. The uid is used only if the application is new.
-    pub context: AppContext,
-    /// Services.
-    pub services: Vec<ServiceSpec>,
-    /// The manifest as the user wrote it, in JSON.
-    pub manifest_json: String,
-}
-
-impl std::fmt::Debug for AppSpec {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { context, services, manifest_json: _ } = self;
-        f.debug_struct("AppSpec")
-            .field("context", context)
-            .field("services", services)
-            .finish_non_exhaustive()
     }
 }
 
@@ -476,6 +431,7 @@ pub struct App {
     /// Rollouts that are waiting for a new copy, by service.
     stalls: BTreeMap<ServiceName, rollout::Stall>,
     waves: waves::Waves,
+    extensions: JournalledExtensions,
 }
 
 /// The range of applications that a pass covers.
@@ -518,6 +474,7 @@ pub struct Home {
     // Clusters that an operator has declared lost, and their mandates that deletions no longer wait for.
     written_off: write_off::WriteOffs,
     history: history::History,
+    extensions: JournalledExtensions,
     nodes: pins::Nodes,
     wall: waves::WallClock,
     /// Time of the next search for copies that should move to cleaner electricity.
@@ -545,6 +502,7 @@ impl Home {
             clusters: BTreeMap::new(),
             reachable_clusters: 0,
             drained: BTreeSet::new(),
+            extensions: JournalledExtensions::default(),
             next_request,
             plans: BTreeMap::new(),
             next_plan: 0,

@@ -3,18 +3,17 @@
 //! A *snapshot* is a list of records that reproduces the current state and replaces the journal. To *recall*
 //! a mandate is to ask its cluster to return it. A *pick* is a rollout's permission to replace one copy.
 
-use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Checkpoint;
 use codeco_protocol::ids::{AppUid, ClusterName, MemberId, ReplicaId};
 use codeco_protocol::token::{Epoch, MandateId, Term};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::wire::Opaque;
 
-use super::jobs::{FINISHED, finished_mark};
 use super::{App, AppBackup, AppSpec, Home, HomeMandate, HomeReplica, Pick, Pin, ReportedCopy};
+use crate::extensions::ExtensionChange;
 
-/// One record of a home's journal. New variants may only be added at the end.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+/// One record of a home's journal. `compat/home.rs` has its encoding; new state goes into `Extended`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum HomeRecord {
     /// An application has a (new) specification.
     Applied {
@@ -238,6 +237,20 @@ pub enum HomeRecord {
         /// The pin; `None` removes it.
         pin: Option<Pin>,
     },
+    /// A job's replica has finished, and gets no further mandate under this specification.
+    Finished {
+        /// The replica.
+        replica: ReplicaId,
+        /// Generation of the specification that has finished.
+        generation: u64,
+    },
+    /// A field or a kind of record of a later version; see [`crate::extensions`].
+    Extended {
+        /// The application whose backups hold it too; `None` for the whole home.
+        app: Option<AppUid>,
+        /// The change.
+        change: ExtensionChange,
+    },
 }
 
 impl HomeRecord {
@@ -258,7 +271,9 @@ impl HomeRecord {
             | Self::Bounded { replica, .. }
             | Self::Lost { replica, .. }
             | Self::Pinned { replica, .. }
+            | Self::Finished { replica, .. }
             | Self::Reconciled { replica, .. } => Some(replica.app),
+            Self::Extended { app, .. } => *app,
             // Checkpoints are left out of backups, because keepers never place the replica.
             Self::Removed { .. }
             | Self::CheckpointReturned { .. }
@@ -359,11 +374,16 @@ impl Home {
                     held.next_send = BootTime(0);
                 }
             }
-            // A `Rolling` record with the id `FINISHED` marks a finished job, not a rollout.
-            HomeRecord::Rolling { replica, mandate: FINISHED, pick } => {
+            HomeRecord::Extended { app: None, change } => self.extensions.apply(change),
+            HomeRecord::Extended { app: Some(app), change } => {
+                if let Some(app) = self.apps.get_mut(app) {
+                    app.extensions.apply(change);
+                }
+            }
+            HomeRecord::Finished { replica, generation } => {
                 if let Some(app) = self.apps.get_mut(&replica.app) {
                     let entry = app.replicas.entry((replica.service.clone(), replica.index)).or_default();
-                    entry.finished = pick.map(|pick| pick.generation);
+                    entry.finished = Some(*generation);
                 }
             }
             HomeRecord::Rolling { replica, mandate, pick } => {
@@ -497,6 +517,7 @@ impl Home {
             }));
         }
         records.extend(self.written_off.records());
+        records.extend(self.extensions.changes().map(|change| HomeRecord::Extended { app: None, change }));
         for (app, backup) in &self.backups {
             let (epoch, revision, bytes) = (backup.epoch, backup.revision, backup.records.clone());
             records.push(HomeRecord::BackupStored { app: *app, epoch, revision, records: bytes });
@@ -556,6 +577,7 @@ impl App {
             new_until: BootTime(0),
             stalls: std::collections::BTreeMap::new(),
             waves: super::waves::Waves::default(),
+            extensions: Default::default(),
             backup: super::backups::BackupProgress { revision, ..Default::default() },
         }
     }
@@ -571,6 +593,8 @@ impl App {
             spec: self.spec.clone(),
             created: self.created,
         });
+        records
+            .extend(self.extensions.changes().map(|change| HomeRecord::Extended { app: Some(uid), change }));
         for ((service, index), entry) in &self.replicas {
             let replica = ReplicaId { app: uid, service: service.clone(), index: *index };
             snapshot_replica(&replica, entry, &mut records);
@@ -598,7 +622,7 @@ impl App {
 fn snapshot_replica(replica: &ReplicaId, entry: &HomeReplica, records: &mut Vec<HomeRecord>) {
     let replica = || replica.clone();
     records.extend(entry.pin.clone().map(|pin| HomeRecord::Pinned { replica: replica(), pin: Some(pin) }));
-    records.extend(entry.finished.map(|generation| finished_mark(replica(), generation)));
+    records.extend(entry.finished.map(|generation| HomeRecord::Finished { replica: replica(), generation }));
     for held in &entry.lost {
         snapshot_mandate(&replica(), held, records);
         records.push(HomeRecord::Lost { replica: replica(), mandate: held.id, recalled: held.recalling });

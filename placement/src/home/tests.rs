@@ -6,11 +6,11 @@
 
 use codeco_protocol::ids::NodeId;
 use codeco_protocol::messages::{
-    BidLine, ControlMessage as M, Demand, DrainOutlook, Profile, ReplacePolicy, RunPhase,
+    AppContext, BidLine, ControlMessage as M, Demand, DrainOutlook, Profile, ReplacePolicy, RunPhase,
 };
 use codeco_protocol::token::Attempt;
 use codeco_protocol::units::{Bytes, MilliCpu};
-use codeco_protocol::workload::{PartitionPolicy, RestartPolicy};
+use codeco_protocol::workload::{PartitionPolicy, RestartPolicy, WorkloadSpec};
 
 use super::*;
 
@@ -63,6 +63,9 @@ fn app(replicas: u32, cpu: u64) -> AppSpec {
         partition: PartitionPolicy::Fence,
         pod_spec_json: String::new(),
         lost_after: None,
+        settings: Default::default(),
+        checkpoint: None,
+        extensions: Default::default(),
     };
     AppSpec {
         context: AppContext {
@@ -559,6 +562,7 @@ mod bidding;
 mod brake;
 mod contact;
 mod handover;
+mod journal;
 mod lifecycle;
 mod plan;
 mod roll_call;

@@ -30,6 +30,8 @@ fn is_allowed_in_backup(record: &HomeRecord) -> bool {
         | HomeRecord::Rolling { .. }
         | HomeRecord::Lost { .. }
         | HomeRecord::Pinned { .. }
+        | HomeRecord::Finished { .. }
+        | HomeRecord::Extended { .. }
         | HomeRecord::Recalling { .. }
         | HomeRecord::KeptBy { .. }
         | HomeRecord::FormerHome { .. }

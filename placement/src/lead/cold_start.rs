@@ -10,7 +10,7 @@ use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::units::{BootTime, Micros};
 
-use super::markers::HoldMarker;
+use super::record::{Hold, LeadRecord};
 use super::{Lead, LeadNote, LeadOutput, Mandate};
 use crate::rules::Rule;
 
@@ -57,10 +57,9 @@ impl Lead {
     }
 
     pub(super) fn mark_unconfirmed(&mut self, replica: &ReplicaId, out: &mut Vec<LeadOutput>) {
-        let needs_marker = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
-        if self.mandates.get(replica).is_some_and(needs_marker) && Rule::ColdStartAsks.is_enabled() {
-            // A marker is a journal record; replaying this one sets `holds.unconfirmed`.
-            self.record(HoldMarker::Unconfirmed.set_record(replica), out);
+        let needs_hold = |m: &Mandate| !m.holds.unconfirmed && m.spec.asks_after_cold_start();
+        if self.mandates.get(replica).is_some_and(needs_hold) && Rule::ColdStartAsks.is_enabled() {
+            self.record(LeadRecord::Held { replica: replica.clone(), hold: Hold::Unconfirmed }, out);
         }
     }
 
@@ -69,7 +68,7 @@ impl Lead {
         if !self.mandates.get(replica).is_some_and(|m| m.holds.unconfirmed) {
             return;
         }
-        self.record(HoldMarker::Unconfirmed.clear_record(replica), out);
+        self.record(LeadRecord::Released { replica: replica.clone(), hold: Hold::Unconfirmed }, out);
         // A replica that was stopped for lack of confirmation may be placed again at once.
         if let Some(m) = self.mandates.get_mut(replica).filter(|m| m.holds.suspended) {
             (m.holds.suspended, m.search.next_try) = (false, now);

@@ -23,7 +23,7 @@ pub(super) struct StoredCheckpoint {
 impl StoredCheckpoint {
     /// Reads the checkpoint that a home or a node included in a specification.
     pub(super) fn from_spec(spec: &WorkloadSpec) -> Option<Self> {
-        let Checkpoint { reference, fresh } = spec.checkpoint()?;
+        let Checkpoint { reference, fresh } = spec.checkpoint.clone()?;
         Some(Self { reference, given_to: (!fresh).then(Token::default) })
     }
 
@@ -52,7 +52,7 @@ impl Mandate {
     pub(super) fn spec_for(&self, token: Token) -> WorkloadSpec {
         let mut spec = self.spec.clone();
         if let Some(stored) = &self.checkpoint {
-            spec.set_checkpoint(&stored.checkpoint(Some(token)));
+            spec.checkpoint = Some(stored.checkpoint(Some(token)));
         }
         spec
     }

@@ -11,7 +11,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, WallTime};
 
 use super::replace::HomeReport;
-use super::{Cause, Lead, LeadOutput, Mandate};
+use super::{Cause, Lead, LeadOutput, LeadRecord, Mandate};
 use crate::ranking::carbon::cleaner_start;
 use crate::rules::attempt::Stage;
 
@@ -19,6 +19,17 @@ use crate::rules::attempt::Stage;
 const SKEW_MAX_MS: u64 = 600_000;
 
 impl Mandate {
+    /// Returns the record that this job has been finished since `since`.
+    pub(super) fn finished_record(&self, replica: &ReplicaId, since: WallTime) -> LeadRecord {
+        LeadRecord::JobFinished {
+            replica: replica.clone(),
+            epoch: self.epoch,
+            mandate: self.mandate,
+            generation: self.spec.generation,
+            since,
+        }
+    }
+
     /// Returns `true` if the job's copy has ended and this is not journalled yet. A failed scheduled run
     /// counts as ended too.
     pub(super) fn has_just_finished(&self) -> bool {
@@ -70,7 +81,7 @@ impl Lead {
         out: &mut Vec<LeadOutput>,
     ) {
         if let Some(m) = self.mandates.get(replica).filter(|m| m.spec.schedule().is_some()) {
-            self.record(m.finished_marker(replica, Some(self.wall(now))), out);
+            self.record(m.finished_record(replica, self.wall(now)), out);
         }
     }
 
@@ -102,7 +113,11 @@ impl Lead {
         let changes: Vec<_> = self.mandates.awake().filter_map(change_of).collect();
         for (replica, finished) in changes {
             let Some(m) = self.mandates.get(&replica) else { continue };
-            self.record(m.finished_marker(&replica, finished), out);
+            let record = match finished {
+                Some(since) => m.finished_record(&replica, since),
+                None => LeadRecord::JobDue { replica: replica.clone() },
+            };
+            self.record(record, out);
             if let Some(m) = self.mandates.get_mut(&replica).filter(|_| finished.is_none()) {
                 (m.search.cause, m.search.next_try, m.search.idle_since) = (Cause::Scheduled, now, None);
                 // The previous run's copy was kept until now, for its log.

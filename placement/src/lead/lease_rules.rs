@@ -9,7 +9,7 @@ use codeco_protocol::token::Token;
 use codeco_protocol::units::{BootTime, Micros};
 use codeco_protocol::workload::{PartitionPolicy, WorkloadSpec};
 
-use super::markers::{HoldMarker, LongestLease};
+use super::record::{Hold, LeadRecord};
 use super::{Lead, LeadNote, LeadOutput, Mandate};
 use crate::rules::Rule;
 use crate::rules::lease::LeaseConfig;
@@ -19,6 +19,13 @@ impl Mandate {
     pub(super) fn may_overlap(&self) -> bool {
         self.spec.partition == PartitionPolicy::Autonomous && !self.placed.fenced
     }
+}
+
+/// The longest lease that a node may hold, as [`LeadRecord::LongestLease`] has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct LongestLease {
+    pub(super) version: u64,
+    pub(super) duration: Micros,
 }
 
 impl Lead {
@@ -62,7 +69,10 @@ impl Lead {
         let (recorded, duration) = (self.longest_lease, self.config.lease.duration);
         if duration > recorded.duration || (duration < recorded.duration && now >= self.inherited_leases_end)
         {
-            self.record(LongestLease { version: recorded.version.saturating_add(1), duration }.record(), out);
+            self.record(
+                LeadRecord::LongestLease { version: recorded.version.saturating_add(1), duration },
+                out,
+            );
         }
     }
 
@@ -79,7 +89,7 @@ impl Lead {
             && !self.is_fenced(replica)
             && Rule::PolicyOfTheCopyCounts.is_enabled()
         {
-            self.record(HoldMarker::Unleased.set_record(replica), out);
+            self.record(LeadRecord::Held { replica: replica.clone(), hold: Hold::Unleased }, out);
         }
     }
 
@@ -108,7 +118,7 @@ impl Lead {
             // The hold ends if the policy is no longer `fence`, or if no earlier copy can be running. If a
             // lost node prevents that, report it once.
             if m.spec.partition != PartitionPolicy::Fence || (nodes.is_empty() && !m.stage.may_run()) {
-                self.record(HoldMarker::Unleased.clear_record(&replica), out);
+                self.record(LeadRecord::Released { replica, hold: Hold::Unleased }, out);
             } else if let Some(node) =
                 lost_name.filter(|_| !std::mem::replace(&mut m.search.unplaceable_reported, true))
             {

@@ -27,7 +27,6 @@ mod jobs;
 mod lease_rules;
 mod links;
 mod mandates;
-mod markers;
 mod members;
 mod names;
 mod offers;
@@ -51,6 +50,7 @@ use codeco_protocol::messages::ControlMessage;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, WallTime};
 
+use crate::extensions::JournalledExtensions;
 use crate::presence::Presence;
 use crate::ranking::advice::Advice;
 use crate::rules::attempt::Stage;
@@ -68,7 +68,7 @@ pub(crate) use constraints::{has_labels, is_eligible_for_demand};
 pub use forget::ForgetError;
 pub use io::{LeadConfig, LeadInput, LeadNote, LeadOutput};
 pub use preempt::Preemption;
-pub use record::LeadRecord;
+pub use record::{Hold, LeadRecord};
 pub(crate) use replace::is_available;
 use state::HandedBack;
 pub use state::{Mandate, Member, PlacedCopy};
@@ -140,7 +140,7 @@ pub struct Lead {
     reconciled_at: BootTime,
     /// The earliest time at which a member's lease can be waited out.
     next_loss_check: BootTime,
-    longest_lease: markers::LongestLease,
+    longest_lease: lease_rules::LongestLease,
     /// End of the leases that earlier leads may have granted.
     inherited_leases_end: BootTime,
     reminders: cold_start::Reminders,
@@ -148,6 +148,7 @@ pub struct Lead {
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     /// The time at which a lost node last came back.
     last_return: Option<BootTime>,
+    extensions: JournalledExtensions,
 }
 
 impl Lead {
@@ -184,12 +185,13 @@ impl Lead {
             needs_reconcile: true,
             reconciled_at: BootTime(0),
             next_loss_check: BootTime(0),
-            longest_lease: markers::LongestLease::default(),
+            longest_lease: lease_rules::LongestLease::default(),
             inherited_leases_end: BootTime(0),
             reminders: cold_start::Reminders::default(),
             presence: Presence::default(),
             fleet_rules: None,
             last_return: None,
+            extensions: JournalledExtensions::default(),
         };
         for record in records {
             lead.replay(record);

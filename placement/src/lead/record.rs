@@ -1,20 +1,30 @@
 //! The records that a lead journals before it acts, and their replay.
 
-use bincode::{Decode, Encode};
 use codeco_protocol::checkpoint::Reference;
 use codeco_protocol::demands::PlaceRules;
 use codeco_protocol::ids::{MemberId, NodeId, NodeName, ReplicaId};
 use codeco_protocol::messages::AppContext;
 use codeco_protocol::token::{Epoch, MandateId, Term, Token};
-use codeco_protocol::units::BootTime;
+use codeco_protocol::units::{BootTime, Micros, WallTime};
 use codeco_protocol::workload::WorkloadSpec;
 
 use super::handover::StoredCheckpoint;
+use super::lease_rules::LongestLease;
 use super::{HandedBack, Lead, LeadOutput, Mandate, Member};
+use crate::extensions::ExtensionChange;
 
-/// One record of a lead's journal. Variants are append-only, and older voters must be able to decode all of
-/// them: see `markers.rs`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
+/// A reason to hold back a mandate's next copy, since another may be running unseen by this lead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Hold {
+    /// The home may have given the replica to another cluster.
+    Unconfirmed,
+    /// A copy may still run without a lease, under the replica's earlier policy.
+    Unleased,
+}
+
+/// One record of a lead's journal. `compat/lead.rs` has its encoding. A voter stops at a record that it cannot
+/// decode, so new state goes into `Extended`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum LeadRecord {
     /// A term begins.
     Term(Term),
@@ -123,6 +133,53 @@ pub enum LeadRecord {
         /// copy may have changed the state.
         given_to: Option<Token>,
     },
+    /// A mandate's next copy is held back.
+    Held {
+        /// The replica.
+        replica: ReplicaId,
+        /// The reason.
+        hold: Hold,
+    },
+    /// A reason to hold back a mandate's next copy has ended.
+    Released {
+        /// The replica.
+        replica: ReplicaId,
+        /// The reason.
+        hold: Hold,
+    },
+    /// The longest lease that a node may hold has changed.
+    LongestLease {
+        /// Increases with each change, because voters of 0.1.0 keep the record with the highest number.
+        version: u64,
+        /// The lease.
+        duration: Micros,
+    },
+    /// A job's run has ended. Voters of 0.1.0 keep the record after its mandate or generation has changed, so
+    /// it names both.
+    JobFinished {
+        /// The replica.
+        replica: ReplicaId,
+        /// The home's epoch.
+        epoch: Epoch,
+        /// The mandate.
+        mandate: MandateId,
+        /// Generation of the specification that ran.
+        generation: u64,
+        /// The time from which the job's schedule counts.
+        since: WallTime,
+    },
+    /// A job's next run is due.
+    JobDue {
+        /// The replica.
+        replica: ReplicaId,
+    },
+    /// A field or a kind of record of a later version; see [`crate::extensions`].
+    Extended {
+        /// The replica whose mandate it ends with; `None` for the whole cluster.
+        replica: Option<ReplicaId>,
+        /// The change.
+        change: ExtensionChange,
+    },
 }
 
 impl Lead {
@@ -132,10 +189,6 @@ impl Lead {
     }
 
     pub(super) fn replay(&mut self, record: &LeadRecord) {
-        // Some records are markers: they name a node that cannot exist, and carry other state.
-        if self.replay_marker(record) {
-            return;
-        }
         match record {
             LeadRecord::Term(term) => self.term = self.term.max(*term),
             LeadRecord::Enrolled { node, name } => {
@@ -162,6 +215,7 @@ impl Lead {
                     && (previous.epoch, previous.mandate) == (*epoch, *mandate)
                 {
                     rebuilt.home = previous.home;
+                    rebuilt.extensions = previous.extensions.clone();
                     rebuilt.holds.finished =
                         previous.holds.finished.filter(|_| previous.spec.generation == spec.generation);
                     (rebuilt.holds.unconfirmed, rebuilt.holds.unleased) =
@@ -249,6 +303,34 @@ impl Lead {
                 let term = self.term;
                 self.handed_back.retain(|_, entry| entry.term >= term);
             }
+            LeadRecord::Held { replica, hold } | LeadRecord::Released { replica, hold } => {
+                let Some(mandate) = self.mandates.get_mut(replica) else { return };
+                let is_held = matches!(record, LeadRecord::Held { .. });
+                match hold {
+                    Hold::Unconfirmed => mandate.holds.unconfirmed = is_held,
+                    Hold::Unleased => mandate.holds.unleased = is_held,
+                }
+            }
+            LeadRecord::LongestLease { version, duration } => {
+                self.longest_lease = LongestLease { version: *version, duration: *duration };
+            }
+            LeadRecord::JobFinished { replica, since, .. } => {
+                let Some(mandate) = self.mandates.get_mut(replica) else { return };
+                // The record of another mandate or generation is obsolete.
+                let is_current = *record == mandate.finished_record(replica, *since);
+                mandate.holds.finished = is_current.then_some(*since);
+            }
+            LeadRecord::JobDue { replica } => {
+                if let Some(mandate) = self.mandates.get_mut(replica) {
+                    mandate.holds.finished = None;
+                }
+            }
+            LeadRecord::Extended { replica: None, change } => self.extensions.apply(change),
+            LeadRecord::Extended { replica: Some(replica), change } => {
+                if let Some(mandate) = self.mandates.get_mut(replica) {
+                    mandate.extensions.apply(change);
+                }
+            }
         }
     }
 
@@ -294,7 +376,10 @@ impl Lead {
             records.extend(entry.checkpoint.as_ref().map(|checkpoint| checkpoint.record(replica, *home)));
         }
         records.push(LeadRecord::Term(self.term));
-        records.push(self.longest_lease.record());
+        let LongestLease { version, duration } = self.longest_lease;
+        records.push(LeadRecord::LongestLease { version, duration });
+        records
+            .extend(self.extensions.changes().map(|change| LeadRecord::Extended { replica: None, change }));
         for (node, member) in &self.members {
             records.push(LeadRecord::Enrolled { node: *node, name: member.name.clone() });
         }
@@ -308,7 +393,12 @@ impl Lead {
                 context: m.context.clone(),
                 rules: m.rules.clone(),
             });
-            records.extend(m.markers(replica));
+            let held = |hold| LeadRecord::Held { replica: replica.clone(), hold };
+            records.extend(m.holds.unconfirmed.then(|| held(Hold::Unconfirmed)));
+            records.extend(m.holds.unleased.then(|| held(Hold::Unleased)));
+            records.extend(m.holds.finished.map(|since| m.finished_record(replica, since)));
+            let extended = |change| LeadRecord::Extended { replica: Some(replica.clone()), change };
+            records.extend(m.extensions.changes().map(extended));
             if m.home != m.epoch {
                 records.push(LeadRecord::Rehomed { replica: replica.clone(), home: m.home });
             }

@@ -14,6 +14,7 @@ use super::cause::Cause;
 use super::handover::StoredCheckpoint;
 use super::replace;
 use super::rest::NodeRest;
+use crate::extensions::JournalledExtensions;
 use crate::rules::attempt::{Placement, Stage};
 use crate::rules::lease::LeadLease;
 
@@ -82,6 +83,7 @@ pub struct Mandate {
     pub(super) change: Replacement,
     pub(super) holds: PlacementHolds,
     pub(super) reporting: HomeExchange,
+    pub(super) extensions: JournalledExtensions,
 }
 
 /// The copy most recently assigned to a node.
@@ -152,9 +154,9 @@ pub(super) struct PlacementHolds {
     /// True once an event has reported that the brake holds this replica.
     pub(super) brake_reported: bool,
     /// True if the whole cluster may have been off, and the home has not confirmed the mandate since: see
-    /// `HoldMarker::Unconfirmed`.
+    /// `Hold::Unconfirmed`.
     pub(super) unconfirmed: bool,
-    /// True if an earlier copy may still run without a lease: see `HoldMarker::Unleased`.
+    /// True if an earlier copy may still run without a lease: see `Hold::Unleased`.
     pub(super) unleased: bool,
     /// No node lists its copy, but the original of a cloned node may still run it until this time.
     pub(super) clone_wait_until: BootTime,
@@ -235,6 +237,7 @@ impl Mandate {
             search: NodeSearch::default(),
             change: Replacement::default(),
             holds: PlacementHolds::default(),
+            extensions: JournalledExtensions::default(),
         }
     }
 }

@@ -47,6 +47,9 @@ fn spec(generation: u64, partition: PartitionPolicy) -> WorkloadSpec {
         partition,
         pod_spec_json: String::new(),
         lost_after: None,
+        settings: Default::default(),
+        checkpoint: None,
+        extensions: Default::default(),
     }
 }
 
@@ -649,12 +652,14 @@ mod fairness;
 mod fleet_rules;
 mod handover;
 mod jobs;
+mod journal;
 mod leaving;
 mod links;
 mod preempt;
 mod replacing;
 mod retries;
 mod returns;
+mod terms;
 mod transfer;
 
 #[test]
@@ -676,24 +681,4 @@ fn recall_by_another_member_does_not_affect_the_homes_mandate() {
         Some(token),
         "a recall of another mandate stops nothing"
     );
-}
-
-#[test]
-fn lead_ignores_an_implausibly_high_term() {
-    let mut harness = Harness::with_nodes();
-    let term = harness.lead.term();
-    let highest = Term { number: u64::MAX, owner: N2 };
-    harness.receive(N1, M::Stale { highest });
-    let request = M::LeaseRequest {
-        nonce: 1,
-        term_seen: highest,
-        incarnation: Incarnation(1),
-        facts: None,
-        held: vec![],
-        order: Default::default(),
-    };
-    let sent = harness.receive(N1, request);
-    assert!(!any_sent(&sent, |m| matches!(m, M::LeaseGrant { .. })), "nor is it granted anything: {sent:?}");
-    assert_eq!(harness.lead.term(), term);
-    assert!(harness.lead.is_ready());
 }

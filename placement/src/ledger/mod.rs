@@ -29,6 +29,7 @@ use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BootTime, Micros, MilliWatts};
 use codeco_protocol::workload::{PartitionPolicy, Workload, WorkloadSpec};
 
+use crate::extensions::JournalledExtensions;
 use crate::presence::Presence;
 use crate::rules::lease::{LeaseConfig, NodeLease};
 use crate::rules::slot::Slot;
@@ -197,6 +198,8 @@ pub struct Entry {
     /// True if the copy was not found at startup, and may be running on another machine with the same
     /// journal.
     pub vanished: bool,
+    /// The fields that later versions have given the held copy.
+    pub extensions: JournalledExtensions,
 }
 
 impl Entry {
@@ -216,6 +219,7 @@ impl Default for Entry {
             run: RunPhase::Waiting,
             checkpoint: None,
             vanished: false,
+            extensions: JournalledExtensions::default(),
         }
     }
 }
@@ -247,6 +251,7 @@ pub struct Ledger {
     lead: Option<MemberId>,
     next_lease_request: BootTime,
     maintenance: Maintenance,
+    extensions: JournalledExtensions,
     /// Duration of the last lease granted.
     granted_duration: Micros,
     /// End of the wait for copies that have vanished.

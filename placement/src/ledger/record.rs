@@ -7,7 +7,9 @@ use codeco_protocol::resources::Resources;
 use codeco_protocol::token::{Term, Token};
 use codeco_protocol::workload::WorkloadSpec;
 
-/// One record of a node's journal. Variants are append-only: an older writer's records stay readable.
+use crate::extensions::ExtensionChange;
+
+/// One record of a node's journal. Its variants and their fields are fixed; new state goes into `Extended`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum LedgerRecord {
     /// Starts a new incarnation of the journal.
@@ -72,6 +74,13 @@ pub enum LedgerRecord {
         replica: ReplicaId,
         /// The copy's token.
         token: Token,
+    },
+    /// A field or a kind of record of a later version; see [`crate::extensions`].
+    Extended {
+        /// The held copy that it ends with; `None` for the whole node.
+        copy: Option<(ReplicaId, Token)>,
+        /// The change.
+        change: ExtensionChange,
     },
 }
 

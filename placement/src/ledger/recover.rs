@@ -9,6 +9,7 @@ use codeco_protocol::token::Term;
 use codeco_protocol::units::BootTime;
 
 use super::{Entry, Ledger, LedgerConfig, LedgerOutput, LedgerRecord, Maintenance};
+use crate::extensions::JournalledExtensions;
 use crate::rules::lease::NodeLease;
 use crate::rules::slot::Slot;
 
@@ -46,6 +47,7 @@ impl Ledger {
             lead: None,
             next_lease_request: BootTime(0),
             maintenance: Maintenance::Open,
+            extensions: JournalledExtensions::default(),
         };
         let mut out = Vec::new();
         if records.is_empty() {
@@ -80,6 +82,7 @@ impl Ledger {
                 let entry = self.entries.entry(replica.clone()).or_default();
                 entry.slot.held = Some((*token, HeldPhase::Reserved));
                 entry.resources = resources.clone();
+                entry.extensions = JournalledExtensions::default();
             }
             LedgerRecord::Committed { replica, token, spec } => {
                 let entry = self.entries.entry(replica.clone()).or_default();
@@ -122,6 +125,14 @@ impl Ledger {
                 }
                 entry.slot.closed = entry.slot.closed.max(Some(*token));
             }
+            LedgerRecord::Extended { copy: None, change } => self.extensions.apply(change),
+            LedgerRecord::Extended { copy: Some((replica, token)), change } => {
+                if let Some(entry) = self.entries.get_mut(replica)
+                    && entry.slot.held.is_some_and(|(held, _)| held == *token)
+                {
+                    entry.extensions.apply(change);
+                }
+            }
         }
     }
 
@@ -152,11 +163,13 @@ impl Ledger {
         if self.maintenance != Maintenance::Open {
             records.push(LedgerRecord::Maintenance(self.maintenance));
         }
+        records.extend(self.extensions.changes().map(|change| LedgerRecord::Extended { copy: None, change }));
         for (replica, entry) in &self.entries {
             if let Some(token) = entry.slot.closed {
                 records.push(LedgerRecord::Closed { replica: replica.clone(), token });
             }
             let Some((token, phase)) = entry.slot.held else { continue };
+            let extended = |change| LedgerRecord::Extended { copy: Some((replica.clone(), token)), change };
             let replica = replica.clone();
             match (phase, &entry.spec) {
                 (HeldPhase::Committed | HeldPhase::Stopping, Some(spec)) => {
@@ -181,6 +194,7 @@ impl Ledger {
                     resources: entry.resources.clone(),
                 }),
             }
+            records.extend(entry.extensions.changes().map(extended));
         }
         records
     }

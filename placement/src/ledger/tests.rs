@@ -36,6 +36,9 @@ fn spec(cpu: u64, partition: PartitionPolicy) -> WorkloadSpec {
         partition,
         pod_spec_json: String::new(),
         lost_after: None,
+        settings: Default::default(),
+        checkpoint: None,
+        extensions: Default::default(),
     }
 }
 
@@ -543,6 +546,7 @@ fn ledger_does_not_rerun_a_finished_copy_after_a_restart() {
 }
 
 mod handover;
+mod journal;
 
 #[test]
 fn ledger_permanently_frees_the_room_of_a_finished_job() {

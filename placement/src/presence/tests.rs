@@ -214,6 +214,9 @@ impl Cluster {
             partition,
             pod_spec_json: String::new(),
             lost_after: None,
+            settings: Default::default(),
+            checkpoint: None,
+            extensions: Default::default(),
         };
         let context = AppContext {
             uid: AppUid(1),

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 
@@ -18,11 +19,13 @@ use super::quantity::{Quantity, parse_count};
 use super::read::app::read_app;
 use super::read::{Node, Report};
 use crate::checkpoint::{ENV_CHECKPOINT, ENV_CHECKPOINT_FILE, ENV_CHECKPOINT_FRESH};
+use crate::compat;
+use crate::extension::Extensions;
 use crate::ids::{AppName, Namespace, ServiceName};
 use crate::resources::{self, Resources};
-use crate::settings;
+use crate::settings::Settings;
 use crate::units::{BitsPerSecond, Bytes, Micros, MilliCpu};
-use crate::workload::{ChannelSpec, ContainerSpec, WorkloadSpec};
+use crate::workload::{ChannelSpec, ContainerSpec, PartitionPolicy, WorkloadSpec};
 
 /// Variable with the application's name.
 pub const ENV_APP: &str = "CODECO_APP";
@@ -221,10 +224,12 @@ impl CodecoApp {
         for container in &pod.containers {
             containers.push(self.resolve_container(container, namespace, app, &name)?);
         }
+        let partition = rules.partition_policy.unwrap_or_else(|| pod.partition_default()).into();
+        let settings = Arc::new(self.resolve_settings(&rules, partition)?);
         let mut node_selector = pod.node_selector.clone();
         node_selector.extend(rules.node_selector.unwrap_or_default());
         node_selector.extend(pod.required_node_labels());
-        let mut workload = WorkloadSpec {
+        let workload = WorkloadSpec {
             namespace: namespace.clone(),
             app: app.clone(),
             generation,
@@ -238,32 +243,18 @@ impl CodecoApp {
             stop_grace: Micros::from_secs(
                 pod.termination_grace_period_seconds.unwrap_or(GRACE_SECONDS_DEFAULT),
             ),
-            partition: rules.partition_policy.unwrap_or_else(|| pod.partition_default()).into(),
+            partition,
             pod_spec_json: serde_json::to_string(pod)
                 .map_err(|e| self.field_error("podspec", "a pod spec", &e))?,
             lost_after: self.quantity("lostAfter", rules.lost_after.as_deref())?,
+            settings,
+            checkpoint: None,
+            extensions: Extensions::NONE,
         };
-        // With `coldStart: alone`, a `fence` copy may start after its whole cluster was down without asking
-        // the home.
-        if rules.cold_start == Some(ColdStart::Alone) && workload.asks_after_cold_start() {
-            workload.start_alone();
-        }
-        let min_ready: Option<Micros> = self.quantity("minReady", rules.min_ready.as_deref())?;
-        // These settings travel as environment variables of the workload.
-        workload.set_setting(settings::MIN_READY, min_ready.map(|span| span.0));
-        workload.set_setting(settings::EACH, rules.each);
-        workload.set_setting(settings::SCHEDULE, rules.schedule);
-        let start_within: Option<Micros> = self.quantity("startWithin", rules.start_within.as_deref())?;
-        workload.set_setting(settings::START_WITHIN, start_within.map(|span| span.0));
-        workload.set_setting(settings::FOLLOW_CARBON, rules.follow_carbon.filter(|follows| *follows));
         let mut cluster_selector = rules.cluster_selector.unwrap_or_default();
         let placement =
             rules.ocm_placement.map(|name| crate::ocm::placement_label(namespace.as_str(), &name));
         cluster_selector.extend(placement.map(|label| (label, crate::ocm::SELECTED.to_owned())));
-        workload.set_setting(
-            settings::VALUES,
-            rules.values.and_then(|values| serde_json::to_string(&values).ok()),
-        );
         let mut spread =
             pod.spread_with_anti_affinity([name.as_str(), app.as_str()], rules.spread.unwrap_or_default());
         // Two copies on one node would conflict over a host port.
@@ -284,6 +275,32 @@ impl CodecoApp {
                 .disruption_budget
                 .and_then(|budget| budget.max_unavailable)
                 .unwrap_or(MAX_UNAVAILABLE_DEFAULT),
+        })
+    }
+
+    fn resolve_settings(
+        &self,
+        rules: &PlacementRules,
+        partition: PartitionPolicy,
+    ) -> Result<Settings, ResolveError> {
+        let parse_schedule = |text: &str| {
+            text.parse().map_err(|expected: String| {
+                self.field_error("schedule", &expected, &format_args!("{text:?}"))
+            })
+        };
+        Ok(Settings {
+            cold_start: match partition {
+                PartitionPolicy::Fence => rules.cold_start.unwrap_or_default(),
+                // An `autonomous` copy never waits for its home, so this setting must not replace it.
+                PartitionPolicy::Autonomous => ColdStart::default(),
+            },
+            min_ready: self.quantity("minReady", rules.min_ready.as_deref())?,
+            each: rules.each,
+            schedule: rules.schedule.as_deref().map(parse_schedule).transpose()?,
+            start_within: self.quantity("startWithin", rules.start_within.as_deref())?,
+            follows_carbon: rules.follow_carbon.unwrap_or_default(),
+            values: rules.values.clone(),
+            ..Settings::default()
         })
     }
 
@@ -310,6 +327,7 @@ impl CodecoApp {
             }
         }
         let declared = container.env.iter().filter(|env| env.value_from.is_none());
+        let declared = declared.filter(|env| !compat::workload::is_taken(&env.name));
         let declared = declared.map(|env| (env.name.clone(), env.value.clone().unwrap_or_default()));
         let built_in =
             [(ENV_APP, app.as_str()), (ENV_SERVICE, service.as_str()), (ENV_NAMESPACE, namespace.as_str())];

@@ -1,12 +1,15 @@
 //! Warnings about manifest values that are valid but probably unintended. They cannot be errors, because
 //! released versions accepted them.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use super::manifest::{CodecoApp, ServiceSpec};
 use super::pod::PodSpec;
 use super::quantity::{Quantity as _, milli_bandwidth_warning};
 use super::read::pod_fields;
+use crate::compat;
 use crate::units::{Bytes, Micros, MilliCpu};
 
 /// Maximum number of warnings per service.
@@ -35,6 +38,7 @@ impl CodecoApp {
                 format!("{field} counts for nothing in placement; use placement.spread, or a channel")
             });
             let all = [
+                self.variable_warnings(service),
                 ignored.collect(),
                 field_warnings(&service.pod_spec),
                 amount_warnings(&service.pod_spec),
@@ -45,6 +49,22 @@ impl CodecoApp {
             all.into_iter().take(WARNINGS_MAX).map(named).collect::<Vec<_>>()
         };
         self.spec.services.iter().flat_map(of_service).collect()
+    }
+
+    /// Warns of variables that 0.2.0 took for settings.
+    fn variable_warnings(&self, service: &ServiceSpec) -> Vec<String> {
+        let placement = self.spec.placement.as_ref();
+        let values = placement.and_then(|placement| placement.rules_for(&service.service_name).values);
+        let by_location = values.iter().flatten().flat_map(|(_, variables)| variables.keys());
+        let declared = service.pod_spec.containers.iter().flat_map(|container| &container.env);
+        let names: BTreeSet<&String> = declared.map(|variable| &variable.name).chain(by_location).collect();
+        let warning = |name: &String| {
+            let field = compat::workload::setting_of_variable(name)?;
+            Some(format!(
+                "the variable {name} reaches the container, but counts for nothing in placement; use {field}"
+            ))
+        };
+        names.into_iter().filter_map(warning).collect()
     }
 }
 

@@ -9,3 +9,4 @@ mod api_tokens;
 pub mod control;
 mod facts;
 mod refusals;
+pub mod workload;

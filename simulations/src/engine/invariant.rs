@@ -38,6 +38,8 @@ pub enum Invariant {
     /// The next copy receives its predecessor's checkpoint, and an outdated checkpoint is never marked as
     /// fresh.
     HandOver,
+    /// The extensions of a specification reach its node, although no member knows them.
+    Extensions,
     /// No replica of a missing node is moved while most nodes are missing.
     Brakes,
     /// A view of a member matches that member's facts in its current life.
@@ -76,6 +78,7 @@ impl fmt::Display for Invariant {
             Self::HandOver => {
                 "hand-over: the next copy is told what the last one has left, and never that it is fresh if it is not"
             }
+            Self::Extensions => "extensions: what a member does not know, it passes on unchanged",
             Self::Brakes => "brakes: of what a lead misses nothing is moved while most of it is missing",
             Self::Views => "views: what is known of a member is what it says in its present life",
             Self::Bounded => "bounds: no queue and no journal grows without end",

@@ -145,6 +145,9 @@ impl World {
                     pod_spec_json: String::new(),
                     lost_after: chance(rng, users.lost_after_percent)
                         .then(|| Micros::from_secs(users.lost_after_s)),
+                    settings: Default::default(),
+                    checkpoint: None,
+                    extensions: Default::default(),
                 },
                 // One service in six needs a node with an SSD.
                 node_selector: if rng.u8(0..6) == 0 {

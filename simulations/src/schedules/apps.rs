@@ -5,6 +5,7 @@
 use codeco_placement::home::{AppSpec, ServiceSpec};
 use codeco_placement::ledger::{LedgerInput, Maintenance};
 use codeco_protocol::demands::Demands;
+use codeco_protocol::extension::{Extension, Extensions, numbers};
 use codeco_protocol::ids::{AppName, AppUid, Namespace, ServiceName};
 use codeco_protocol::messages::{AppContext, Profile};
 use codeco_protocol::resources::Resources;
@@ -164,13 +165,16 @@ impl World {
                 namespace: namespace.clone(),
                 app: name.clone(),
                 generation: 0,
-                containers: vec![container()],
+                containers: vec![ContainerSpec { name: "c".into(), ..ContainerSpec::default() }],
                 restart: RestartPolicy::Always,
                 stop_grace: Micros::from_secs(1),
                 resources: random_resources(&mut self.rng),
                 partition,
                 pod_spec_json: String::new(),
                 lost_after: None,
+                settings: Default::default(),
+                checkpoint: None,
+                extensions: extensions_of(name),
             },
             node_selector: if self.rng.u8(0..4) == 0 {
                 vec![("disk".into(), "ssd".into())]
@@ -207,17 +211,15 @@ impl World {
     }
 }
 
-/// Returns a minimal container, so that a checkpoint can be passed to the workload.
-fn container() -> ContainerSpec {
-    ContainerSpec {
-        name: "c".into(),
-        image: String::new(),
-        command: Vec::new(),
-        args: Vec::new(),
-        env: Vec::new(),
-        working_dir: None,
-        requests: Resources::default(),
+/// Returns the extensions of an application's workloads, which no member knows. Three of the five names have one.
+pub(crate) fn extensions_of(name: &AppName) -> Extensions {
+    let mut extensions = Extensions::NONE;
+    if NAMES[..3].contains(&name.as_str()) {
+        let extension =
+            Extension { number: numbers::UNASSIGNED, bytes: name.as_str().as_bytes().to_vec().into() };
+        extensions.insert(extension).unwrap_or_else(|_| unreachable!("an empty list has room"));
     }
+    extensions
 }
 
 fn channel(services: &[ServiceSpec]) -> ChannelSpec {

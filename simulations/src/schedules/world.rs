@@ -19,7 +19,7 @@ use codeco_protocol::token::{Term, Token};
 use codeco_protocol::units::{BitsPerSecond, BootTime, Bytes, Micros, MilliCpu};
 
 use crate::engine::clock::Clock;
-use crate::engine::invariant::Violation;
+use crate::engine::invariant::{Invariant, Violation, check};
 use crate::engine::log::EventLog;
 use crate::engine::queue::Queue;
 use crate::engine::runtime::{Runtime, State};
@@ -280,8 +280,12 @@ impl World {
             return Ok(());
         };
         let (replica, token) = (process.workload.replica.clone(), process.workload.token);
+        let spec = &process.workload.spec;
+        check(spec.extensions == super::apps::extensions_of(&spec.app), Invariant::Extensions, || {
+            format!("{replica} {token} starts with {:?}", spec.extensions)
+        })?;
         // `None` unless it is a `fence` copy; the inner option is the checkpoint that it received.
-        let checkpoint = process.needs_lease().then(|| process.workload.spec.checkpoint());
+        let checkpoint = process.needs_lease().then(|| process.workload.spec.checkpoint.clone());
         if process.needs_lease() && !lease_holds {
             runtime.remove(&replica, token);
             return self

@@ -2,8 +2,9 @@
 
 use codeco_placement::election::elector::{ElectionRecord, Entry, founding_journal};
 use codeco_placement::election::electorate::{Electorate, Voter, VoterRole};
+use codeco_placement::extensions::ExtensionChange;
 use codeco_placement::home::{AppRecords, AppSpec, HomeRecord, Pick, ServiceSpec};
-use codeco_placement::lead::LeadRecord;
+use codeco_placement::lead::{Hold, LeadRecord};
 use codeco_placement::ledger::{LedgerRecord, Maintenance};
 use codeco_protocol::api::OnReconnect;
 use codeco_protocol::checkpoint::Checkpoint;
@@ -15,8 +16,12 @@ use codeco_protocol::wire;
 
 use super::{
     APP, INCARNATION, OTHER, OWN, cluster, context, epoch, node_name, reference, replica, resources, rules,
-    service, term, token, workload_spec,
+    service, term, token, unknown_extension, workload_spec,
 };
+
+fn change() -> ExtensionChange {
+    ExtensionChange::Set { key: "k".to_owned(), extension: unknown_extension() }
+}
 
 pub(crate) fn app_spec() -> AppSpec {
     let service_spec = |name: &str| ServiceSpec {
@@ -47,6 +52,7 @@ pub(crate) fn ledger_records() -> Vec<LedgerRecord> {
         LedgerRecord::Reserved { replica: replica(0), token, resources: resources(100) },
         LedgerRecord::Committed { replica: replica(0), token, spec: workload_spec() },
         LedgerRecord::Reserved { replica: replica(1), token, resources: resources(100) },
+        LedgerRecord::Extended { copy: Some((replica(0), token)), change: change() },
         LedgerRecord::Maintenance(Maintenance::Draining),
         LedgerRecord::Finished { replica: replica(0), token },
         LedgerRecord::Stopping { replica: replica(0), token },
@@ -92,6 +98,8 @@ pub(crate) fn home_records() -> Vec<HomeRecord> {
         },
         HomeRecord::HandedBack { replica: replica(), mandate: MandateId(2) },
         HomeRecord::ClusterDrained { cluster: cluster("d"), drained: true },
+        HomeRecord::Finished { replica: replica(), generation: 1 },
+        HomeRecord::Extended { app: Some(APP), change: change() },
         HomeRecord::KeptBy { app: APP, member: OTHER, epoch: epoch(1, OWN) },
         HomeRecord::FormerHome { app: APP, former: Some(MemberId(3)) },
         HomeRecord::BackupStored {
@@ -153,6 +161,18 @@ pub(crate) fn lead_records() -> Vec<LeadRecord> {
         LeadRecord::ExcludedFromBrake { node: OTHER, out: true },
         LeadRecord::Settled { node: OTHER, replica: replica(0) },
         LeadRecord::Checkpoint { replica: replica(0), home: OTHER, reference: reference(), given_to: None },
+        LeadRecord::Held { replica: replica(0), hold: Hold::Unleased },
+        LeadRecord::Released { replica: replica(0), hold: Hold::Unleased },
+        LeadRecord::LongestLease { version: 1, duration: Micros(9) },
+        LeadRecord::JobFinished {
+            replica: replica(0),
+            epoch: epoch(1, OTHER),
+            mandate,
+            generation: 1,
+            since: WallTime(1),
+        },
+        LeadRecord::JobDue { replica: replica(0) },
+        LeadRecord::Extended { replica: Some(replica(0)), change: change() },
         LeadRecord::Recalled { replica: replica(0) },
         LeadRecord::HandedBack { replica: replica(0), epoch: epoch(1, OTHER), mandate },
         LeadRecord::Forgotten { node: OTHER },
@@ -191,6 +211,7 @@ pub(crate) fn elector_records() -> Vec<ElectionRecord> {
             at: Position { sequence: 2, ..position },
             entry: Entry::Electorate(electorate()),
         },
+        ElectionRecord::Extended(change()),
         ElectionRecord::Elected(term(2, OWN)),
     ]);
     records

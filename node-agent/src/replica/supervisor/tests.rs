@@ -46,6 +46,9 @@ fn workload(partition: PartitionPolicy, restart: RestartPolicy, containers: usiz
             partition,
             pod_spec_json: String::new(),
             lost_after: None,
+            settings: Default::default(),
+            checkpoint: None,
+            extensions: Default::default(),
         },
     }
 }

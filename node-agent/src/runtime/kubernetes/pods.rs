@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use codeco_protocol::api::{
     ENV_APP, ENV_FENCING_TOKEN, ENV_INDEX, ENV_NAMESPACE, ENV_SERVICE, Quantity as _, parse_count,
 };
-use codeco_protocol::checkpoint::{Checkpoint, ENV_CHECKPOINT, ENV_CHECKPOINT_FILE, ENV_CHECKPOINT_FRESH};
+use codeco_protocol::checkpoint::ENV_CHECKPOINT_FILE;
 use codeco_protocol::ids::ReplicaId;
 use codeco_protocol::resources::{PODS, Resources, of_pod};
 use codeco_protocol::taints::{TaintEffect, Toleration, tolerations_of};
@@ -96,11 +96,8 @@ pub(super) fn pod_of(workload: &Workload, node: &str, owner: &str) -> Result<Val
         // The guard uses this variable to find processes that it has not seen yet.
         (ENV_REPLICA, replica_label(replica)),
     ];
-    if let Some(Checkpoint { reference, fresh }) = spec.checkpoint() {
-        // Escape `$`, or the kubelet would expand variable references.
-        injected.push((ENV_CHECKPOINT, reference.as_str().replace('$', "$$")));
-        injected.push((ENV_CHECKPOINT_FRESH, fresh.to_string()));
-    }
+    // Escape `$`, or the kubelet would expand variable references.
+    injected.extend(spec.told_variables().into_iter().map(|(name, value)| (name, value.replace('$', "$$"))));
     for containers in ["containers", "initContainers"] {
         for container in pod.get_mut(containers).and_then(Value::as_array_mut).into_iter().flatten() {
             let env = &mut container["env"];
@@ -376,7 +373,7 @@ pub(super) fn foreign_usage_of(pod: &Pod) -> Resources {
 #[cfg(test)]
 mod tests {
     use codeco_protocol::api::load_manifests;
-    use codeco_protocol::checkpoint::Reference;
+    use codeco_protocol::checkpoint::{Checkpoint, ENV_CHECKPOINT, ENV_CHECKPOINT_FRESH, Reference};
     use codeco_protocol::ids::{AppUid, MemberId, ReplicaId};
     use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
 
@@ -503,7 +500,7 @@ mod tests {
         assert_eq!(variable(&first, ENV_CHECKPOINT_FILE).as_deref(), Some("/dev/termination-log"));
         assert_eq!(variable(&first, ENV_CHECKPOINT), None);
         let reference = Reference::read(b"s3://b/$(HOME)?v=7").unwrap();
-        workload.spec.set_checkpoint(&Checkpoint { reference, fresh: true });
+        workload.spec.checkpoint = Some(Checkpoint { reference, fresh: true });
         let mut pod = build_pod(&workload);
         assert_eq!(
             variable(&pod, ENV_CHECKPOINT).as_deref(),

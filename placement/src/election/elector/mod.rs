@@ -29,6 +29,7 @@ use codeco_protocol::units::{BootTime, Micros};
 
 use super::electorate::{Electorate, Voter, VoterRole};
 use super::voter::VoterState;
+use crate::extensions::JournalledExtensions;
 use crate::lead::{Lead, LeadConfig, LeadInput, LeadOutput};
 use crate::presence::Presence;
 use crate::ranking::advice::Advice;
@@ -210,6 +211,7 @@ pub struct Elector {
     presence: Presence,
     fleet_rules: Option<std::sync::Arc<codeco_protocol::api::FleetRules>>,
     rest: rest::VoterRest,
+    extensions: JournalledExtensions,
 }
 
 impl Elector {
@@ -254,6 +256,7 @@ impl Elector {
             presence: Presence::default(),
             fleet_rules: None,
             rest: rest::VoterRest::default(),
+            extensions: recovered.extensions,
             config,
         };
         Ok((elector, out))
@@ -513,6 +516,7 @@ impl Elector {
     #[must_use]
     pub fn snapshot(&self) -> Vec<ElectionRecord> {
         let mut records = vec![ElectionRecord::Incarnation(self.incarnation)];
+        records.extend(self.extensions.changes().map(ElectionRecord::Extended));
         if self.voter_state.promised() != Term::default() {
             records.push(ElectionRecord::Promised(self.voter_state.promised()));
         }

@@ -8,6 +8,7 @@ use codeco_protocol::token::Term;
 use codeco_protocol::wire::{self, ENVELOPE_LEN, Opaque, WireError, WireMessage};
 
 use super::super::electorate::{Electorate, Voter};
+use crate::extensions::{ExtensionChange, JournalledExtensions};
 use crate::lead::LeadRecord;
 
 /// An entry of the log that is replicated to a majority of the voters. Variants are append-only.
@@ -19,7 +20,7 @@ pub enum Entry {
     Electorate(Electorate),
 }
 
-/// One record of an elector's journal. Variants are append-only.
+/// One record of an elector's journal. Its variants and their fields are fixed; new state goes into `Extended`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum ElectionRecord {
     /// Starts an incarnation of this journal. Always the first record.
@@ -51,6 +52,8 @@ pub enum ElectionRecord {
         /// The entry.
         entry: Entry,
     },
+    /// A later version's record about this voter alone, which is not replicated; see [`crate::extensions`].
+    Extended(ExtensionChange),
 }
 
 // `KIND` tags the type of an encoded record: never reuse a number. `MAX_LEN` is in bytes.
@@ -165,6 +168,8 @@ pub struct RecoveredJournal {
     pub electorate: Option<Electorate>,
     /// Records of leads, in order.
     pub records: Vec<LeadRecord>,
+    /// The records of later versions about this voter.
+    pub extensions: JournalledExtensions,
 }
 
 impl RecoveredJournal {
@@ -179,6 +184,7 @@ impl RecoveredJournal {
             match record {
                 ElectionRecord::Incarnation(incarnation) => recovered.incarnation = Some(*incarnation),
                 ElectionRecord::Promised(term) => recovered.promised = *term,
+                ElectionRecord::Extended(change) => recovered.extensions.apply(change),
                 ElectionRecord::Page { at, number, bytes } => match &mut partial_snapshot {
                     // A page continues the snapshot, starts a new one, or is out of sequence and voids it.
                     Some((position, pages)) if position == at && pages.len() == *number as usize => {

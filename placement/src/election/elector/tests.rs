@@ -10,6 +10,8 @@ use super::record::{snapshot_records, to_pages};
 use super::*;
 use crate::lead::{LeadNote, LeadRecord};
 
+mod journal;
+
 const LATENCY: Micros = Micros::from_millis(2);
 
 fn id(n: u128) -> MemberId {

@@ -10,10 +10,10 @@ use codeco_protocol::workload::PartitionPolicy;
 use super::*;
 use crate::home::{AppRecords, PeerOverview};
 
-const OLD: MemberId = MemberId(20);
-const KEEPER: MemberId = MemberId(21);
+pub(super) const OLD: MemberId = MemberId(20);
+pub(super) const KEEPER: MemberId = MemberId(21);
 const OTHER: MemberId = MemberId(22);
-const ADOPT_AFTER: Micros = Micros::from_secs(10);
+pub(super) const ADOPT_AFTER: Micros = Micros::from_secs(10);
 
 fn adoptable(partition: PartitionPolicy) -> AppSpec {
     let mut spec = app(2, 100);
@@ -24,7 +24,7 @@ fn adoptable(partition: PartitionPolicy) -> AppSpec {
 
 impl Fixture {
     /// Creates the home `id` from `journal`.
-    fn for_member(id: MemberId, journal: Vec<HomeRecord>) -> Self {
+    pub(super) fn for_member(id: MemberId, journal: Vec<HomeRecord>) -> Self {
         let home = Home::recover(HomeConfig::new(id, 1), &journal);
         let terms = BTreeMap::from([(EAST, 1), (WEST, 1)]);
         let mut fixture = Self { home, journal, now: BootTime(1_000_000), terms };
@@ -36,17 +36,21 @@ impl Fixture {
         Self::for_member(self.home.config.id, self.journal.clone())
     }
 
-    fn feed_keepers(&mut self, members: &[MemberId]) -> Vec<(MemberId, M)> {
+    pub(super) fn feed_keepers(&mut self, members: &[MemberId]) -> Vec<(MemberId, M)> {
         self.feed(HomeInput::Keepers(members.to_vec()))
     }
 
-    fn receive_backup_message(&mut self, from: MemberId, message: M) -> Vec<(MemberId, M)> {
+    pub(super) fn receive_backup_message(&mut self, from: MemberId, message: M) -> Vec<(MemberId, M)> {
         self.feed(HomeInput::Backup { from, message })
     }
 
     /// Feeds a view in which `alive` are the live members, and `holders` have the application or a backup
     /// under these epochs.
-    fn feed_peers(&mut self, alive: &[MemberId], holders: &[(MemberId, Epoch)]) -> Vec<(MemberId, M)> {
+    pub(super) fn feed_peers(
+        &mut self,
+        alive: &[MemberId],
+        holders: &[(MemberId, Epoch)],
+    ) -> Vec<(MemberId, M)> {
         self.feed(HomeInput::Peers(PeerOverview {
             alive: alive.iter().copied().collect(),
             holders: BTreeMap::from([(AppUid(1), holders.to_vec())]),
@@ -64,13 +68,13 @@ impl Fixture {
     }
 }
 
-fn backup_sent_to(sent: &[(MemberId, M)], to: MemberId) -> M {
+pub(super) fn backup_sent_to(sent: &[(MemberId, M)], to: MemberId) -> M {
     let found = sent.iter().find(|(member, m)| *member == to && matches!(m, M::StoreBackup { .. }));
     found.unwrap_or_else(|| panic!("nothing to {to:?}: {sent:?}")).1.clone()
 }
 
 /// Returns a home with an application placed in the east, and a keeper with its backup.
-fn home_and_keeper(partition: PartitionPolicy) -> (Fixture, Fixture) {
+pub(super) fn home_and_keeper(partition: PartitionPolicy) -> (Fixture, Fixture) {
     let mut old = Fixture::for_member(OLD, vec![]);
     let asked = old.apply(adoptable(partition));
     old.answer_bids(&asked, EAST);

@@ -3,10 +3,11 @@
 //! `EAST` and `WEST` are the leads of two clusters. A `Watch` is a lead's periodic check of its home. The
 //! home *recalls* a mandate to get it back.
 
+use codeco_protocol::api::OnReconnect;
 use codeco_protocol::workload::PartitionPolicy;
 
 use super::*;
-use crate::home::{OnReconnect, Pick};
+use crate::home::Pick;
 
 const LOST_AFTER: Micros = Micros::from_secs(20);
 

@@ -2,7 +2,6 @@
 //! *fresh* if the most recent copy left it.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
-use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
@@ -12,7 +11,7 @@ fn offered_checkpoint(sent: &[(MemberId, M)]) -> Option<Checkpoint> {
         M::Offer { spec, .. } => Some(spec),
         _ => None,
     });
-    spec.expect("an offer").checkpoint()
+    spec.expect("an offer").checkpoint.clone()
 }
 
 fn fresh_checkpoint() -> Checkpoint {
@@ -22,17 +21,7 @@ fn fresh_checkpoint() -> Checkpoint {
 /// Returns a home with a copy in the east that was offered without a checkpoint.
 fn in_the_east() -> Fixture {
     let mut fixture = Fixture::new();
-    let mut spec = app(1, 100);
-    spec.services[0].spec.containers = vec![ContainerSpec {
-        name: "c".into(),
-        image: String::new(),
-        command: vec![],
-        args: vec![],
-        env: vec![],
-        working_dir: None,
-        requests: Default::default(),
-    }];
-    let asked = fixture.apply(spec);
+    let asked = fixture.apply(app(1, 100));
     assert_eq!(offered_checkpoint(&fixture.answer_bids(&asked, EAST)), None);
     // Replica 0 is ready under generation 1.
     fixture.report_accepted(EAST, 0, 1);

@@ -1,28 +1,28 @@
 //! Tests of waiting for cleaner electricity, of moving to it, and of taints.
 
 use codeco_protocol::carbon::CarbonForecast;
-use codeco_protocol::workload::ContainerSpec;
+use codeco_protocol::settings::Settings;
 
 use super::*;
 
 const HOUR: Micros = Micros::from_secs(3_600);
 
-/// Returns a `Greenness` application with one replica and one setting.
-fn green(setting: &str, value: &str) -> AppSpec {
+/// Returns a `Greenness` application with one replica and these settings.
+fn green(settings: Settings) -> AppSpec {
     let mut spec = app(1, 100);
     spec.context.profile = Profile::Greenness;
     let workload = &mut spec.services[0].spec;
     workload.partition = PartitionPolicy::Autonomous;
-    workload.containers.push(ContainerSpec {
-        name: "c".into(),
-        image: String::new(),
-        command: vec![],
-        args: vec![],
-        env: vec![(setting.to_owned(), value.to_owned())],
-        working_dir: None,
-        requests: Resources::default(),
-    });
+    workload.settings = settings.into();
     spec
+}
+
+fn within_three_hours() -> Settings {
+    Settings { start_within: Some(Micros(3 * HOUR.0)), ..Settings::default() }
+}
+
+fn following_carbon() -> Settings {
+    Settings { follows_carbon: true, ..Settings::default() }
 }
 
 /// Returns a home at wall time zero, with the hourly intensities of `EAST` and `WEST`.
@@ -45,7 +45,7 @@ fn asks_for_bids(sent: &[(MemberId, M)]) -> bool {
 #[test]
 fn job_waits_for_the_cleanest_hour_within_its_deadline_and_goes_there() {
     let mut fixture = with_intensities([&[400; 5], &[500, 500, 200, 200, 50]]);
-    assert!(!asks_for_bids(&fixture.apply(green("CODECO_START_WITHIN_US", &(3 * HOUR.0).to_string()))));
+    assert!(!asks_for_bids(&fixture.apply(green(within_three_hours()))));
     let waiting = fixture.home.app(AppUid(1)).unwrap().replicas.values().next().unwrap().waiting.clone();
     assert_eq!(
         waiting.unwrap(),
@@ -63,7 +63,7 @@ fn jobs_wait_only_for_a_quarter_of_the_free_room() {
     let tenth = facts(cluster(WEST), term(1, WEST), true).free.cpu.0 / 10;
     let asks: Vec<bool> = (1..=4)
         .map(|number| {
-            let mut spec = green("CODECO_START_WITHIN_US", &(3 * HOUR.0).to_string());
+            let mut spec = green(within_three_hours());
             (spec.context.uid, spec.context.name) =
                 (AppUid(number), format!("job-{number}").parse().unwrap());
             spec.services[0].spec.resources.cpu.0 = tenth;
@@ -85,9 +85,9 @@ fn jobs_wait_only_for_a_quarter_of_the_free_room() {
 }
 
 /// Returns a home whose copy serves in `EAST`, and its messages five hours later, when `WEST` is cleaner.
-fn five_hours_later(follows: &str) -> (Fixture, Vec<(MemberId, M)>) {
+fn five_hours_later(settings: Settings) -> (Fixture, Vec<(MemberId, M)>) {
     let mut fixture = with_intensities([&[[100; 1].as_slice(), &[500; 20]].concat(), &[200; 21]]);
-    let asked = fixture.apply(green("CODECO_FOLLOW_CARBON", follows));
+    let asked = fixture.apply(green(settings));
     fixture.answer_bids(&asked, EAST);
     fixture.report_accepted(EAST, 0, 1);
     fixture.advance(Micros::from_secs(61));
@@ -98,14 +98,14 @@ fn five_hours_later(follows: &str) -> (Fixture, Vec<(MemberId, M)>) {
 
 #[test]
 fn copy_moves_to_cleaner_electricity_only_if_it_may() {
-    let (mut fixture, asked) = five_hours_later("true");
+    let (mut fixture, asked) = five_hours_later(following_carbon());
     assert_eq!(recalls(&fixture.answer_bids(&asked, EAST)), [0]);
-    assert!(!asks_for_bids(&five_hours_later("false").1));
+    assert!(!asks_for_bids(&five_hours_later(Settings::default()).1));
 }
 
 #[test]
 fn copy_stays_and_rests_if_the_cleaner_cluster_does_not_bid() {
-    let (mut fixture, asked) = five_hours_later("true");
+    let (mut fixture, asked) = five_hours_later(following_carbon());
     assert!(asks_for_bids(&asked));
     let later: Vec<_> = (0..40).flat_map(|_| fixture.advance(Micros::from_secs(5))).collect();
     assert!(recalls(&later).is_empty() && !asks_for_bids(&later), "{later:?}");

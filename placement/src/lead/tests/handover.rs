@@ -4,7 +4,6 @@
 //! node is its free millicores.
 
 use codeco_protocol::checkpoint::{Checkpoint, Reference};
-use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
@@ -19,7 +18,7 @@ fn committed_checkpoint(sent: &[(MemberId, M)]) -> Option<Checkpoint> {
         M::Commit { spec, .. } => Some(spec),
         _ => None,
     });
-    spec.expect("a commit").checkpoint()
+    spec.expect("a commit").checkpoint.clone()
 }
 
 impl Harness {
@@ -30,19 +29,9 @@ impl Harness {
 
     /// Like `offer_fenced`, with the checkpoint known to the home.
     fn offer_fenced_with(&mut self, generation: u64, checkpoint: Option<&Checkpoint>) -> Vec<(MemberId, M)> {
-        let container = ContainerSpec {
-            name: "c".into(),
-            image: String::new(),
-            command: vec![],
-            args: vec![],
-            env: vec![],
-            working_dir: None,
-            requests: size(0),
-        };
         let mut offer = self.offer(1, generation, PartitionPolicy::Fence);
         if let M::Offer { spec, .. } = &mut offer {
-            spec.containers = vec![container];
-            checkpoint.into_iter().for_each(|checkpoint| spec.set_checkpoint(checkpoint));
+            spec.checkpoint = checkpoint.cloned();
         }
         self.receive(HOME, offer)
     }

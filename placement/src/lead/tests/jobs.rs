@@ -2,7 +2,6 @@
 //! is the generation.
 
 use codeco_protocol::units::WallTime;
-use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
@@ -11,15 +10,7 @@ fn job_offer(harness: &Harness, generation: u64, schedule: Option<&str>) -> M {
     let mut offer = harness.offer(1, generation, PartitionPolicy::Autonomous);
     if let M::Offer { spec, .. } = &mut offer {
         spec.restart = RestartPolicy::OnFailure;
-        spec.containers.push(ContainerSpec {
-            name: "c".into(),
-            image: String::new(),
-            command: vec![],
-            args: vec![],
-            env: schedule.map(|text| ("CODECO_SCHEDULE".to_owned(), text.to_owned())).into_iter().collect(),
-            working_dir: None,
-            requests: size(100),
-        });
+        spec.settings_mut().schedule = schedule.map(|text| text.parse().unwrap());
     }
     offer
 }
@@ -83,9 +74,7 @@ fn scheduled_job_waits_for_cleaner_electricity_until_its_deadline() {
     set_hour(&mut harness, 0);
     let mut offer = job_offer(&harness, 1, Some("0 1 * * *"));
     if let M::Offer { spec, .. } = &mut offer {
-        spec.containers[0]
-            .env
-            .push(("CODECO_START_WITHIN_US".into(), Micros::from_secs(2 * 3_600).0.to_string()));
+        spec.settings_mut().start_within = Some(Micros::from_secs(2 * 3_600));
     }
     harness.receive(HOME, offer);
     let values = vec![500, 500, 400, 300, 100];

@@ -3,7 +3,6 @@
 //! numbers are the replica's index, the token's term and attempt, and millicores out of 1,000.
 
 use codeco_protocol::checkpoint::Checkpoint;
-use codeco_protocol::workload::ContainerSpec;
 
 use super::*;
 
@@ -56,18 +55,9 @@ fn waiting_copys_checkpoint_is_reported_stale_but_starts_fresh() {
     let mut node = Node::new();
     node.obtain_lease();
     let mut successor = spec(100, PartitionPolicy::Fence);
-    successor.containers = vec![ContainerSpec {
-        name: "c".into(),
-        image: String::new(),
-        command: vec![],
-        args: vec![],
-        env: vec![],
-        working_dir: None,
-        requests: Default::default(),
-    }];
     // A checkpoint is fresh if no copy can have run since it was made.
     let checkpoint = Checkpoint { reference: Reference::read(b"7").unwrap(), fresh: true };
-    successor.set_checkpoint(&checkpoint);
+    successor.checkpoint = Some(checkpoint.clone());
     node.reserve(0, token(1, 1), 100);
     // Let the lease of three seconds expire.
     node.now = node.now + Micros::from_millis(3_100);
@@ -75,13 +65,13 @@ fn waiting_copys_checkpoint_is_reported_stale_but_starts_fresh() {
     // A lead without records adopts the copy from this report, and may never get another message about it.
     let outputs = node.order(ControlMessage::Fence { term: Term { number: 2, owner: LEAD } });
     let held = answers(&outputs).into_iter().find_map(|message| match message {
-        ControlMessage::Report { held, .. } => held[0].spec.checkpoint(),
+        ControlMessage::Report { held, .. } => held[0].spec.checkpoint.clone(),
         _ => None,
     });
     assert_eq!(held, Some(Checkpoint { fresh: false, ..checkpoint.clone() }));
     let granted = node.obtain_lease_in(2);
     let started = granted.iter().find_map(|output| match output {
-        LedgerOutput::Start(workload) => workload.spec.checkpoint(),
+        LedgerOutput::Start(workload) => workload.spec.checkpoint.clone(),
         _ => None,
     });
     assert_eq!(started, Some(checkpoint), "fresh for the copy itself");

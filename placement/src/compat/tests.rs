@@ -1,0 +1,96 @@
+//! Tests of records against the bytes that 0.2.0 writes.
+
+use std::fmt::Debug;
+
+use bincode::{Decode, Encode};
+use codeco_protocol::api::{Each, load_manifests};
+use codeco_protocol::ids::{AppUid, MemberId, ReplicaId, ServiceName};
+use codeco_protocol::token::{Attempt, Epoch, MandateId, Term, Token};
+use codeco_protocol::units::{Micros, WallTime};
+
+use crate::home::{AppSpec, HomeRecord};
+use crate::lead::{Hold, LeadRecord};
+use crate::spec::app_spec;
+
+/// The numbers of variants in 0.2.0.
+const OWED: u32 = 5;
+const SETTLED: u32 = 6;
+const WAITED_OUT: u32 = 8;
+const ROLLING: u32 = 7;
+
+fn replica() -> ReplicaId {
+    ReplicaId { app: AppUid(1), service: ServiceName::new("s").unwrap(), index: 2 }
+}
+
+fn encoded(value: &impl Encode) -> Vec<u8> {
+    bincode::encode_to_vec(value, bincode::config::standard()).unwrap()
+}
+
+fn decoded<T: Decode<()>>(bytes: &[u8]) -> T {
+    bincode::decode_from_slice(bytes, bincode::config::standard()).unwrap().0
+}
+
+fn assert_stored_as<R: Encode + Decode<()> + PartialEq + Debug>(record: &R, released: &impl Encode) {
+    assert_eq!(encoded(record), encoded(released), "{record:?}");
+    assert_eq!(decoded::<R>(&encoded(released)), *record);
+}
+
+#[test]
+fn newer_records_of_a_lead_are_stored_as_records_about_pseudo_nodes() {
+    let pseudo_node = |below_max: u128| MemberId(u128::MAX - below_max);
+    for (hold, node) in [(Hold::Unconfirmed, pseudo_node(1)), (Hold::Unleased, pseudo_node(2))] {
+        assert_stored_as(
+            &LeadRecord::Held { replica: replica(), hold },
+            &(OWED, node, replica(), Token::default()),
+        );
+        assert_stored_as(&LeadRecord::Released { replica: replica(), hold }, &(SETTLED, node, replica()));
+    }
+    let lease = LeadRecord::LongestLease { version: 4, duration: Micros(3_000_000) };
+    assert_stored_as(&lease, &(WAITED_OUT, pseudo_node(0), Term { number: 4, owner: MemberId(3_000_000) }));
+
+    let epoch = Epoch { number: 8, owner: MemberId(9) };
+    let mandate = MandateId(3);
+    let finished =
+        LeadRecord::JobFinished { replica: replica(), epoch, mandate, generation: 6, since: WallTime(77) };
+    let token = Token { epoch, mandate, term: Term { number: 6, owner: MemberId(0) }, attempt: Attempt(77) };
+    assert_stored_as(&finished, &(OWED, pseudo_node(3), replica(), token));
+    assert_stored_as(&LeadRecord::JobDue { replica: replica() }, &(SETTLED, pseudo_node(3), replica()));
+
+    let node = MemberId(1);
+    assert_stored_as(&LeadRecord::Owed { node, replica: replica(), token }, &(OWED, node, replica(), token));
+}
+
+#[test]
+fn finished_job_is_stored_as_a_rollout_of_mandate_zero() {
+    let finished = HomeRecord::Finished { replica: replica(), generation: 6 };
+    assert_stored_as(&finished, &(ROLLING, replica(), MandateId(0), Some((6_u64, false))));
+}
+
+/// Returns an application whose container has the variable `CODECO_EACH=node`.
+fn with_own_variable(placement: &str) -> AppSpec {
+    let text = format!(
+        "apiVersion: codeco.he-codeco.eu/v1alpha1
+kind: CodecoApp
+metadata: {{name: shop}}
+spec:
+  codecoapp-msspec:
+    - serviceName: web
+      podspec: {{containers: [{{name: web, image: i, env: [{{name: CODECO_EACH, value: node}}]}}]}}
+  placement: {placement}
+"
+    );
+    let manifest = load_manifests("shop.yaml", &text).unwrap().remove(0);
+    app_spec(manifest.resolve(1).unwrap(), &manifest, AppUid(1))
+}
+
+#[test]
+fn own_variable_that_a_release_stored_as_a_setting_is_told_from_one_by_the_manifest() {
+    for (placement, each) in [("{replicas: 1}", None), ("{each: node}", Some(Each::Node))] {
+        let derived = with_own_variable(placement);
+        assert_eq!(derived.services[0].spec.each(), each);
+        // 0.2.0 stores the variable for both manifests.
+        let mut stored = derived.clone();
+        stored.services[0].spec.settings_mut().each = Some(Each::Node);
+        assert_eq!(decoded::<AppSpec>(&encoded(&stored)), derived);
+    }
+}
