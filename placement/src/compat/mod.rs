@@ -36,4 +36,6 @@ macro_rules! plain_layout {
 mod home;
 mod lead;
 #[cfg(test)]
+mod released;
+#[cfg(test)]
 mod tests;

@@ -50,6 +50,7 @@ fn manifest(env: &str, placement: &str) -> CodecoApp {
 kind: CodecoApp
 metadata: {{name: shop}}
 spec:
+  performanceProfile: Greenness
   codecoapp-msspec:
     - serviceName: web
       serviceChannels: [{{otherService: {{serviceName: db, port: 5432}}}}]
