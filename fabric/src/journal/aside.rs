@@ -1,13 +1,13 @@
 //! Copies of what a journal has lost or may lose, kept beside it for an operator.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
+use codeco_protocol::atomic_file::{self, Durability};
 use codeco_protocol::journal::crc32;
 
-use super::{MODE, folder_of, sync_folder};
+use super::{MODE, folder_of};
 
 /// Maximum number of copies of one kind beside one journal.
 pub(super) const COPIES_MAX: usize = 3;
@@ -33,22 +33,11 @@ pub(super) fn keep(journal: &Path, kind: Kind, bytes: &[u8]) -> io::Result<PathB
     if fs::read(&copy).is_ok_and(|kept| kept == bytes) {
         return Ok(copy);
     }
-    if let Err(error) = write_synced(&copy, bytes) {
-        // Part of a copy would pass for a whole one, and may take the last room on the disk.
-        let _ = fs::remove_file(&copy);
-        return Err(error);
-    }
+    atomic_file::replace(&copy, bytes, MODE, Durability::Synced)?;
     if let Err(error) = remove_oldest(&copy, &prefix) {
         tracing::warn!(journal = %journal.display(), %error, "old copies of a journal cannot be removed");
     }
     Ok(copy)
-}
-
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(MODE).open(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    sync_folder(path)
 }
 
 /// `newest` stays whatever its time, because the clock may have been set back.
