@@ -106,11 +106,6 @@ pub(crate) fn resources(cpu: u64) -> Resources {
     resources
 }
 
-/// An extension that no version knows.
-pub(crate) fn unknown_extension() -> Extension {
-    Extension { number: numbers::UNASSIGNED, bytes: vec![1, 2, 3].into() }
-}
-
 pub(crate) fn workload_spec() -> WorkloadSpec {
     let mut extensions = Extensions::NONE;
     extensions.insert(unknown_extension()).expect("an empty list has room");
