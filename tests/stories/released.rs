@@ -122,8 +122,8 @@ fn fleet_stored_by_35b26b3_opens_whole() {
     for (name, command) in [
         ("token-list", &["token", "list"][..]),
         ("rules-show", &["rules", "show"]),
-        ("history", &["history", "keeper", "--namespace", "shop"]),
-        ("rollout-status", &["rollout", "status", "sensor"]),
+        ("history", &["history", "app/keeper", "--namespace", "shop"]),
+        ("rollout-status", &["rollout", "status", "app/sensor"]),
     ] {
         let stored: Value = serde_json::from_str(&stored(name)).unwrap();
         let same = fleet.until(&format!("the stored {name}"), |fleet| {
@@ -137,12 +137,14 @@ fn fleet_stored_by_35b26b3_opens_whole() {
     let names = ["at", "member", "name", "role", "from", "request", "objects", "allowed", "status"];
     assert!(fields(&stored("audit"), &names).is_subset(&fields(&audit, &names)), "{audit}");
 
-    let apps = fleet.apps().unwrap();
-    let finished_job = apps.iter().find(|app| app.name.as_str() == "once").unwrap().uid.to_string();
-    let runs_of_job = |promises: BTreeSet<Promise>| -> Vec<Promise> {
-        promises.into_iter().filter(|promise| promise.replica.starts_with(&finished_job)).collect()
-    };
-    assert_eq!(runs_of_job(promises(&fleet.local)), runs_of_job(stored_promises));
+    // No other replica gets a new copy, and the finished job does not run again. `keeper` has `fence`, so it is
+    // placed anew after its cluster was off, and `nightly` makes up a run once its stored time has passed.
+    let new_promises = &promises(&fleet.local) - &stored_promises;
+    for app in fleet.apps().unwrap().iter().filter(|app| !["keeper", "nightly"].contains(&app.name.as_str()))
+    {
+        let is_of_app = |promise: &&Promise| promise.replica.starts_with(&app.uid.to_string());
+        never(&format!("a replica of {} is started anew", app.name), new_promises.iter().filter(is_of_app));
+    }
     delete_keeper_and_stop(fleet);
 }
 

@@ -240,7 +240,7 @@ fn unreadable_messages(local: &LocalFleet) -> Vec<String> {
     let is_unreadable = |line: &&str| {
         line.starts_with("codeco_transport_refusals_total")
             && ["forged", "malformed"].iter().any(|reason| line.contains(reason))
-            && !line.ends_with(" 0")
+            && !line.ends_with(" 0.0")
     };
     let mut found = Vec::new();
     for address in local.agents().iter().map(LocalAgent::http).chain([local.hub_http()]) {
